@@ -64,6 +64,7 @@ from kvstore.base.errors import (
     RootUserMissing,
     RpcError,
     TooManyLearners,
+    TooManyOperations,
     TooManyRequests,
     Unavailable,
     Unhealthy,
@@ -94,6 +95,7 @@ from kvstore.client.operations import (
     Version,
 )
 from kvstore.client.recipes.lock_errors import LockLost, RecipeConflict, WaitCanceled, WaitTimeout
+from kvstore.client.recipes.state_errors import CacheFailed, ClaimLost, ConditionFailed
 from kvstore.client.values import (
     Alarm,
     ClusterMember,
@@ -120,11 +122,20 @@ if TYPE_CHECKING:
     from kvstore.client.past import Change
     from kvstore.client.profiles import InvalidSettings
     from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
+    from kvstore.client.recipes.async_cache import AsyncCache, AsyncCacheChanges
+    from kvstore.client.recipes.async_counter import AsyncCounter
     from kvstore.client.recipes.async_election import AsyncElection
     from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
+    from kvstore.client.recipes.async_transaction import AsyncTransaction
+    from kvstore.client.recipes.async_work_queue import AsyncJob, AsyncWorkQueue
+    from kvstore.client.recipes.mirror import CacheChange, CacheSnapshot
     from kvstore.client.recipes.sync_barrier import Barrier, Gate
+    from kvstore.client.recipes.sync_cache import Cache, CacheChanges
+    from kvstore.client.recipes.sync_counter import Counter
     from kvstore.client.recipes.sync_election import Election
     from kvstore.client.recipes.sync_lock import Lock, ReadWriteLock
+    from kvstore.client.recipes.sync_transaction import Transaction
+    from kvstore.client.recipes.sync_work_queue import Job, WorkQueue
     from kvstore.client.sync_client import Client
     from kvstore.client.sync_lease import Lease
     from kvstore.client.sync_scan import Scan
@@ -135,26 +146,40 @@ __all__ = [
     "Access",
     "Alarm",
     "AsyncBarrier",
+    "AsyncCache",
+    "AsyncCacheChanges",
     "AsyncClient",
+    "AsyncCounter",
     "AsyncElection",
     "AsyncGate",
+    "AsyncJob",
     "AsyncLease",
     "AsyncLock",
     "AsyncReadWriteLock",
     "AsyncScan",
+    "AsyncTransaction",
     "AsyncWatch",
+    "AsyncWorkQueue",
     "AuthStatus",
     "AuthenticationFailed",
     "BadLeaderTransferee",
     "BadMemberUrls",
     "Barrier",
+    "Cache",
+    "CacheChange",
+    "CacheChanges",
+    "CacheFailed",
+    "CacheSnapshot",
     "Change",
+    "ClaimLost",
     "Client",
     "ClientClosed",
     "ClusterMember",
     "Compacted",
     "Comparison",
+    "ConditionFailed",
     "ConnectionFailed",
+    "Counter",
     "CreateRevision",
     "Delete",
     "DeleteResult",
@@ -167,6 +192,7 @@ __all__ = [
     "Header",
     "InvalidAuthManagement",
     "InvalidSettings",
+    "Job",
     "KeyNotFound",
     "KeyValue",
     "Keys",
@@ -213,7 +239,9 @@ __all__ = [
     "Timing",
     "Tls",
     "TooManyLearners",
+    "TooManyOperations",
     "TooManyRequests",
+    "Transaction",
     "Txn",
     "TxnResult",
     "Unavailable",
@@ -229,6 +257,7 @@ __all__ = [
     "WatchBatch",
     "WatchCanceled",
     "WatchTimeout",
+    "WorkQueue",
     "between",
     "from_key",
     "prefix",
@@ -237,21 +266,33 @@ __all__ = [
 _LAZY_MODULES = {
     "Access": "admin_values",
     "AsyncBarrier": "recipes.async_barrier",
+    "AsyncCache": "recipes.async_cache",
+    "AsyncCacheChanges": "recipes.async_cache",
     "AsyncClient": "async_client",
+    "AsyncCounter": "recipes.async_counter",
     "AsyncElection": "recipes.async_election",
     "AsyncGate": "recipes.async_barrier",
+    "AsyncJob": "recipes.async_work_queue",
     "AsyncLease": "async_lease",
     "AsyncLock": "recipes.async_lock",
     "AsyncReadWriteLock": "recipes.async_lock",
     "AsyncScan": "async_scan",
+    "AsyncTransaction": "recipes.async_transaction",
     "AsyncWatch": "async_watch",
+    "AsyncWorkQueue": "recipes.async_work_queue",
     "AuthStatus": "admin_values",
     "Barrier": "recipes.sync_barrier",
+    "Cache": "recipes.sync_cache",
+    "CacheChange": "recipes.mirror",
+    "CacheChanges": "recipes.sync_cache",
+    "CacheSnapshot": "recipes.mirror",
     "Change": "past",
     "Client": "sync_client",
+    "Counter": "recipes.sync_counter",
     "Election": "recipes.sync_election",
     "Gate": "recipes.sync_barrier",
     "InvalidSettings": "profiles",
+    "Job": "recipes.sync_work_queue",
     "Lease": "sync_lease",
     "Lock": "recipes.sync_lock",
     "Membership": "admin_values",
@@ -259,8 +300,10 @@ _LAZY_MODULES = {
     "ReadWriteLock": "recipes.sync_lock",
     "Role": "admin_values",
     "Scan": "sync_scan",
+    "Transaction": "recipes.sync_transaction",
     "User": "admin_values",
     "Watch": "sync_watch",
+    "WorkQueue": "recipes.sync_work_queue",
 }
 
 

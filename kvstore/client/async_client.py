@@ -1,16 +1,33 @@
 """The asyncio client."""
 
 import os
-from collections.abc import Callable, Mapping
-from typing import Self
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Self, TypeVar
+from weakref import WeakKeyDictionary
 
 from kvstore.client.async_admin import AsyncAdmin
 from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
+from kvstore.client.operations import Comparison
 from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
+from kvstore.client.recipes.async_cache import AsyncCache
+from kvstore.client.recipes.async_commit import AsyncCommitter, AsyncMarkerLeases
+from kvstore.client.recipes.async_counter import AsyncCounter
 from kvstore.client.recipes.async_election import AsyncElection
 from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
+from kvstore.client.recipes.async_retries import TIMEOUT_S, AsyncRetries
+from kvstore.client.recipes.async_transaction import AsyncTransaction
+from kvstore.client.recipes.async_work_queue import AsyncWorkQueue
+from kvstore.client.recipes.markers import DEFAULT_PREFIX
+from kvstore.client.recipes.mirror import CacheChange
+from kvstore.client.recipes.per_process import PerProcess
 from kvstore.client.recipes.queueing import Exclusive, Permit
+from kvstore.client.recipes.work_items import Layout
+
+Result = TypeVar("Result")
+
+_marker_leases: WeakKeyDictionary[object, PerProcess[AsyncMarkerLeases]] = WeakKeyDictionary()
+"""By connection, so that a client shares its lease with the results of `within` and `namespace`."""
 
 
 class AsyncClient(AsyncAdmin):
@@ -67,6 +84,17 @@ class AsyncClient(AsyncAdmin):
         arguments = arguments_from_env(context, os.environ if environment is None else environment)
         arguments["timing"] = timing or arguments["timing"]
         return cls(**arguments)
+
+    async def close(self) -> None:
+        """Cancel all calls and watches and close the connections. Your leases are left to expire.
+
+        On the result of `within` or `namespace` it does nothing while the original client exists.
+        """
+        try:
+            if self._owns_connection and (leases := _marker_leases.pop(self._connection, None)):
+                await leases.get().revoke(self)
+        finally:
+            await super().close()
 
     # --- locks, elections and barriers ---
 
@@ -125,3 +153,68 @@ class AsyncClient(AsyncAdmin):
     ) -> AsyncBarrier:
         """Return a barrier that lets `parties` callers of `wait` pass together."""
         return AsyncBarrier(self, name, parties, ttl=ttl, timeout=timeout)
+
+    # --- shared state ---
+
+    async def transact(
+        self,
+        function: Callable[[AsyncTransaction], Awaitable[Result]],
+        *,
+        conditions: Sequence[Comparison] = (),
+        timeout: float | None = TIMEOUT_S,
+        markers: Text = DEFAULT_PREFIX,
+    ) -> Result:
+        """Run `function` as a serializable transaction, apply it exactly once, return its result.
+
+        It is called again after a conflict, so it should have no other effects. If it raises,
+        nothing is written. If the response to the commit is lost, the client finds out the outcome.
+
+        Args:
+            function: reads and writes through its argument, an `AsyncTransaction`.
+            conditions: further comparisons that must hold at the commit, such as `lock.held`.
+            timeout: no attempt starts after this many seconds; 0 tries once, None has no limit.
+            markers: the prefix of the temporary keys that record outcomes. The user needs read and
+                write permission on it.
+
+        Raises:
+            ConditionFailed: one of `conditions` does not hold.
+            WaitTimeout: every attempt conflicted with another write.
+            TooManyOperations: there are more reads or writes than the server's limit allows.
+            Unavailable: the cluster was unreachable when the time was up.
+            OutcomeUnknown: it was unreachable from the commit until the time was up, or for over a
+                minute. This is the only error after which the writes may have been applied.
+        """
+        retries = AsyncRetries(self.clock, timeout)
+        committer = self._committer(markers)
+        return await AsyncTransaction.run(committer, function, tuple(conditions), retries)
+
+    def counter(
+        self, key: Text, *, timeout: float | None = TIMEOUT_S, markers: Text = DEFAULT_PREFIX
+    ) -> AsyncCounter:
+        """Return the counter in `key`. The other arguments are those of `transact`."""
+        return AsyncCounter(self._committer(markers), key, timeout)
+
+    def queue(self, name: Text, ttl: int = 10) -> AsyncWorkQueue:
+        """Return a FIFO work queue with at-least-once delivery.
+
+        Args:
+            name: the queue's keys are under `name/`.
+            ttl: the seconds after which the item of a dead consumer is delivered again.
+        """
+        layout = Layout(name)
+        return AsyncWorkQueue(self._committer(layout.markers), layout, ttl)
+
+    def cache(
+        self, prefix: Text, *, on_change: Callable[[CacheChange], object] | None = None
+    ) -> AsyncCache:
+        """Return a read-only mapping that follows the keys under `prefix`. Enter it to load them.
+
+        `on_change` is called in the background for each initial key and then for each change, in
+        order, after the cache shows it. It must not wait for the cache. If it raises, the cache
+        fails.
+        """
+        return AsyncCache(self, prefix, on_change)
+
+    def _committer(self, markers: Text) -> AsyncCommitter:
+        leases = _marker_leases.setdefault(self._connection, PerProcess(AsyncMarkerLeases))
+        return AsyncCommitter(self, leases, markers)

@@ -2,16 +2,33 @@
 """The blocking client."""
 
 import os
-from collections.abc import Callable, Mapping
-from typing import Self
+from collections.abc import Callable, Mapping, Sequence
+from typing import Self, TypeVar
+from weakref import WeakKeyDictionary
 
 from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
+from kvstore.client.operations import Comparison
+from kvstore.client.recipes.markers import DEFAULT_PREFIX
+from kvstore.client.recipes.mirror import CacheChange
+from kvstore.client.recipes.per_process import PerProcess
 from kvstore.client.recipes.queueing import Exclusive, Permit
 from kvstore.client.recipes.sync_barrier import Barrier, Gate
+from kvstore.client.recipes.sync_cache import Cache
+from kvstore.client.recipes.sync_commit import Committer, MarkerLeases
+from kvstore.client.recipes.sync_counter import Counter
 from kvstore.client.recipes.sync_election import Election
 from kvstore.client.recipes.sync_lock import Lock, ReadWriteLock
+from kvstore.client.recipes.sync_retries import TIMEOUT_S, Retries
+from kvstore.client.recipes.sync_transaction import Transaction
+from kvstore.client.recipes.sync_work_queue import WorkQueue
+from kvstore.client.recipes.work_items import Layout
 from kvstore.client.sync_admin import Admin
+
+Result = TypeVar("Result")
+
+_marker_leases: WeakKeyDictionary[object, PerProcess[MarkerLeases]] = WeakKeyDictionary()
+"""By connection, so that a client shares its lease with the results of `within` and `namespace`."""
 
 
 class Client(Admin):
@@ -69,6 +86,17 @@ class Client(Admin):
         arguments["timing"] = timing or arguments["timing"]
         return cls(**arguments)
 
+    def close(self) -> None:
+        """Cancel all calls and watches and close the connections. Your leases are left to expire.
+
+        On the result of `within` or `namespace` it does nothing while the original client exists.
+        """
+        try:
+            if self._owns_connection and (leases := _marker_leases.pop(self._connection, None)):
+                leases.get().revoke(self)
+        finally:
+            super().close()
+
     # --- locks, elections and barriers ---
 
     def lock(
@@ -124,3 +152,68 @@ class Client(Admin):
     ) -> Barrier:
         """Return a barrier that lets `parties` callers of `wait` pass together."""
         return Barrier(self, name, parties, ttl=ttl, timeout=timeout)
+
+    # --- shared state ---
+
+    def transact(
+        self,
+        function: Callable[[Transaction], Result],
+        *,
+        conditions: Sequence[Comparison] = (),
+        timeout: float | None = TIMEOUT_S,
+        markers: Text = DEFAULT_PREFIX,
+    ) -> Result:
+        """Run `function` as a serializable transaction, apply it exactly once, return its result.
+
+        It is called again after a conflict, so it should have no other effects. If it raises,
+        nothing is written. If the response to the commit is lost, the client finds out the outcome.
+
+        Args:
+            function: reads and writes through its argument, a `Transaction`.
+            conditions: further comparisons that must hold at the commit, such as `lock.held`.
+            timeout: no attempt starts after this many seconds; 0 tries once, None has no limit.
+            markers: the prefix of the temporary keys that record outcomes. The user needs read and
+                write permission on it.
+
+        Raises:
+            ConditionFailed: one of `conditions` does not hold.
+            WaitTimeout: every attempt conflicted with another write.
+            TooManyOperations: there are more reads or writes than the server's limit allows.
+            Unavailable: the cluster was unreachable when the time was up.
+            OutcomeUnknown: it was unreachable from the commit until the time was up, or for over a
+                minute. This is the only error after which the writes may have been applied.
+        """
+        retries = Retries(self.clock, timeout)
+        committer = self._committer(markers)
+        return Transaction.run(committer, function, tuple(conditions), retries)
+
+    def counter(
+        self, key: Text, *, timeout: float | None = TIMEOUT_S, markers: Text = DEFAULT_PREFIX
+    ) -> Counter:
+        """Return the counter in `key`. The other arguments are those of `transact`."""
+        return Counter(self._committer(markers), key, timeout)
+
+    def queue(self, name: Text, ttl: int = 10) -> WorkQueue:
+        """Return a FIFO work queue with at-least-once delivery.
+
+        Args:
+            name: the queue's keys are under `name/`.
+            ttl: the seconds after which the item of a dead consumer is delivered again.
+        """
+        layout = Layout(name)
+        return WorkQueue(self._committer(layout.markers), layout, ttl)
+
+    def cache(
+        self, prefix: Text, *, on_change: Callable[[CacheChange], object] | None = None
+    ) -> Cache:
+        """Return a read-only mapping that follows the keys under `prefix`. Enter it to load them.
+
+        `on_change` is called in the background for each initial key and then for each change, in
+        order, after the cache shows it. It must not wait for the cache. If it raises, the cache
+        fails.
+        """
+        return Cache(self, prefix, on_change)
+
+    def _committer(self, markers: Text) -> Committer:
+        leases = _marker_leases.setdefault(self._connection, PerProcess(MarkerLeases))
+        return Committer(self, leases, markers)

@@ -5,4 +5,8 @@ Each recipe is written once, as `async_<name>`, against `AsyncKeyspace` and the 
 without I/O is in the plain modules, which both variants share.
 
 Users reach a recipe through a method of the client, such as `client.lock(name)`.
+
+Shared state: `async_commit` applies a transaction exactly once, by the rules in `markers`. On it
+are built `async_transaction` (with `workspace`), `async_counter` and `async_work_queue` (with
+`work_items`). `async_cache` keeps a `mirror` up to date. They back off with `async_retries`.
 """

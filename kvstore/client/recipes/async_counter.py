@@ -1,0 +1,116 @@
+"""A counter: an integer in one key, as decimal text."""
+
+import re
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from kvstore.base.errors import OutcomeUnknown
+from kvstore.client.async_runtime import AsyncMutex, finish
+from kvstore.client.errors import WriteOutcomeUnknown
+from kvstore.client.keys import Text, encoded
+from kvstore.client.recipes.async_commit import AsyncCommitter
+from kvstore.client.recipes.async_retries import AsyncRetries
+from kvstore.client.recipes.async_transaction import AsyncTransaction
+from kvstore.client.recipes.per_process import PerProcess
+from kvstore.client.recipes.queueing import checked_timeout, shown
+
+_DECIMAL: Final = re.compile(rb"\s*[-+]?[0-9]+\s*")
+
+
+@dataclass(eq=False, slots=True)
+class _Addition:
+    amount: int
+    outcome: int | Exception | None = None
+
+
+class _Batcher:
+    def __init__(self) -> None:
+        self.committing = AsyncMutex()
+        self.waiting: dict[_Addition, None] = {}
+        """An ordered set. Whoever removes an addition decides what becomes of it."""
+
+    def remove(self, addition: _Addition) -> bool:
+        return self.waiting.pop(addition, addition) is None
+
+    def take_all(self) -> list[_Addition]:
+        """Remove the waiting additions. Their outcome is unknown until they are given another."""
+        interrupted = WriteOutcomeUnknown(OutcomeUnknown.code, "the commit was interrupted")
+        batch = []
+        for addition in self.waiting.copy():
+            addition.outcome = interrupted
+            if self.remove(addition):
+                batch.append(addition)
+        return batch
+
+
+class AsyncCounter:
+    """An integer that any number of clients can add to. A missing key counts as 0.
+
+    Share one object: its concurrent additions are combined into one commit instead of conflicting.
+    """
+
+    def __init__(self, committer: AsyncCommitter, key: Text, timeout: float | None) -> None:
+        self.key = encoded(key)
+        self._committer = committer
+        self._timeout = checked_timeout(timeout)
+        self._batcher = PerProcess(_Batcher)
+
+    async def get(self) -> int:
+        """Return the current value.
+
+        Raises:
+            ValueError: the key holds something other than a decimal integer.
+        """
+        found = await self._committer.client.get(self.key)
+        return self._parsed(None if found is None else found.value)
+
+    async def add(self, amount: int = 1) -> int:
+        """Add `amount`, which may be negative, exactly once. Return the value that this produced.
+
+        Raises:
+            ValueError: the key holds something other than a decimal integer.
+            WaitTimeout, Unavailable, OutcomeUnknown: as for `transact`.
+        """
+        if type(amount) is not int:
+            raise TypeError(f"the amount must be an int, not {type(amount).__name__}")
+        batcher, own = self._batcher.get(), _Addition(amount)
+        batcher.waiting[own] = None
+        try:
+            async with batcher.committing:
+                if own.outcome is None:
+                    batch = batcher.take_all()
+                    commit = partial(self._commit, batch)
+                    # A cancellation must not leave the other callers without an outcome.
+                    await (commit() if batch == [own] else finish(commit))
+        finally:
+            batcher.remove(own)
+        if isinstance(own.outcome, Exception):
+            raise own.outcome
+        assert own.outcome is not None, "the holder of the mutex settles its whole batch"
+        return own.outcome
+
+    async def _commit(self, batch: list[_Addition]) -> None:
+        async def add_all(tx: AsyncTransaction) -> int:
+            before = self._parsed(await tx.get(self.key))
+            tx.put(self.key, str(before + sum(addition.amount for addition in batch)))
+            return before
+
+        retries = AsyncRetries(self._committer.client.clock, self._timeout)
+        try:
+            value = await AsyncTransaction.run(self._committer, add_all, (), retries)
+        except Exception as error:  # raised to each caller
+            for addition in batch:
+                addition.outcome = error
+            return
+        for addition in batch:
+            value += addition.amount
+            addition.outcome = value
+
+    def _parsed(self, value: bytes | None) -> int:
+        if value is not None and not _DECIMAL.fullmatch(value):
+            raise ValueError(
+                f"counter {shown(self.key)} holds {shown(value[:40])}, which is not a decimal "
+                "integer: use another key, or delete this one"
+            )
+        return int(value or 0)

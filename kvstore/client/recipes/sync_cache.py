@@ -1,0 +1,258 @@
+# Generated from async_cache.py by tools/generate_sync_client.py; do not edit.
+"""A mapping that follows the store: the I/O around `mirror`."""
+
+import inspect
+import logging
+import os
+from collections.abc import Callable, Iterable
+from types import TracebackType
+from typing import Final, Self
+
+from kvstore.base.errors import Compacted, FutureRevision
+from kvstore.client import keys
+from kvstore.client.keys import Text, encoded
+from kvstore.client.recipes.lock_errors import WaitTimeout
+from kvstore.client.recipes.mirror import CacheChange, Mirror, Records, Subscription
+from kvstore.client.recipes.queueing import Deadline, checked_timeout, shown
+from kvstore.client.recipes.state_errors import CacheFailed
+from kvstore.client.recipes.sync_retries import TIMEOUT_S, TRANSIENT, Retries
+from kvstore.client.sync_keyspace import Keyspace
+from kvstore.client.sync_runtime import Background, Signal
+from kvstore.client.sync_watch import Watch
+
+_logger = logging.getLogger("kvstore.client")
+
+_IDLE_S: Final = 5.0
+"""After this long without a response, the cache checks that its watch still works."""
+_PROBE_TIMEOUT_S: Final = 3.0
+_PROGRESS_RETRY_S: Final = 0.1
+"""etcd ignores a progress request while the watch is catching up."""
+_FIRST_LISTINGS_MAX: Final = 10
+
+
+class Cache(Mirror):
+    """A read-only mapping of the keys under a prefix, which a watch keeps up to date.
+
+    Use it as a context manager, or call `open` and `close`. Its contents are always those of one
+    revision. Reads never wait, and any thread may read. During an outage they return the last
+    known contents, and `is_connected` is false. After an error that retrying cannot cure, after
+    `close`, and in a forked child, they raise `CacheFailed`.
+    """
+
+    def __init__(
+        self, client: Keyspace, prefix: Text, on_change: Callable[[CacheChange], object] | None
+    ) -> None:
+        if inspect.iscoroutinefunction(on_change):
+            raise TypeError("on_change must be a plain function: iterate over changes() instead")
+        super().__init__(encoded(prefix))
+        self._client = client
+        self._keys = keys.prefix(prefix)
+        self._on_change = on_change
+        self._follower: Background | None = None
+        self._watch: Watch | None = None
+        self._has_opened = Signal()
+
+    def __enter__(self) -> Self:
+        """Call `open`."""
+        self.open()
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Call `close`. Raise `CacheFailed` if the cache has failed and no reader was told."""
+        self.close()
+        if kind is None and self._failure is not None and not self._is_failure_reported:
+            self._check()
+
+    def open(self) -> None:
+        """Load the keys, page by page at one revision, and start following them.
+
+        Raises:
+            Unavailable, RequestRefused: the keys could not be read or watched.
+        """
+        if self._follower is not None or self._end is not None:
+            raise RuntimeError("a cache can be opened only once: ask the client for a new one")
+        self._pid = os.getpid()
+        self._follower = Background(self._run, name=f"kvstore cache {shown(self.prefix)}")
+        try:
+            self._follower.start()
+            self._has_opened.wait()
+        except BaseException:
+            self.close()
+            raise
+        if self._failure is not None:
+            self.close()
+            raise self._failure
+
+    def close(self) -> None:
+        """Stop following the store. Loops over `changes` end, and snapshots stay valid."""
+        if self._is_inherited:
+            return
+        self._stop("is closed")
+        if self._follower is not None:
+            self._follower.stopping.set()
+            if self._watch is not None:
+                self._watch.close()
+            self._follower.stop()
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether changes are arriving, as far as the client can tell."""
+        watch = self._watch
+        is_running = self._end is None and not self._is_inherited
+        return is_running and watch is not None and watch.is_connected
+
+    def catch_up(self, revision: int | None = None, *, timeout: float | None = TIMEOUT_S) -> None:
+        """Wait until the cache has reached a revision, whether or not that changed its keys.
+
+        Args:
+            revision: such as `header.revision` of a write. By default the store's current one, so
+                that the cache then shows every write that completed before this call.
+            timeout: the seconds to wait; None for no limit.
+
+        Raises:
+            WaitTimeout: the time is up.
+        """
+        deadline = Deadline(self._client.clock, timeout)
+        updated = Signal()
+        subscription = Subscription(updated.set, keeps_changes=False)
+        self._subscribe(subscription)
+        if revision is None:
+            revision = self._store_revision(self._client)
+        while self.revision < revision:
+            if deadline.has_passed:
+                raise WaitTimeout(f"{self!r} did not reach revision {revision} within {timeout} s")
+            if (watch := self._watch) is not None:
+                watch.request_progress()
+            pause = Deadline(
+                self._client.clock, min(deadline.remaining_s or 1.0, _PROGRESS_RETRY_S)
+            )
+            while self.revision < revision and not pause.has_passed:
+                updated.wait(pause.remaining_s)
+                updated.clear()
+
+    def changes(self, *, initial: bool = False, timeout: float | None = None) -> "CacheChanges":
+        """Return an iterator over the changes from now on, which ends when the cache is closed.
+
+        If a key changes again before its change was read, the two are merged. So a slow reader
+        needs bounded memory, and always ends up with the cache's contents.
+
+        Args:
+            initial: begin with each existing key, as if it had just been created.
+            timeout: raise `WaitTimeout` after this many seconds without a change. The iterator
+                remains usable.
+        """
+        timeout = checked_timeout(timeout)
+        updated = Signal()
+        subscription = Subscription(updated.set, keeps_changes=True)
+        self._subscribe(subscription, initial=initial)
+
+        def next_change() -> CacheChange:
+            deadline = Deadline(self._client.clock, timeout)
+            while self._end is None or self._failure is not None:
+                if (change := self._next_change(subscription)) is not None:
+                    return change
+                if deadline.has_passed:
+                    raise WaitTimeout(f"{self!r} did not change within {timeout} s")
+                updated.wait(deadline.remaining_s)
+                updated.clear()
+            raise StopIteration
+
+        return CacheChanges(next_change)
+
+    # --- the follower ---
+
+    def _run(self) -> None:
+        try:
+            self._follow()
+        except Exception as error:  # raised to the readers
+            if self._has_opened.is_set() and self._end is None:
+                _logger.warning("%r has failed: %s", self, error)
+            self._stop(f"no longer follows the store: {error}", error)
+        finally:
+            self._stop("no longer follows the store: it was interrupted")
+            self._has_opened.set()
+
+    def _follow(self) -> None:
+        assert self._follower is not None
+        retries = Retries(self._client.clock, None)
+        needs_listing = True
+        while self._end is None:
+            try:
+                if needs_listing:
+                    self._list()
+                needs_listing = False
+                needs_listing = self._watch_for_changes(retries)
+            except (Compacted, FutureRevision):
+                if not self._has_opened.is_set() and retries.failures >= _FIRST_LISTINGS_MAX:
+                    raise
+                needs_listing = True
+            except TRANSIENT:
+                if not self._has_opened.is_set():
+                    raise
+            self._follower.stopping.wait(retries.next_pause_s())
+
+    def _list(self) -> None:
+        listing: Records = {}
+        scan = self._client.scan(self._keys)
+        for kv in scan:
+            if self._end is not None:
+                return
+            self._add_to_listing(listing, kv)
+        self._announce(self._replace(listing, scan.revision))
+
+    def _watch_for_changes(self, retries: Retries) -> bool:
+        """Apply changes until the watch has to be replaced. Return whether to list again."""
+        watch = self._watch = self._client.watch(self._keys, start_revision=self._revision + 1)
+        if self._end is not None:
+            return False
+        prober = self._client.within(min(self._client.timeout_s, _PROBE_TIMEOUT_S))
+        expected = 0
+        with watch:
+            self._has_opened.set()
+            while not watch.is_closed:
+                if (batch := watch.next_batch(_IDLE_S)) is not None:
+                    retries.failures = 0
+                    self._announce(self._apply(batch))
+                elif self._revision < expected:
+                    break  # the watch is stuck, or its member lags
+                elif not watch.is_closed:
+                    expected = self._store_revision(prober)
+                    if expected < self._revision:
+                        return True  # the cluster was restored from a backup
+                    # This also keeps a quiet prefix ahead of compactions.
+                    watch.request_progress()
+        return False
+
+    def _store_revision(self, client: Keyspace) -> int:
+        return (client.range(self.prefix or b"\0", count_only=True)).header.revision
+
+    def _announce(self, changes: Iterable[CacheChange]) -> None:
+        if self._on_change is None:
+            return
+        for change in changes:
+            if self._end is not None:
+                return
+            try:
+                self._on_change(change)
+            except Exception as error:
+                raise CacheFailed(f"on_change raised {error!r}") from error
+
+
+class CacheChanges:
+    """An iterator over the changes of a cache. Nothing is lost when a loop over it is left."""
+
+    def __init__(self, next_change: Callable[[], CacheChange]) -> None:
+        self._next_change = next_change
+
+    def __iter__(self) -> Self:
+        """Return the iterator."""
+        return self
+
+    def __next__(self) -> CacheChange:
+        """Wait for the next change."""
+        return self._next_change()

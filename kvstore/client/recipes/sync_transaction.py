@@ -1,0 +1,167 @@
+# Generated from async_transaction.py by tools/generate_sync_client.py; do not edit.
+"""A function as a serializable transaction: optimistic, retried, and applied exactly once."""
+
+import inspect
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from kvstore.base.errors import Compacted, RpcError, TooManyOperations
+from kvstore.base.key_range import KeyRange
+from kvstore.client.keys import Keys, Text, encoded
+from kvstore.client.operations import Comparison, LeaseId, Txn, lease_id_of
+from kvstore.client.recipes.lock_errors import WaitTimeout
+from kvstore.client.recipes.state_errors import ConditionFailed
+from kvstore.client.recipes.sync_commit import Committer
+from kvstore.client.recipes.sync_retries import TRANSIENT, Retries
+from kvstore.client.recipes.workspace import Workspace
+from kvstore.client.sync_keyspace import Keyspace
+
+Result = TypeVar("Result")
+
+
+class Transaction:
+    """The argument of a function that `transact` runs. It is valid until the function returns.
+
+    All reads see the store at one revision, with the transaction's own writes on top. Writes are
+    buffered until the function returns.
+    """
+
+    def __init__(self, client: Keyspace) -> None:
+        self._client = client
+        self._workspace = Workspace()
+        self._is_over = False
+        self._read_error: RpcError | None = None
+        """Voids the attempt, even if the function catches it."""
+
+    def get(self, key: Text) -> bytes | None:
+        """Return the value of a key, or None if it does not exist."""
+        key = self._checked(key)
+        if not self._workspace.knows(key):
+            self._read(KeyRange.single(key))
+        return self._workspace.value(key)
+
+    def range(self, keys: Keys) -> dict[bytes, bytes]:
+        """Return the keys and values in a range, such as `prefix(...)`, in key order.
+
+        Any change in the range is a conflict, including a new or a deleted key.
+        """
+        self._check_running()
+        if not isinstance(keys, KeyRange):
+            keys = KeyRange.single(self._checked(keys))
+        if not self._workspace.has_read(keys):
+            self._read(keys)
+        return self._workspace.values(keys)
+
+    def put(self, key: Text, value: Text, *, lease: LeaseId = 0) -> None:
+        """Create or overwrite a key at the commit. `lease` is as for the client's `put`."""
+        self._workspace.put(self._checked(key), encoded(value), lease_id_of(lease))
+
+    def delete(self, key: Text) -> None:
+        """Delete one key at the commit, if it exists."""
+        self._workspace.delete(self._checked(key))
+
+    def _check_running(self) -> None:
+        if self._is_over:
+            raise RuntimeError("the transaction is over: use it only inside the function")
+
+    def _checked(self, key: Text) -> bytes:
+        self._check_running()
+        if isinstance(key, KeyRange):
+            raise TypeError("this takes one key: for a range, loop over the result of range()")
+        if not (key := encoded(key)):
+            raise ValueError("a key must not be empty")
+        return key
+
+    def _read(self, keys: KeyRange) -> None:
+        workspace = self._workspace
+        revision = workspace.revision
+        try:
+            result = self._client.range(keys, revision=revision)
+        except (*TRANSIENT, Compacted) as error:
+            self._read_error = error
+            raise
+        workspace.revision = workspace.revision or result.header.revision
+        if workspace.revision == (revision or result.header.revision):
+            workspace.record(keys, result.kvs)
+        else:  # a concurrent first read has chosen another revision
+            self._read(keys)
+
+    @classmethod
+    def run(
+        cls,
+        committer: Committer,
+        function: Callable[["Transaction"], Result],
+        conditions: Sequence[Comparison],
+        retries: Retries,
+    ) -> Result:
+        """Run `function` until its writes are committed; see the client's `transact`."""
+        while True:
+            attempt = cls(committer.client)
+            try:
+                result = attempt._call(function)
+            except Exception:
+                if attempt._read_error is None:
+                    raise
+            else:
+                if attempt._read_error is None and _commit(
+                    committer, attempt._workspace, conditions, retries
+                ):
+                    return result
+            if isinstance(attempt._read_error, TRANSIENT):
+                retries.pause_after(attempt._read_error)
+            elif not retries.pause():
+                raise WaitTimeout(
+                    f"the transaction was not applied within {retries.deadline.timeout} s: all "
+                    f"{retries.failures + 1} attempts conflicted with other writes or a "
+                    "compaction. Read fewer keys, take a lock around it, or raise the timeout"
+                )
+
+    def _call(self, function: Callable[["Transaction"], Result]) -> Result:
+        try:
+            call = function(self)
+            result = call
+        finally:
+            self._is_over = True
+        # Its body has not run, so the commit would silently write nothing.
+        if inspect.iscoroutine(result) or inspect.isgenerator(result):
+            result.close()
+            raise TypeError(
+                f"the function returned a {type(result).__name__}, which would run after the "
+                "transaction: it has to finish its work before it returns"
+            )
+        return result
+
+
+def _commit(
+    committer: Committer,
+    workspace: Workspace,
+    conditions: Sequence[Comparison],
+    retries: Retries,
+) -> bool:
+    """Return True if the attempt was committed, and False after a conflict."""
+    writes = list(workspace.writes.values())
+    if not writes and not conditions:
+        return True
+    compare = [*conditions, *workspace.comparisons()]
+    try:
+        if not writes:
+            is_committed = _hold(committer, compare, retries)
+        else:
+            is_committed = committer.commit(Txn(compare, writes), retries) is not None
+    except TooManyOperations as error:
+        raise TooManyOperations(
+            f"the transaction has {len(compare)} reads and conditions, and {len(writes)} writes. "
+            "Each number must be below the server's --max-txn-ops, which is 128 by default, and "
+            "each key in a range counts as a read: split the transaction, or raise the limit"
+        ) from error
+    if not is_committed and conditions and not _hold(committer, conditions, retries):
+        raise ConditionFailed("a condition of the transaction does not hold; nothing was written")
+    return is_committed
+
+
+def _hold(committer: Committer, compare: Sequence[Comparison], retries: Retries) -> bool:
+    while True:
+        try:
+            return (committer.send(Txn(compare))).succeeded
+        except TRANSIENT as error:
+            retries.pause_after(error)

@@ -1,0 +1,275 @@
+# Generated from async_work_queue.py by tools/generate_sync_client.py; do not edit.
+"""A work queue with at-least-once delivery: the I/O around `work_items`."""
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from types import TracebackType
+from typing import Self, TypeVar
+
+from kvstore.base.errors import Compacted, LeaseNotFound, OutcomeUnknown
+from kvstore.client.keys import Text, encoded
+from kvstore.client.operations import Comparison, Delete, Operation, Txn, integer
+from kvstore.client.recipes.lock_errors import WaitTimeout
+from kvstore.client.recipes.queueing import Deadline, shown
+from kvstore.client.recipes.state_errors import ClaimLost, ConditionFailed
+from kvstore.client.recipes.sync_commit import Committer
+from kvstore.client.recipes.sync_retries import TIMEOUT_S, TRANSIENT, Retries
+from kvstore.client.recipes.sync_transaction import Transaction
+from kvstore.client.recipes.work_items import (
+    CHOICES_MAX,
+    Claim,
+    Front,
+    Layout,
+    Window,
+    drawn_number,
+)
+from kvstore.client.sync_lease import Lease
+from kvstore.client.sync_watch import Watch
+from kvstore.client.values import Event
+
+Result = TypeVar("Result")
+
+
+class Job:
+    """A claimed item. Its lease is kept alive until it is acknowledged or released.
+
+    As a context manager, it is acknowledged when the block ends, and released if the block raises.
+    If the block has tried to acknowledge it and failed, it is released as well.
+    """
+
+    def __init__(
+        self, committer: Committer, claim: Claim, lease: Lease, cleanup: ExitStack
+    ) -> None:
+        self.value: bytes = claim.value
+        self.number: int = claim.number
+        """The item's position in the queue. It is the same for every delivery."""
+        self.deliveries: int = claim.deliveries
+        """How often the item has been claimed, including this time."""
+        self.held: Comparison = claim.held
+        """The condition that the claim has not ended, to fence writes with."""
+        self._committer = committer
+        self._keys = claim.keys
+        self._lease = lease
+        self._cleanup = cleanup
+        self._pid = os.getpid()
+        self._has_tried = False
+        self._is_over = False
+
+    def __enter__(self) -> Self:
+        """Return the job."""
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Acknowledge or release the job. A forked child leaves it to its parent."""
+        try:
+            if kind is None and not (self._has_tried or self._is_over) and self._pid == os.getpid():
+                self.ack()
+        finally:
+            self.release()
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has, or may have, ended while the job was being worked on."""
+        return not self._is_over and self._lease.is_lost
+
+    def on_lost(self, callback: Callable[[], object]) -> Callable[[], None]:
+        """Call `callback` once if `is_lost` becomes true. Return a function that unregisters it."""
+        return self._lease.on_lost(callback)
+
+    def ack(self, *operations: Operation, timeout: float | None = TIMEOUT_S) -> None:
+        """Remove the item, and apply `operations` atomically with that. It happens once per item.
+
+        Raises:
+            ClaimLost: the claim has ended, and nothing was written.
+            Unavailable, OutcomeUnknown: as for `transact`.
+        """
+
+        def commit(retries: Retries) -> None:
+            txn = Txn([self.held], [*map(Delete, self._keys), *operations])
+            if self._committer.commit(txn, retries) is None:
+                raise ConditionFailed
+
+        self._acknowledge(commit, timeout)
+
+    def transact(
+        self,
+        function: Callable[[Transaction], Result],
+        *,
+        timeout: float | None = TIMEOUT_S,
+    ) -> Result:
+        """Run `function` as the client's `transact` does, and acknowledge in the same commit.
+
+        Raises:
+            ClaimLost: the claim has ended, and nothing was written.
+        """
+
+        def and_acknowledge(tx: Transaction) -> Result:
+            for key in self._keys:
+                tx.delete(key)
+            return function(tx)
+
+        def commit(retries: Retries) -> Result:
+            return Transaction.run(self._committer, and_acknowledge, [self.held], retries)
+
+        return self._acknowledge(commit, timeout)
+
+    def release(self) -> None:
+        """End the claim. Unless the item was acknowledged, it is delivered again, in its place."""
+        self._is_over = True
+        self._cleanup.close()
+
+    def _acknowledge(self, commit: Callable[[Retries], Result], timeout: float | None) -> Result:
+        if self._is_over:
+            raise RuntimeError(f"job {self.number} has already been acknowledged or released")
+        self._has_tried = True
+        try:
+            result = commit(Retries(self._committer.client.clock, timeout))
+        except ConditionFailed:
+            self.release()
+            raise ClaimLost(
+                f"job {self.number} was not acknowledged, because its lease had expired or its "
+                "claim was deleted. Nothing was written, and the item is delivered again"
+            ) from None
+        except OutcomeUnknown:
+            self.release()
+            raise
+        self.release()
+        return result
+
+
+class WorkQueue:
+    """A FIFO queue whose items stay in the store until a consumer acknowledges them.
+
+    Any number of producers and consumers may share one object, or use their own.
+    """
+
+    def __init__(self, committer: Committer, layout: Layout, ttl: int) -> None:
+        self._client = committer.client
+        self._committer = committer
+        self._layout = layout
+        self._ttl = integer(ttl, "ttl")
+        self._window = Window()
+
+    def put(self, value: Text, *, timeout: float | None = TIMEOUT_S) -> None:
+        """Add an item at the end, exactly once.
+
+        Raises:
+            WaitTimeout, Unavailable, OutcomeUnknown: as for `transact`.
+        """
+        value = encoded(value)
+        retries = Retries(self._client.clock, timeout)
+        while True:
+            try:
+                drawn = self._committer.send(self._layout.draw_item_number(), idempotent=True)
+            except TRANSIENT as error:
+                retries.pause_after(error)
+                continue
+            if self._committer.commit(self._layout.add(drawn, value), retries) is not None:
+                return
+            if not retries.pause():
+                raise WaitTimeout(f"the item was not added to {self._shown} within {timeout} s")
+
+    def get(self, timeout: float | None = None) -> Job:
+        """Claim the oldest unclaimed item, waiting up to `timeout` seconds for one.
+
+        The caller has to acknowledge or release the job, usually by using it as a context manager.
+
+        Raises:
+            WaitTimeout: there was no item to claim.
+            Unavailable: the cluster was unreachable when the time was up.
+        """
+        retries = Retries(self._client.clock, timeout)
+        while True:
+            try:
+                return self._get(retries.deadline)
+            except (*TRANSIENT, LeaseNotFound) as error:
+                retries.pause_after(error)
+
+    def size(self) -> int:
+        """Return the number of items, claimed or not. The server has to visit each of them."""
+        return (self._client.range(self._layout.items, count_only=True)).count
+
+    @property
+    def _shown(self) -> str:
+        return f"queue {shown(self._layout.name)}"
+
+    def _get(self, deadline: Deadline) -> Job:
+        """Use one lease. If anything fails, revoking it undoes a claim whose outcome is unknown."""
+        empty = WaitTimeout(f"{self._shown} had no item to claim within {deadline.timeout} s")
+        if deadline.has_passed and not (self._look()).unclaimed:
+            raise empty
+        with ExitStack() as cleanup:
+            lease = cleanup.enter_context(self._client.lease(self._ttl))
+            turn: int | None = None
+            while True:
+                front = self._look()
+                claim, front = self._claim(front, lease, turn)
+                if claim is not None:
+                    return Job(self._committer, claim, lease, cleanup.pop_all())
+                if deadline.has_passed:
+                    raise empty
+                turn = turn or self._join_line(lease)
+                self._wait(front, turn, lease, deadline)
+                lease.check()
+
+    def _look(self) -> Front:
+        found: Front | Window = self._window
+        while isinstance(found, Window):
+            found = self._layout.front(found, self._committer.send(self._layout.look(found)))
+        self._window = found.window
+        return found
+
+    def _claim(self, front: Front, lease: Lease, turn: int | None) -> tuple[Claim | None, Front]:
+        """Compete for items until one is claimed or none is left. Also return the last look."""
+        races = Retries(self._client.clock, None)
+        while front.unclaimed:
+            is_alone = len(front.items) == len(front.unclaimed) and not races.failures
+            txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, turn)
+            if (claim := self._layout.claimed(self._committer.send(txn))) is not None:
+                return claim, front
+            races.pause()
+            front = self._look()
+        return None, front
+
+    def _join_line(self, lease: Lease) -> int:
+        turn = drawn_number(self._committer.send(self._layout.draw_turn(), idempotent=True))
+        self._client.put(self._layout.waiter(turn), b"", lease=lease.lease_id)
+        return turn
+
+    def _wait(self, front: Front, turn: int, lease: Lease, deadline: Deadline) -> None:
+        """Wait for the consumer ahead to leave the line, or without one, for an item."""
+        for keys in self._layout.ahead_of(turn):
+            ahead = self._client.range(keys, limit=1, descending=True, keys_only=True)
+            if ahead.kvs:
+                watch = self._client.watch(
+                    ahead.kvs[0].key, start_revision=ahead.header.revision + 1
+                )
+                _until(watch, bool, lease, deadline)
+                return
+        watch = self._client.watch(self._layout.watched, start_revision=front.revision + 1)
+        _until(watch, self._layout.offers_work, lease, deadline)
+
+
+def _until(
+    watch: Watch,
+    matters: Callable[[Sequence[Event]], bool],
+    lease: Lease,
+    deadline: Deadline,
+) -> None:
+    """Return after events that matter or may have been missed, the deadline, or the lease."""
+    unregister = lease.on_lost(watch.close)
+    try:
+        with watch:
+            while (batch := watch.next_batch(deadline.remaining_s)) is not None:
+                if matters(batch.events) or deadline.has_passed:
+                    return
+    except Compacted:
+        return
+    finally:
+        unregister()
