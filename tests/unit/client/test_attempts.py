@@ -12,7 +12,7 @@ from kvstore.base.errors import (
     Unavailable,
 )
 from kvstore.client.calls import Effect
-from kvstore.client.endpoints import Attempts, Endpoint, Rotation
+from kvstore.client.endpoints import Attempts, Endpoint, Rotation, split_endpoints
 from kvstore.client.errors import error_of
 
 NEVER_SENT = "failed to connect to all addresses; last error: refused"
@@ -61,6 +61,23 @@ def test_a_final_timeout_does_not_hide_the_earlier_error(
         call.failed(Code.DEADLINE_EXCEEDED, "Deadline Exceeded", now=1.0)
 
 
+@pytest.mark.parametrize("effect", list(Effect))
+def test_a_timeout_makes_later_calls_use_the_next_endpoint(effect: Effect) -> None:
+    endpoints = rotation()
+    with pytest.raises(RpcError):
+        attempts(effect, endpoints).failed(Code.DEADLINE_EXCEEDED, "Deadline Exceeded", now=1.0)
+    assert endpoints.current.name == "h1:1"
+
+
+def test_a_write_that_required_a_leader_and_found_none_moves_on_and_has_no_effect() -> None:
+    call = Attempts(Effect.ONCE, rotation(), now=0.0, timeout_s=1.0, needs_leader=True)
+    assert ("hasleader", "true") in call.extra_metadata
+    assert call.failed(Code.UNAVAILABLE, "etcdserver: no leader", now=0.1) == 0.0
+    assert call.endpoint.name == "h1:1"
+    with pytest.raises(Unavailable, match="Deadline Exceeded; before that: etcdserver: no leader"):
+        call.failed(Code.UNAVAILABLE, "etcdserver: no leader", now=0.999)
+
+
 def test_an_untrusted_certificate_is_tried_once_per_endpoint() -> None:
     distrusted = f"{NEVER_SENT}: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed"
     call = attempts(Effect.NONE, rotation(2))
@@ -100,6 +117,13 @@ def test_the_error_class_of_a_failed_write_reflects_its_outcome(
     ("text", "target", "is_tls"),
     [
         ("127.0.0.1:2379", "127.0.0.1:2379", False),
+        ("localhost", "localhost:2379", False),
+        (" h:1 ", "h:1", False),
+        ("[::1]", "[::1]:2379", False),
+        ("::1", "[::1]:2379", False),
+        ("http://[::1]:1", "[::1]:1", False),
+        ("http://h/", "h:2379", False),
+        ("https://h", "h:443", True),
         ("http://h:1/", "h:1", False),
         ("https://h:1", "h:1", True),
         ("unix:///run/s", "unix:/run/s", False),
@@ -114,7 +138,14 @@ def test_endpoints_are_parsed_with_and_without_a_scheme(
     assert (endpoint.target, endpoint.is_tls) == (target, is_tls)
 
 
-@pytest.mark.parametrize("text", ["", "ftp://h:1", "http://"])
+@pytest.mark.parametrize(
+    "text", ["", "ftp://h:1", "http://", "h:x", "h:65536", "http://h:1/v3", "h:1 h:2"]
+)
 def test_a_malformed_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="endpoint"):
         Endpoint.parse(text, tls=False)
+
+
+def test_blanks_in_a_list_of_endpoints_are_ignored() -> None:
+    parsed = [Endpoint.parse(one, tls=False) for one in split_endpoints("a:1, b:2 ,, ")]
+    assert [endpoint.target for endpoint in parsed] == ["a:1", "b:2"]

@@ -1,13 +1,25 @@
 """Encoding of keys and comparisons, and lease expiry estimates."""
 
 from array import array
+from collections.abc import Callable
 from ctypes import c_int
 from pathlib import PurePosixPath
 from typing import Any
 
 import pytest
 
-from kvstore.client import EVERYTHING, Put, Value, Version, between, from_key, prefix
+from kvstore.client import (
+    EVERYTHING,
+    Get,
+    LeaseOf,
+    Put,
+    Value,
+    Version,
+    between,
+    calls,
+    from_key,
+    prefix,
+)
 from kvstore.client.keys import Keys, on_the_wire
 from kvstore.client.leasing import Renewal
 from kvstore.client.operations import put_request
@@ -58,6 +70,43 @@ def test_a_comparison_is_a_message_and_never_a_truth_value() -> None:
     assert (Value("k") != "v").message.result == rpc_pb2.Compare.NOT_EQUAL
     with pytest.raises(TypeError):
         bool(condition)
+
+
+@pytest.mark.parametrize(
+    ("use", "message"),
+    [
+        (lambda: calls.txn([True], [], []), "compare takes conditions .* not bool"),
+        (lambda: calls.txn([Version("k")], [], []), "not Version"),
+        (lambda: calls.txn(Version("k") == 0, [], []), "compare must be a list"),
+        (lambda: calls.txn([], Put("k", "v"), []), "success must be a list"),
+        (lambda: calls.txn([], [], [None]), "take Put, Get, Delete and Txn .* not NoneType"),
+        (lambda: calls.txn([], [Get("k", sort_by="size")], []), "sort_by must be one of .*'mod'"),
+        (lambda: calls.txn([], [Get("k", limit="5")], []), "limit must be an int, not str"),
+        (lambda: put_request(Put("k", "v", lease=True)), "lease ID must be an int, not bool"),
+        (lambda: calls.revoke(1.0), "lease ID must be an int, not float"),
+        (lambda: calls.grant(0.5, lease_id=0), "TTL in seconds must be an int"),
+        (lambda: Version("k") == "1", "operand of Version must be an int"),
+        (lambda: LeaseOf("k") != "abc", "lease ID must be an int"),
+        (lambda: Value("k") >= "a", "swap the two branches"),
+    ],
+)
+def test_a_wrong_argument_is_named(use: Callable[[], object], message: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=message):
+        use()
+
+
+def test_a_call_needs_a_leader_unless_it_reads_local_state() -> None:
+    local = [
+        calls.status(),
+        calls.member_list(linearizable=False),
+        calls.get("k", revision=0, serializable=True),
+    ]
+    others = [
+        calls.keep_alive(1),
+        calls.get("k", revision=0, serializable=False),
+        calls.txn([Version("k") == 0], [Put("k", "v")], []),
+    ]
+    assert [call.needs_leader for call in local + others] == [False] * 3 + [True] * 3
 
 
 def test_a_lease_ttl_counts_from_when_the_renewal_was_sent() -> None:

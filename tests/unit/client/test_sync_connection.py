@@ -1,0 +1,79 @@
+"""How the blocking client's connection reports calls that were never sent."""
+
+import contextlib
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from kvstore.base.clock import SystemClock
+from kvstore.client import (
+    Client,
+    ClientClosed,
+    ConnectionFailed,
+    OutcomeUnknown,
+    Timing,
+    Unavailable,
+    calls,
+)
+from kvstore.client.sync_connection import Connection
+from kvstore.wire.http2 import frames
+
+
+def connection(port: int) -> Connection:
+    return Connection(
+        [f"127.0.0.1:{port}"],
+        tls=None,
+        credentials=None,
+        timing=Timing(connect_timeout_s=0.1),
+        clock=SystemClock(),
+    )
+
+
+@pytest.mark.parametrize("call", [calls.status(), calls.put("k", "v", lease=0, previous=False)])
+def test_a_refused_connection_is_reported_with_its_cause(call: calls.Call) -> None:
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        port = unused.getsockname()[1]
+        with pytest.raises(Unavailable, match=f"127.0.0.1:{port}: connect: connection refused"):
+            connection(port).exchange(call, 0.1)
+
+
+def test_a_write_is_not_sent_before_the_servers_settings() -> None:
+    """So a disconnect before then is `Unavailable`, not `OutcomeUnknown`."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+
+        def hang_up() -> None:
+            with contextlib.suppress(OSError):  # raised at the end of the test
+                while True:
+                    server.accept()[0].close()
+
+        thread = threading.Thread(target=hang_up)
+        thread.start()
+        put = calls.put("k", "v", lease=0, previous=False)
+        with pytest.raises(Unavailable):
+            connection(server.getsockname()[1]).exchange(put, 0.2)
+        server.shutdown(socket.SHUT_RDWR)
+        thread.join()
+
+
+def test_a_server_that_accepts_but_never_speaks_has_not_been_sent_the_write() -> None:
+    """The kernel still accepts connections for a frozen process."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        put = calls.put("k", "v", lease=0, previous=False)
+        with pytest.raises(ConnectionFailed, match="i/o timeout"):
+            connection(server.getsockname()[1]).exchange(put, 0.2)
+
+
+def test_a_server_that_falls_silent_fails_the_keepalive() -> None:
+    timing = Timing(timeout_s=200, keepalive_time_s=0.05, keepalive_timeout_s=0.05)
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
+        with Client(f"127.0.0.1:{server.getsockname()[1]}", timing=timing) as client:
+            put = pool.submit(client.put, "k", "v")
+            with server.accept()[0] as accepted:
+                accepted.sendall(frames.settings_frame({}))
+                with pytest.raises(OutcomeUnknown, match="keepalive"):
+                    put.result()
+        with pytest.raises(ClientClosed):
+            client.get("k")
