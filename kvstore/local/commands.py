@@ -1,9 +1,11 @@
 """The subcommands of `kvstore local`, which runs a cluster for development and testing."""
 
 import json
+import re
 import shutil
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -93,6 +95,24 @@ def local() -> None:
     "namespace (namespaces; requires privileges).",
 )
 @click.option(
+    "--cors",
+    "origins",
+    default="",
+    metavar="ORIGINS",
+    callback=lambda _context, _option, text: _origins(text),
+    help="Comma-separated origins whose web pages may use the cluster, such as "
+    "http://localhost:3000 (default: none).",
+)
+@click.option(
+    "--host-whitelist",
+    "hosts",
+    default="",
+    metavar="HOSTS",
+    callback=lambda _context, _option, text: _hosts(text),
+    help="Comma-separated names by which HTTP clients reach the cluster, besides localhost, such "
+    "as host.docker.internal.",
+)
+@click.option(
     "-d", "--detach", is_flag=True, help="Run in the background; exit once the cluster is ready."
 )
 @click.pass_context
@@ -106,6 +126,8 @@ def up(  # noqa: PLR0913  # one per option
     kube: bool,
     nodes: int,
     network: str,
+    origins: tuple[str, ...],
+    hosts: tuple[str, ...],
     detach: bool,
 ) -> None:
     """Start a new cluster, or restart the one in --dir.
@@ -115,6 +137,7 @@ def up(  # noqa: PLR0913  # one per option
     with an empty data directory.
     """
     topology = _wanted(_state(directory), directory, size=size, base_port=base_port, tls=tls)
+    topology = replace(topology, origins=origins, hosts=hosts)
     if nodes and not kube:
         raise click.UsageError("--nodes requires --kube")
     companions = companion.remembered(directory)
@@ -235,6 +258,23 @@ def rm(directory: Path, *, yes: bool) -> None:
     if not any(directory.iterdir()):  # keep the user's own files
         directory.rmdir()
     click.echo(f"removed: {directory}")
+
+
+def _origins(text: str) -> tuple[str, ...]:
+    """Parse --cors into origins as browsers send them, since members compare them exactly."""
+    found = tuple(one.strip().rstrip("/").lower() for one in text.split(",") if one.strip())
+    for origin in found:
+        if not re.fullmatch(r"\*|[a-z][a-z0-9+.-]*://[^/\s]+", origin):
+            raise click.BadParameter(f"{origin!r} is not an origin like http://localhost:3000")
+    return found
+
+
+def _hosts(text: str) -> tuple[str, ...]:
+    found = tuple(one.strip() for one in text.split(",") if one.strip())
+    for host in found:
+        if "/" in host or host.count(":") == 1:
+            raise click.BadParameter(f"{host!r} is not a host name; omit the scheme and the port")
+    return tuple(host.strip("[]") for host in found)
 
 
 def _remove_folder(path: Path) -> None:

@@ -8,7 +8,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from kvstore.client.contexts import local_name
 from kvstore.local.tls_directory import TlsDirectory
+from kvstore.rpc.http.host_whitelist import LOOPBACK_HOSTS
 
 HOST = "127.0.0.1"
 BASE_PORT_DEFAULT = 2379
@@ -67,6 +69,10 @@ class Topology:
     size: int
     is_tls: bool = False
     """Whether peers and clients use mTLS, with the certificates in `tls_directory`."""
+    origins: tuple[str, ...] = ()
+    """The foreign origins whose pages may use the cluster. Not stored: it holds for one `up`."""
+    hosts: tuple[str, ...] = ()
+    """The Host names that are accepted besides those of the loopback interface. Not stored."""
 
     @property
     def tls_directory(self) -> Path:
@@ -116,6 +122,11 @@ class Topology:
             "--initial-cluster-token=kvstore-local",
             f"--auto-compaction-retention={_HISTORY_KEPT}",
             "--enable-ui",
+            f"--ui-cluster-name={local_name(self.directory)}",
+            # Any page that the user visits can send requests to the loopback interface.
+            "--same-origin-only",
+            f"--cors={','.join(self.origins)}",
+            f"--host-whitelist={','.join((*LOOPBACK_HOSTS, *self.hosts))}",
             *(TlsDirectory(self.tls_directory).member_flags() if self.is_tls else ()),
         ]
 

@@ -30,7 +30,7 @@ from kvstore.local.members import (
 from kvstore.local.ports import free_base_port, owner, ports_of, taken_ports
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import LocalState, MemberPlan, Topology
-from kvstore.local.view import LinesView, MemberStatus, TableView, View, try_this
+from kvstore.local.view import LinesView, MemberStatus, TableView, View, page_line, try_this
 
 READY_TIMEOUT_S = 60.0
 EXIT_MEMBERS_ENDED = 1
@@ -121,8 +121,8 @@ def _run(
             write_state(cluster.state(launcher_pid=os.getpid()))  # some members may have rejoined
             for line in add_ons.wait_until_ready():
                 print(line, flush=True)
-            if serving and not cluster.topology.is_tls:  # browsers have no client certificate
-                print(f"page: {serving[0].client_url}/ui/", flush=True)
+            if serving:
+                print(page_line(serving[0], cluster.topology.directory / PROFILE_FILE), flush=True)
             print(f"ready: {','.join(member.client_url for member in serving)}", flush=True)
             if is_detached:
                 write_state(cluster.state(launcher_pid=None))

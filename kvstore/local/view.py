@@ -64,11 +64,22 @@ class TableView:
         self._draw(format_table(titles, rows, [_COLORS.get(one.state, "red") for one in members]))
 
 
+def page_line(member: MemberPlan, profile: Path) -> str:
+    """Return the line that tells how to open the web UI."""
+    if member.tls_directory is None:
+        return f"page: {member.client_url}/ui/"
+    command = f"{PROFILE_VARIABLE}={shlex.quote(str(profile))} {_command('kvstore')} ui"
+    return f"page: browsers have no client certificate, so run: {command}"
+
+
+def _command(name: str) -> str:
+    """Return how to run one of our commands in a shell, even if it is not on PATH."""
+    return name if shutil.which(name) else shlex.quote(str(Path(sys.executable).with_name(name)))
+
+
 def try_this(profile: Path) -> str:
     """Return example commands for a new user, which work from any directory."""
-    kvstorectl = "kvstorectl"
-    if shutil.which(kvstorectl) is None:
-        kvstorectl = shlex.quote(str(Path(sys.executable).with_name(kvstorectl)))
+    kvstorectl = _command("kvstorectl")
     return "\n".join(
         (
             "try this in another terminal:",

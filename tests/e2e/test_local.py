@@ -1,10 +1,12 @@
 """`kvstore local` with real members: a new user's first steps."""
 
+import http.client
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -25,9 +27,9 @@ class Cluster:
         self.base_port = free_base_port(size)
         self.size = size
 
-    def up(self) -> None:
+    def up(self, *options: str) -> None:
         started = self.local(
-            "up", "-n", str(self.size), "--base-port", str(self.base_port), "--detach"
+            "up", "-n", str(self.size), "--base-port", str(self.base_port), "--detach", *options
         )
         assert started.returncode == 0, started.stdout + started.stderr
         assert started.stdout.splitlines()[-1] == "ready: " + ",".join(self.urls)
@@ -68,6 +70,35 @@ def test_a_write_to_one_member_is_read_on_every_other(cluster: Cluster) -> None:
     assert cluster.control(cluster.urls[0], "put", "greeting", "hello") == "OK\n"
     for url in cluster.urls:
         assert cluster.control(url, "get", "greeting") == "greeting\nhello\n"
+
+
+def status(port: int, path: str, **headers: str) -> int:
+    """Send a request as a form or a simple `fetch` would, which needs no CORS preflight."""
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        if path.startswith("/v3/"):
+            connection.request("POST", path, '{"key":"YQ=="}', headers)
+        else:
+            connection.request("GET", path, headers=headers)
+        return connection.getresponse().status
+
+
+def test_foreign_origins_and_hosts_are_refused_unless_they_are_listed(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path / "cluster", size=1)
+    port = cluster.base_port
+    try:
+        cluster.up("--cors", "http://Listed.example/", "--host-whitelist", "listed.example")
+        routes = [(port, "/v3/kv/put"), (port, "/metrics"), (port, "/ui/"), (port + 1, "/members")]
+        for route in routes:
+            assert status(*route, origin="http://other.example") == 403
+            assert status(*route, host=f"other.example:{port}") == 421
+        assert cluster.control(cluster.urls[0], "get", "a") == ""
+        for route in routes:
+            assert status(*route) == 200
+            assert status(*route, host="localhost:9", origin="http://localhost:9") == 200
+            assert status(*route, host="listed.example", origin="http://listed.example") == 200
+            assert status(*route, origin="http://listed.example") == 200
+    finally:
+        cluster.local("stop")
 
 
 def test_a_cluster_that_was_stopped_starts_again_with_its_data(cluster: Cluster) -> None:

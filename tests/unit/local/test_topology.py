@@ -1,10 +1,12 @@
 """A local cluster's topology follows from its options, and round-trips through the state file."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from kvstore.local.topology import LocalState, Topology, UnknownState
+from kvstore.local.view import page_line
 from kvstore.server.config.settings import load
 
 TOPOLOGY = Topology(directory=Path("/d"), base_port=2379, size=3)
@@ -30,6 +32,22 @@ def test_the_flags_form_a_valid_configuration() -> None:
         assert config.notes == ()
         assert config.data_dir == member.data_dir
         assert list(config.cluster.initial_members) == ["m1", "m2", "m3"]
+
+
+def test_a_cluster_that_an_older_release_created_refuses_foreign_pages() -> None:
+    stored = '{"format": 1, "base_port": 2379, "size": 1, "member_pids": {}, "launcher_pid": null}'
+    topology = LocalState.from_json(stored, Path("/shop/.kvstore/local")).topology
+    listen = load(topology.flags(topology.members[0]), {}).listen
+    assert (listen.is_same_origin_only, listen.cors) == (True, ())
+    assert listen.host_whitelist == ("localhost", "127.0.0.1", "::1")
+    assert listen.ui_cluster_name == "local-shop"
+
+
+def test_with_tls_the_page_is_reached_through_kvstore_ui() -> None:
+    member = replace(TOPOLOGY, is_tls=True).members[0]
+    line = page_line(member, Path("/my dir/profile.json"))
+    assert "KVSTORECTL_PROFILE='/my dir/profile.json' " in line
+    assert line.endswith("kvstore ui")
 
 
 def test_the_state_is_read_back_as_it_was_written() -> None:
