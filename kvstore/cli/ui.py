@@ -9,10 +9,11 @@ from functools import partial
 
 import click
 
-from kvstore.client.settings import Settings
+from kvstore.client.settings import Settings, Sources
 from kvstore.ctl.connecting import connection_options
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.settings import settings_from
+from kvstore.rpc.http.host_whitelist import LOOPBACK_HOSTS
 
 _HOST = "127.0.0.1"
 _PORT = 8379
@@ -30,14 +31,21 @@ _FLAGS = ("endpoints", "cacert", "cert", "key")
 @click.option(
     "--port", default=_PORT, show_default=True, help="Port to listen on; 0 picks a free one."
 )
-def ui(port: int, **flags: str | None) -> None:
+@click.option(
+    "--host-whitelist",
+    default="",
+    metavar="HOSTS",
+    help="Comma-separated names by which browsers reach this port, besides localhost.",
+)
+def ui(port: int, host_whitelist: str, **flags: str | None) -> None:
     """Serve the web UI for a kvstore or etcd cluster.
 
     Listens on 127.0.0.1 only, and proxies the UI's requests to the cluster. If authentication is
     enabled, the UI prompts for a user name and password. Press Ctrl-C to stop.
     """
+    given = {name: text for name, text in flags.items() if text}
     try:
-        settings = settings_from({name: text for name, text in flags.items() if text})
+        settings = settings_from(given)
         tls = settings.tls_context()
     except Stop as stop:
         raise click.ClickException(stop.message) from stop
@@ -48,10 +56,23 @@ def ui(port: int, **flags: str | None) -> None:
     except OSError as problem:
         reason = f"cannot listen on port {port}: {problem.strerror}; use --port 0 for a free port"
         raise click.ClickException(reason) from problem
-    asyncio.run(_serve(settings, tls, listening))
+    hosts = [*LOOPBACK_HOSTS, *filter(None, host_whitelist.split(","))]
+    asyncio.run(_serve(settings, tls, listening, name=_cluster_name(Sources(given)), hosts=hosts))
 
 
-async def _serve(settings: Settings, tls: ssl.SSLContext, listening: socket.socket) -> None:
+def _cluster_name(sources: Sources) -> str:
+    """Return the name of the context that chose the cluster; empty if none did."""
+    return sources.profile.context if sources.profile and sources.address.is_from_profile else ""
+
+
+async def _serve(
+    settings: Settings,
+    tls: ssl.SSLContext,
+    listening: socket.socket,
+    *,
+    name: str,
+    hosts: list[str],
+) -> None:
     from kvstore.base.clock import SystemClock
     from kvstore.base.limits import Limits
     from kvstore.client.endpoints import Endpoint
@@ -63,14 +84,14 @@ async def _serve(settings: Settings, tls: ssl.SSLContext, listening: socket.sock
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, ended.set)
     try:
-        endpoints = [Endpoint.parse(name, tls=settings.is_tls) for name in settings.endpoints]
+        endpoints = [Endpoint.parse(one, tls=settings.is_tls) for one in settings.endpoints]
     except ValueError as error:
         raise click.ClickException(f"{error}; it should be HOST:PORT") from error
     listening.settimeout(0)
     port = listening.getsockname()[1]
     with contextlib.suppress(asyncio.CancelledError):
         async with asyncio.TaskGroup() as tasks:
-            site = Site(Relay(endpoints, tls, tasks), hosts=(_HOST, "localhost"))
+            site = Site(Relay(endpoints, tls, tasks, name), hosts)
             limits = Limits(request_bytes_max=_VALUE_BYTES_MAX)
             listener = Listener({}, site, limits=limits, clock=SystemClock())
             await listener.listen([listening])

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import urllib.request
 from collections.abc import Iterator
 from urllib.parse import quote
@@ -21,6 +22,7 @@ pytestmark = [
 ]
 
 SCRIPT = "<img src=x onerror=alert(1)><script>alert(2)</script>"
+WRITES = re.compile("Edit|Delete|Save")
 MANY = 1_000_000 if FULL else 30_000
 LARGE_BYTES = 10 * 1024 * 1024
 KUBERNETES_OBJECT = (
@@ -37,6 +39,7 @@ USERS: list[tuple[str, dict[str, object]]] = [
     ("user/add", {"name": "ann", "password": "annpw"}),
     ("role/add", {"name": "app"}),
     ("role/grant", {"name": "app", "perm": APP}),
+    ("role/grant", {"name": "app", "perm": {"permType": "READ", "key": "bW90ZA=="}}),  # motd
     ("user/grant", {"user": "ann", "role": "app"}),
     ("enable", {}),
 ]
@@ -112,13 +115,15 @@ def test_markup_stays_text_in_every_view(visit: Visit, store: Client) -> None:
     visit.sees(SCRIPT, at=".change")
     with store.lease(60) as lease:
         store.put(f"{key}/{lease.lease_id:x}", "", lease=lease.lease_id)
-        visit.page.get_by_role("link", name="Cluster").click()
+        visit.page.get_by_role("link", name="Cluster", exact=True).click()
         visit.sees(key, at="table")
     visit.page.get_by_role("link", name="Live").click()
     visit.sees("Waiting for the next change")
     store.put(key, SCRIPT)
     visit.sees(SCRIPT, at=".feed")
     visit.page.get_by_role("link", name="Keys").click()
+    visit.page.get_by_label("Search keys").fill("<script>")
+    visit.sees(key, at=".results")
     assert visit.page.locator("img:not([src='icon.svg'])").count() == 0
 
 
@@ -142,6 +147,73 @@ def test_a_conflicting_edit_shows_the_other_writers_value(visit: Visit, store: C
     visit.page.get_by_role("button", name="Overwrite").click()
     visit.sees("mine", at=".key pre")
     assert store.get("greeting").value == b"mine"
+
+
+@pytest.mark.parametrize("value", ["a=1\r\nb=2\r\n", "\ufeffمی\u200cشد 👩\u200d💻\n"])
+def test_text_is_copied_and_edited_as_it_is_stored(visit: Visit, store: Client, value: str) -> None:
+    store.put("app/100% text?", value)
+    visit.page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    visit.page.goto(f"{visit.url}#/keys/app/100% text?")
+    visit.page.get_by_role("button", name="Copy value").click()
+    visit.sees("Value copied.")
+    assert visit.page.evaluate("navigator.clipboard.readText()") == value
+    visit.page.get_by_role("button", name="Edit").click()
+    visit.page.keyboard.type("c=3")
+    visit.page.get_by_role("button", name="Save").click()
+    visit.sees("c=3", at=".key pre")
+    assert store.get("app/100% text?").value.decode() == f"{value}c=3"
+
+
+def test_syntax_is_colored_and_stays_text(visit: Visit, store: Client) -> None:
+    store.put("json", json.dumps({"html": SCRIPT}))
+    store.put("yaml", f"html: {SCRIPT}\nsize: 3\n")
+    for key in ("json", "yaml"):
+        visit.row(key)
+        visit.sees(SCRIPT, at=f"[data-format={key}] .syntax-string")
+        visit.sees("html", at=".syntax-name")
+    assert visit.page.locator("img:not([src='icon.svg'])").count() == 0
+
+
+def test_a_key_is_written_with_a_ttl_a_lease_or_neither(visit: Visit, store: Client) -> None:
+    page = visit.page
+
+    def save(expires: str, fields: dict[str, str]) -> int:
+        version = store.get("k").version
+        page.get_by_role("button", name="Edit").click()
+        page.get_by_label("Expires").select_option(label=expires)
+        for label, text in fields.items():
+            page.get_by_label(label).fill(text)
+        page.get_by_role("button", name="Save").click()
+        visit.sees(str(version + 1), at=".facts div:has-text('Version')")
+        return store.get("k").lease
+
+    store.put("k", "v")
+    visit.row("k")
+    granted = save("after a TTL", {"TTL": "600"})
+    visit.sees("TTL 10 min")
+    assert save("with its current lease", {}) == granted != 0
+    with store.lease(60) as lease:
+        assert (
+            save("with a lease that exists", {"Lease ID": f"{lease.lease_id:x}"}) == lease.lease_id
+        )
+        assert save("never", {}) == 0
+
+
+def test_a_folder_is_deleted_only_as_it_was_counted(visit: Visit, store: Client) -> None:
+    for key in ("old/a", "old/sub/b", "old0", "older/c"):
+        store.put(key, "")
+    visit.row("old/")
+    visit.page.keyboard.press("Delete")
+    visit.sees("This deletes 2 keys")
+    visit.page.keyboard.press("Enter")  # the focus is on Cancel
+    visit.page.get_by_role("button", name="Delete folder").click()
+    visit.sees("This deletes 2 keys")
+    store.put("old/unseen", "")
+    visit.page.get_by_role("button", name="Delete 2 keys").click()
+    visit.sees("Nothing was deleted")
+    visit.page.get_by_role("button", name="Delete 3 keys").click()
+    visit.sees("Deleted 3 keys.")
+    assert [kv.key for kv in store.range(EVERYTHING).kvs] == [b"old0", b"older/c"]
 
 
 def test_a_large_value_is_shown_in_part_and_saved_whole(visit: Visit, store: Client) -> None:
@@ -193,7 +265,7 @@ def test_a_key_is_written_and_deleted_by_keyboard(visit: Visit, store: Client) -
     page.keyboard.press("Control+Enter")
     visit.sees("one", at=".key pre")
     assert store.get("app/new").value == b"one\ntwo"
-    page.get_by_role("button", name="Delete").click()
+    page.get_by_role("button", name="Delete", exact=True).click()
     page.keyboard.press("Enter")
     visit.sees("This key does not exist.")
     assert store.get("app/new") is None
@@ -226,6 +298,13 @@ def test_many_keys_are_loaded_as_they_scroll_into_view(visit: Visit, store: Clie
     visit.page.reload()
     visit.sees(f"{MANY // 3:07}", at=".row.chosen")
     assert max(responses) < 200_000, "a response held more than one page of keys"
+    search = visit.page.get_by_label("Search keys")
+    search.fill("N/0029999")
+    visit.sees("1 match in")
+    search.fill("00")
+    visit.sees("200 matches in the first 200 keys")
+    visit.page.get_by_role("button", name="Continue").click()
+    visit.sees("400 matches in the first 400 keys")
 
 
 def test_a_deleted_folder_is_shown_in_the_past_and_restored(visit: Visit, store: Client) -> None:
@@ -297,7 +376,7 @@ def test_more_changes_than_can_be_read_are_shown_in_part(visit: Visit, store: Cl
 def test_the_cluster_its_locks_and_live_changes_are_shown(visit: Visit, store: Client) -> None:
     with store.lease(60) as lease:
         store.put(f"nightly/{lease.lease_id:x}", "", lease=lease.lease_id)
-        visit.page.get_by_role("link", name="Cluster").click()
+        visit.page.get_by_role("link", name="Cluster", exact=True).click()
         visit.sees("leader", at="table")
         visit.sees("nightly", at="table")
         visit.sees("Puts", at="figure")
@@ -339,6 +418,7 @@ def test_a_user_sees_what_their_roles_allow_and_signs_in_again_when_a_token_is_g
         with Client(cluster.endpoints[0]) as store:
             store.put("app/colour", "blue")
             store.put("secret/colour", "red")
+            store.put("motd", "welcome")
         for path, body in USERS:
             _call(cluster.endpoints[0], path, body)
         context = browser.new_context()
@@ -349,6 +429,15 @@ def test_a_user_sees_what_their_roles_allow_and_signs_in_again_when_a_token_is_g
         visit.row("colour")
         visit.sees("blue", at=".key pre")
         assert visit.page.get_by_text("secret").count() == 0
+        visit.page.get_by_label("Search keys").fill("o")
+        visit.sees("2 matches in 2 keys")
+        visit.page.get_by_role("link", name="motd").click()
+        visit.sees("welcome", at=".key pre")
+        visit.page.keyboard.press("e")
+        assert visit.page.locator(".key").get_by_role("button", name=WRITES).count() == 0
+        visit.sees("read-only")
+        visit.page.get_by_role("link", name="app/colour").click()
+        visit.page.get_by_role("button", name="Edit").wait_for()
         visit.page.get_by_role("link", name="Access").click()
         visit.sees("read and write app/…", at="table")
         visit.page.get_by_role("link", name="Keys").click()

@@ -49,8 +49,9 @@ def visit_by_kvstore_ui(browser: Browser, endpoint: str) -> None:
         found = store.get("app/colour")
         assert found is not None
         assert found.value == b"blue"
-        visit.page.get_by_role("link", name="Cluster").click()
+        visit.page.get_by_role("link", name="Cluster", exact=True).click()
         visit.sees("leader", at="table")
+        visit.sees("up to date", at="table")
         assert visit.errors == []
         assert visit.hosts == {url.split("/")[2]}
         context.close()

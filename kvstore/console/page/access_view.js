@@ -1,6 +1,6 @@
 // The Access view: users, their roles, and each role's permissions.
 
-import { fromBase64, prefixEnd, shownKey } from "./bytes.js";
+import { fromBase64, prefixEnd, shownKey, shownText } from "./bytes.js";
 import { h, table } from "./dom.js";
 
 const PERMISSION_NAMES = { READ: "read", WRITE: "write", READWRITE: "read and write" };
@@ -30,9 +30,9 @@ export class AccessView {
         isOn ? "" : h("p", { class: "message" }, "Authentication is off: any client that can connect has full access. ", h("code", {}, "kvstorectl auth enable"), " enables it."),
         isAll ? "" : h("p", { class: "quiet" }, "Only your own user and roles are shown. Listing all of them requires the root role."),
         h("h1", {}, "Users"),
-        users.length ? table(["User", "Roles"], users.map((name, i) => [name, (userRoles[i].roles ?? []).join(", ") || "none"]), "Users") : h("p", { class: "quiet" }, "There are no users."),
+        users.length ? table(["User", "Roles"], users.map((name, i) => [shownText(name), shownText((userRoles[i].roles ?? []).join(", ")) || "none"]), "Users") : h("p", { class: "quiet" }, "There are no users."),
         h("h1", {}, "Roles"),
-        roles.length ? table(["Role", "Permissions"], roles.map((name, i) => [name, permissionsOf(name, permissions[i].perm ?? [])]), "Roles") : h("p", { class: "quiet" }, "There are no roles."),
+        roles.length ? table(["Role", "Permissions"], roles.map((name, i) => [shownText(name), permissionsOf(name, permissions[i].perm ?? [])]), "Roles") : h("p", { class: "quiet" }, "There are no roles."),
       );
     } catch (error) {
       this.element.replaceChildren(h("p", { class: "message" }, error.message));

@@ -1,13 +1,21 @@
 // A client for the JSON gateway (`/v3/...`) of kvstore and etcd.
 
 import { fromBase64, toBase64 } from "./bytes.js";
+import { Permissions } from "./permissions.js";
 
+const CODE_INVALID_ARGUMENT = 3;
+const CODE_DEADLINE_EXCEEDED = 4;
 const CODE_PERMISSION_DENIED = 7;
+const CODE_RESOURCE_EXHAUSTED = 8;
 const CODE_UNAVAILABLE = 14;
 const CODE_UNAUTHENTICATED = 16;
 const CODE_UNKNOWN = 2;
 const CODES = { 404: 5, 503: CODE_UNAVAILABLE }; // gRPC codes for HTTP errors without a JSON body
 const WHOLE_RANGE = "\0";
+const TIMEOUT_MS = 20_000; // longer than a member waits for a leader, and than a failover of `kvstore ui`
+const POLL_TIMEOUT_MS = 6000; // for the overview, which waits up to 4 s for frozen members
+const SLOWEST_BYTES_PER_MS = 100; // a large request gets more time
+const PERMISSIONS_MS = 10_000;
 
 export class ApiError extends Error {
   constructor(code, message) {
@@ -20,7 +28,12 @@ export class ApiError extends Error {
   }
 
   get isUnavailable() {
-    return this.code === CODE_UNAVAILABLE;
+    return this.code === CODE_UNAVAILABLE || this.code === CODE_DEADLINE_EXCEEDED;
+  }
+
+  /** Whether the request certainly had no effect. */
+  get isRefusal() {
+    return this.isDenied || this.code === CODE_INVALID_ARGUMENT || this.code === CODE_RESOURCE_EXHAUSTED;
   }
 
   get isCompacted() {
@@ -38,6 +51,7 @@ export class ApiError extends Error {
 export class Api {
   #token = "";
   #signingIn = null;
+  #permissions = null;
 
   /** `promptSignIn(reason, signIn)` shows the sign-in form, and resolves once `signIn` succeeds. */
   constructor(promptSignIn) {
@@ -49,78 +63,96 @@ export class Api {
   }
 
   /** Send a unary request. If it needs authentication, prompt the user to sign in and retry. */
-  async call(path, body = {}, { signal, endpoint } = {}) {
+  call(path, body = {}, { signal } = {}) {
+    return this.#call(`/v3/${path}`, body, signal, TIMEOUT_MS);
+  }
+
+  /** Fetch the cluster's name and every member's status. */
+  overview() {
+    return this.#call("/cluster/overview", {}, undefined, POLL_TIMEOUT_MS);
+  }
+
+  async #call(path, body, signal, timeoutMs) {
     for (;;) {
       const token = this.#token;
       try {
-        const response = await this.#send(path, JSON.stringify(body), signal, endpoint);
-        const result = await response.json();
+        const result = await this.#fetchJson(path, JSON.stringify(body), signal, timeoutMs);
         if (result.header?.revision) this.onRevision(Number(result.header.revision));
         return result;
       } catch (error) {
-        if (!(error instanceof ApiError) || !error.needsUser) throw error;
+        if (!error.needsUser) throw error;
         await this.#signInAgain(token, error.message);
       }
     }
   }
 
+  async #fetchJson(path, body, signal, timeoutMs) {
+    let text = "";
+    for await (const piece of this.#exchange(path, body, signal, { timeoutMs })) text += piece;
+    return JSON.parse(text);
+  }
+
   /** Send all `requests` on a stream, and yield its responses until `signal` aborts it. */
   async *stream(path, requests, signal) {
     const token = this.#token;
-    let response;
+    const body = requests.map((one) => JSON.stringify(one)).join("\n");
+    let pieces = [];
+    let hasBegun = false;
     try {
-      response = await this.#send(path, requests.map((one) => JSON.stringify(one)).join("\n"), signal);
+      for await (const piece of this.#exchange(`/v3/${path}`, body, signal, { timeoutMs: TIMEOUT_MS, isStream: true })) {
+        hasBegun = true;
+        const lines = piece.split("\n");
+        for (const [i, line] of lines.entries()) {
+          pieces.push(line);
+          if (i === lines.length - 1) break;
+          const text = pieces.join("");
+          pieces = [];
+          if (!text.trim()) continue;
+          const message = JSON.parse(text);
+          if (message.error) throw new ApiError(message.error.code ?? message.error.grpc_code, message.error.message);
+          yield message.result;
+        }
+      }
     } catch (error) {
-      if (!error.needsUser) throw error;
+      if (hasBegun || !error.needsUser) throw error;
       await this.#signInAgain(token, error.message);
       yield* this.stream(path, requests, signal);
-      return;
-    }
-    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    let pieces = [];
-    for (;;) {
-      const { done, value } = await reader.read().catch((error) => {
-        throw signal.aborted ? error : this.#lost();
-      });
-      if (done) return;
-      const lines = value.split("\n");
-      for (const [i, line] of lines.entries()) {
-        pieces.push(line);
-        if (i === lines.length - 1) break;
-        const text = pieces.join("");
-        pieces = [];
-        if (!text.trim()) continue;
-        const message = JSON.parse(text);
-        if (message.error) throw new ApiError(message.error.code ?? message.error.grpc_code, message.error.message);
-        yield message.result;
-      }
     }
   }
 
-  async #send(path, body, signal, endpoint = null) {
+  /**
+   * Send a request, and yield the text of its response as it arrives.
+   *
+   * It fails after `timeoutMs` without progress, except that a stream may be idle once it has begun.
+   */
+  async *#exchange(path, body, signal, { timeoutMs, isStream = false }) {
     const headers = { "content-type": "application/json" };
-    if (endpoint !== null) headers["kvstore-endpoint"] = String(endpoint);
     if (this.#token) headers.authorization = this.#token;
-    let response;
-    try {
-      response = await fetch(`/v3/${path}`, { method: "POST", headers, body, signal });
-    } catch (error) {
+    const stopping = new AbortController();
+    const stop = () => stopping.abort();
+    signal?.throwIfAborted();
+    signal?.addEventListener("abort", stop);
+    let timer = setTimeout(stop, timeoutMs + body.length / SLOWEST_BYTES_PER_MS);
+    const failed = (error) => {
       throw signal?.aborted ? error : this.#lost();
-    }
-    if (response.ok) {
-      this.onReach(true);
-      return response;
-    }
-    const text = await response.text();
-    let problem = { code: CODES[response.status] ?? CODE_UNKNOWN, message: text || response.statusText };
+    };
     try {
-      const found = JSON.parse(text);
-      problem = found.error?.code ? found.error : found;
-    } catch {
-      // Not JSON: use the body as the message.
+      const response = await fetch(path, { method: "POST", headers, body, signal: stopping.signal }).catch(failed);
+      this.onReach(true);
+      if (!response.ok) throw errorOf(response, await response.text().catch(failed));
+      const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+      for (;;) {
+        const { done, value } = await reader.read().catch(failed);
+        if (done) return;
+        clearTimeout(timer);
+        if (!isStream) timer = setTimeout(stop, timeoutMs);
+        yield value;
+      }
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", stop);
+      stop();
     }
-    if (endpoint === null) this.onReach(problem.code !== CODE_UNAVAILABLE);
-    throw new ApiError(problem.code, problem.message ?? text);
   }
 
   #lost() {
@@ -140,22 +172,33 @@ export class Api {
   async signIn(name, password) {
     const body = JSON.stringify({ name, password });
     this.#token = "";
-    const response = await (await this.#send("auth/authenticate", body)).json();
+    const response = await this.#fetchJson("/v3/auth/authenticate", body, undefined, TIMEOUT_MS);
     this.#token = response.token;
     this.user = name;
     this.onUser(name);
   }
 
-  /** List the endpoints behind `kvstore ui`. A member that serves the UI has only itself. */
-  async endpoints() {
-    const response = await fetch("/endpoints").catch(() => null);
-    return response?.ok ? response.json() : [""];
+  /** Return what the user may do. If that cannot be found out, leave the refusals to the server. */
+  permissions() {
+    if (!this.user) return Promise.resolve(new Permissions(null));
+    if (this.#permissions?.token !== this.#token || Date.now() > this.#permissions.until) {
+      const loading = this.#grants().then((grants) => new Permissions(grants), () => new Permissions(null));
+      this.#permissions = { loading, token: this.#token, until: Date.now() + PERMISSIONS_MS };
+    }
+    return this.#permissions.loading;
   }
 
-  /** Fetch the member's metrics as text; null if this port does not serve them. */
+  async #grants() {
+    const { roles = [] } = await this.call("auth/user/get", { name: this.user });
+    if (roles.includes("root")) return null;
+    const responses = await Promise.all(roles.map((role) => this.call("auth/role/get", { role })));
+    return responses.flatMap((response) => response.perm ?? []);
+  }
+
+  /** Fetch one member's metrics as text; null if they are not available. */
   async metrics() {
-    const response = await fetch("/metrics").catch(() => null);
-    return response?.ok ? response.text() : null;
+    const response = await fetch("/metrics", { signal: AbortSignal.timeout(POLL_TIMEOUT_MS) }).catch(() => null);
+    return response?.ok ? response.text().catch(() => null) : null;
   }
 
   // --- keys
@@ -201,6 +244,17 @@ export class Api {
     }
     return 1;
   }
+}
+
+function errorOf(response, text) {
+  let problem = { code: CODES[response.status] ?? CODE_UNKNOWN, message: text || response.statusText };
+  try {
+    const found = JSON.parse(text);
+    problem = found.error?.code ? found.error : found;
+  } catch {
+    // Not JSON: use the body as the message.
+  }
+  return new ApiError(problem.code, problem.message ?? text);
 }
 
 /** Return the request fields for [from, end). A null `end` means the end of the keyspace. */

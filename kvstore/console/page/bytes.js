@@ -4,8 +4,14 @@
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
 
-// Control, invisible and bidirectional formatting characters.
-const HIDDEN = /[\u0000-\u001f\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/u;
+// Control, invisible and bidirectional formatting characters. The joiners ZWNJ and ZWJ are not among
+// them: Persian, Indic scripts and emoji need them.
+const CONTROLS = String.raw`\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u00ad\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufff9-\ufffb`;
+// A byte order mark may begin a text.
+const HIDDEN_IN_TEXT = new RegExp(String.raw`[${CONTROLS}]|(?<!^)\ufeff`, "gu");
+// After ASCII or another joiner, a joiner could only make two keys look the same.
+const HIDDEN_IN_KEY = new RegExp(String.raw`[${CONTROLS}\t\n\r\ufeff]|(?<![^\0-\x7f\u200c\u200d])[\u200c\u200d]`, "gu");
+const PLAIN_KEY = /^[\x20-\x5b\x5d-\x7e]*$/;
 
 export const fromBase64 = (text) => atob(text ?? "");
 export const toBase64 = (bytes) => btoa(bytes);
@@ -37,40 +43,28 @@ export function decode(bytes) {
 }
 
 /** Whether text can be shown and edited without escaping. */
-export const isPrintable = (text) => !HIDDEN.test(text.replace(/[\n\r\t]/g, ""));
+export const isPrintable = (text) => text.search(HIDDEN_IN_TEXT) < 0;
+
+/** Make text safe to show, by escaping control and direction characters as \uNNNN. */
+export const shownText = (text) => text.replace(HIDDEN_IN_TEXT, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** Format a key on one line, escaping unprintable bytes as \xNN. The inverse of `readKey`. */
 export function shownKey(bytes) {
-  const text = decode(bytes);
-  if (text !== null && !HIDDEN.test(text) && !text.includes("\\")) return text;
+  if (PLAIN_KEY.test(bytes)) return bytes;
   let shown = "";
-  let i = 0;
-  while (i < bytes.length) {
+  for (let i = 0; i < bytes.length; ) {
     const length = lengthOfCharacter(bytes.charCodeAt(i));
-    const character = decode(bytes.slice(i, i + length));
-    if (character === null) {
-      shown += hexEscape(bytes.charCodeAt(i));
-      i += 1;
-      continue;
-    }
-    if (character === "\\") shown += "\\\\";
-    else if (HIDDEN.test(character)) shown += [...encode(character)].map((one) => hexEscape(one.charCodeAt(0))).join("");
-    else shown += character;
-    i += length;
+    const character = length === 1 && bytes[i] < "\x80" ? bytes[i] : decode(bytes.slice(i, i + length));
+    shown += character === "\\" ? "\\\\" : (character ?? hexEscape(bytes[i]));
+    i += character === null ? 1 : length;
   }
-  return shown;
+  return shown.replace(HIDDEN_IN_KEY, (one) => [...encode(one)].map(hexEscape).join(""));
 }
 
 /** Parse a key typed by the user, with \xNN for a byte and \\ for a backslash. */
-export function readKey(text) {
-  const parts = text.split(/(\\x[0-9a-fA-F]{2}|\\\\)/);
-  return parts
-    .map((part, i) => {
-      if (i % 2 === 0) return encode(part);
-      return part === "\\\\" ? "\\" : String.fromCharCode(parseInt(part.slice(2), 16));
-    })
-    .join("");
-}
+export const readKey = (text) => unescapeKey(encode(text));
+
+export const unescapeKey = (bytes) => bytes.replace(/\\(?:x([0-9a-fA-F]{2})|\\)/g, (_, hex) => (hex ? String.fromCharCode(parseInt(hex, 16)) : "\\"));
 
 /** Return the exclusive end of the range of `prefix`; null for the end of the keyspace. */
 export function prefixEnd(prefix) {
@@ -90,4 +84,4 @@ function lengthOfCharacter(firstByte) {
   return firstByte >= 0xc0 ? 2 : 1;
 }
 
-const hexEscape = (byte) => `\\x${byte.toString(16).padStart(2, "0")}`;
+const hexEscape = (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;

@@ -1,7 +1,8 @@
 // The Cluster view: members, disk usage, alarms, request rates, leases and locks.
 
-import { fromBase64, prefixEnd, shownKey } from "./bytes.js";
-import { h, number, size, table } from "./dom.js";
+import { addressOf } from "./address.js";
+import { fromBase64, prefixEnd, shownKey, shownText } from "./bytes.js";
+import { counted, duration, h, number, size, table } from "./dom.js";
 import { lockQueue, lockNames } from "./locks.js";
 import { CHARTS, between, sparkline, readMetrics, shownValue } from "./metrics.js";
 
@@ -9,92 +10,63 @@ const EVERY_MS = 2000;
 const SAMPLES = 60;
 const LEASES_MAX = 100;
 const CONCURRENCY = 4;
+const STARTED = "process_start_time_seconds";
 
 export class ClusterView {
   #api;
+  #monitor;
   #timer = 0;
   #samples = CHARTS.map(() => []);
   #last = null;
-  #endpoints = null;
   #isLoading = false;
-  #alarms = { known: [], isLoading: false };
 
-  constructor(api) {
+  constructor(api, monitor) {
     this.#api = api;
+    this.#monitor = monitor;
     this.members = h("section", {});
     this.rates = h("section", { class: "charts" });
     this.leases = h("section", {});
     this.element = h("div", { class: "page" }, this.members, this.rates, this.leases);
+    monitor.listen(() => this.#drawMembers());
+    this.#drawMembers();
   }
 
   show() {
     this.hide();
+    this.#monitor.isWatched = true;
     this.#tick();
     this.#showLeases();
   }
 
   hide() {
+    this.#monitor.isWatched = false;
     clearTimeout(this.#timer);
-    this.#timer = 0;
   }
 
   async #tick() {
-    const timer = (this.#timer = setTimeout(() => this.#tick(), EVERY_MS));
+    this.#timer = setTimeout(() => this.#tick(), EVERY_MS);
     if (document.visibilityState !== "visible" || this.#isLoading) return;
     this.#isLoading = true;
-    try {
-      await Promise.all([this.#showMembers(), this.#showRates()]);
-    } catch (error) {
-      if (timer === this.#timer) this.members.replaceChildren(h("p", { class: "message" }, error.message));
-    } finally {
-      this.#isLoading = false;
-    }
+    await this.#showRates().finally(() => (this.#isLoading = false));
   }
 
   // --- members
 
-  async #showMembers() {
-    this.#endpoints ??= await this.#api.endpoints();
-    this.#loadAlarms();
-    const [{ members }, ...responses] = await Promise.all([
-      this.#api.call("cluster/member/list"),
-      ...this.#endpoints.map((_, i) => this.#api.call("maintenance/status", {}, { endpoint: i }).catch(() => null)),
-    ]);
-    const known = new Map(responses.filter(Boolean).map((status) => [status.header.member_id, status]));
-    const newest = Math.max(...[...known.values()].map((status) => Number(status.raftIndex ?? 0)));
-    const leader = [...known.values()].find((status) => status.leader)?.leader;
-    const rows = members.map((member) => this.#member(member, known.get(member.ID), { leader, newest }));
+  #drawMembers() {
+    const { health, problem } = this.#monitor;
+    const focused = this.members.contains(document.activeElement) && document.activeElement.href;
+    const warnings = [
+      health?.isLeaderless && "There is no leader: writes fail until a quorum of members is connected again.",
+      ...(health?.alarms ?? []).map(({ id, type }) => `Alarm ${type} at ${nameOf(health.members, id)}: ${ALARMS[type] ?? ""}`),
+    ];
+    this.members.classList.toggle("stale", Boolean(problem));
     this.members.replaceChildren(
       h("h1", {}, "Members"),
-      ...this.#alarms.known.map((alarm) => h("p", { class: "message bad" }, `Alarm ${alarm.alarm} at ${nameOf(members, alarm.memberID)}: ${ALARMS[alarm.alarm] ?? ""}`)),
-      !leader && known.size > 0 ? h("p", { class: "message bad" }, "There is no leader: writes fail until a quorum of members is connected again.") : "",
-      table(["Member", "Role", "Version", "Lag", "Data", "Address"], rows, "Members"),
-      known.size < members.length && this.#endpoints.length === 1 ? h("p", { class: "quiet" }, "This UI shows only its own member's status. Open another member's address to see that one.") : "",
+      problem ? h("p", { class: "message" }, health ? `This is the last known state. ${problem}` : problem) : "",
+      ...warnings.filter(Boolean).map((text) => h("p", { class: "message bad" }, text)),
+      health ? table(["Member", "Health", "Role", "Replication", "Data", "Version", "Address"], health.members.map((member) => memberRow(member, Boolean(problem))), "Members") : problem ? "" : h("p", { class: "quiet" }, "Loading …"),
     );
-  }
-
-  /** Runs in the background, because this request blocks while there is no leader. */
-  async #loadAlarms() {
-    if (this.#alarms.isLoading) return;
-    this.#alarms.isLoading = true;
-    const response = await this.#api.call("maintenance/alarm", { action: "GET" }).catch(() => ({}));
-    this.#alarms = { known: response.alarms ?? [], isLoading: false };
-  }
-
-  #member(member, status, { leader, newest }) {
-    const address = member.clientURLs?.[0] ?? "";
-    const isLearner = member.isLearner;
-    const role = member.ID === leader ? h("span", { class: "badge new" }, "leader") : isLearner ? "learner" : "follower";
-    if (!status) {
-      const link = /^https?:/.test(address) ? h("a", { href: `${address}/ui/#/cluster`, rel: "noreferrer" }, address) : address;
-      const isUnavailable = this.#endpoints.length > 1;
-      return [member.name || "(not started)", isUnavailable ? h("span", { class: "badge deleted" }, "unreachable") : role, "", "", "", link];
-    }
-    const behind = newest - Number(status.raftAppliedIndex ?? 0);
-    const [used, all] = [Number(status.dbSizeInUse ?? 0), Number(status.dbSize ?? 0)];
-    const quota = Number(status.dbSizeQuota ?? 0);
-    const space = h("span", { title: `${size(all)} on disk` }, quota ? h("meter", { min: 0, max: quota, high: quota * 0.8, value: all }) : "", ` ${size(used)}${quota ? ` of ${size(quota)}` : ""}`);
-    return [member.name, role, status.version, behind > 0 ? `${number(behind)} entries` : "none", space, address];
+    if (focused) [...this.members.querySelectorAll("a")].find(({ href }) => href === focused)?.focus();
   }
 
   // --- rates
@@ -103,7 +75,8 @@ export class ClusterView {
     const text = await this.#api.metrics();
     if (text === null) return;
     const [now, found] = [performance.now(), readMetrics(text)];
-    if (this.#last) {
+    // Counters cannot be compared across a restart, or a failover to another member.
+    if (this.#last && this.#last.found.get(STARTED) === found.get(STARTED)) {
       const seconds = (now - this.#last.now) / 1000;
       this.rates.replaceChildren(
         ...CHARTS.map((chart, i) => {
@@ -130,7 +103,7 @@ export class ClusterView {
       const names = lockNames(seen.filter(Boolean));
       const locks = await Promise.all(names.map(async (name) => [name, lockQueue(name, (await this.#api.keys(`${name}/`, prefixEnd(`${name}/`), { limit: LEASES_MAX })).keys)]));
       this.leases.replaceChildren(
-        h("header", { class: "key-head" }, h("h1", {}, "Locks and elections"), h("button", { class: "quiet", onclick: () => this.#showLeases() }, "Refresh")),
+        h("header", { class: "key-head" }, h("h1", {}, "Locks and elections"), h("button", { onclick: () => this.#showLeases() }, "Refresh")),
         locks.length === 0 ? h("p", { class: "quiet" }, "No locks are held.") : table(["Name", "Held by", "Waiting"], locks.map(([name, keys]) => [linkTo(name, shownKey(name)), claims(keys.slice(0, 1), name), claims(keys.slice(1), name)]), "Locks"),
         h("h1", {}, "Leases"),
         leases.length === 0 ? h("p", { class: "quiet" }, "There are no leases.") : table(["Lease", "Expires in", "Keys"], seen.filter(Boolean).map(leaseRow), "Leases"),
@@ -154,9 +127,22 @@ const ALARMS = {
   CORRUPT: "its data differs from that of the other members.",
 };
 
+/** While this page's server is away, addresses are links to the other members' pages. */
+function memberRow({ name, state, isHealthy, problem, role, behind, status, clientURLs }, isStale) {
+  const level = isStale ? "" : isHealthy ? "good" : state === "unreachable" ? "bad" : "warn";
+  const health = h("div", {}, h("span", { class: `state ${level}` }, state), problem && h("div", { class: "quiet reason" }, shownText(problem)));
+  const url = shownText(clientURLs?.[0] ?? "");
+  const address = isStale && /^https?:/.test(url) ? h("a", { href: `${url}/ui/#/cluster`, rel: "noreferrer" }, url) : url;
+  const shownRole = !isHealthy && role !== "learner" ? "" : role === "leader" ? h("span", { class: "badge new" }, role) : role;
+  if (!status) return [name, health, shownRole, "", "", "", address];
+  const [used, all, quota] = [status.dbSizeInUse, status.dbSize, status.dbSizeQuota].map((bytes) => Number(bytes ?? 0));
+  const space = h("span", { title: `${size(all)} on disk` }, quota > 0 && h("meter", { min: 0, max: quota, high: quota * 0.8, value: all }), ` ${size(used)}${quota ? ` of ${size(quota)}` : ""}`);
+  return [name, health, shownRole, behind ? `${counted(behind, "entry", "entries")} behind` : isHealthy ? "up to date" : "", space, status.version, address];
+}
+
 const nameOf = (members, id) => members.find(({ ID }) => ID === id)?.name ?? id;
 
-const linkTo = (key, text) => h("a", { class: "mono", href: `#/keys/${encodeURIComponent(shownKey(key))}` }, text);
+const linkTo = (key, text) => h("a", { class: "mono", href: addressOf({ key }) }, text);
 
 /** Render the holder or the waiters of a lock, in queue order. */
 const claims = (keys, name) => (keys.length ? listOf(keys.map(({ key }) => linkTo(key, shownKey(key.slice(name.length + 1))))) : "none");
@@ -168,5 +154,5 @@ function listOf(links) {
 }
 
 function leaseRow({ id, left, granted, keys }) {
-  return [h("span", { class: "mono" }, BigInt(id).toString(16)), `${number(left)} s of ${number(granted)} s`, listOf(keys.map((key) => linkTo(key, shownKey(key))))];
+  return [h("span", { class: "mono" }, BigInt(id).toString(16)), `${duration(left)} of ${duration(granted)}`, listOf(keys.map((key) => linkTo(key, shownKey(key))))];
 }

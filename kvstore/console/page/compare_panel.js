@@ -45,7 +45,7 @@ export class ComparePanel {
     this.list = h("ol", { class: "entries" });
     this.plan = h("div", {});
     this.place.replaceChildren(
-      h("header", { class: "key-head" }, h("button", { class: "quiet", "aria-label": "Back", onclick: () => this.callbacks.closed() }, "‹"), h("h1", {}, "What changed")),
+      h("header", { class: "key-head" }, h("button", { "aria-label": "Back", onclick: () => this.callbacks.closed() }, "‹"), h("h1", {}, "What changed")),
       this.form,
       this.status,
       this.plan,
@@ -83,20 +83,22 @@ export class ComparePanel {
         this.#found.push(one);
         this.list.append(this.#drawn(one, Number(older), asOf));
       }
-      this.#summarize({ older: Number(older), isNow: !newer, hasMore });
+      const permissions = await this.#api.permissions();
+      if (run !== this.#run) return;
+      this.#summarize({ older: Number(older), mayRestore: !newer && this.#found.every(({ key }) => permissions.mayWrite(key)), hasMore });
     } catch (error) {
       if (run !== this.#run) return;
       this.status.textContent = error.isCompacted ? `Revision ${older} has been compacted. The oldest available revision is ${this.callbacks.oldest()}.` : error.isDenied ? "You do not have permission to read all of these keys." : error.message;
     }
   }
 
-  #summarize({ older, isNow, hasMore }) {
+  #summarize({ older, mayRestore, hasMore }) {
     const counts = new Map();
     for (const one of this.#found) counts.set(kindOf(one), (counts.get(kindOf(one)) ?? 0) + 1);
     const words = [...counts].map(([kind, count]) => `${number(count)} ${kind}`).join(", ");
     if (this.#found.length === 0) this.status.textContent = "Nothing changed.";
     else this.status.textContent = hasMore ? `More than ${number(FOUND_MAX)} keys changed; only the first are shown. Use a longer prefix.` : `Keys: ${words}.`;
-    if (isNow && !hasMore && this.#found.length > 0) {
+    if (mayRestore && !hasMore && this.#found.length > 0) {
       this.plan.replaceChildren(h("button", { onclick: () => this.#showPlan(older) }, `Restore revision ${number(older)} …`));
     }
   }
@@ -132,7 +134,7 @@ export class ComparePanel {
         "div",
         { class: "message" },
         h("p", {}, `This ${parts.filter(Boolean).join(" and ")}: all keys in the list below, in one transaction. If any of them is modified concurrently, nothing is written.`),
-        h("div", { class: "actions" }, h("button", { class: "main", onclick: (event) => this.#restore(older, event.target) }, "Apply"), h("button", { class: "quiet", onclick: () => this.plan.replaceChildren() }, "Cancel")),
+        h("div", { class: "actions" }, h("button", { class: "main", onclick: (event) => this.#restore(older, event.target) }, "Apply"), h("button", { onclick: () => this.plan.replaceChildren() }, "Cancel")),
       ),
     );
   }

@@ -1,6 +1,6 @@
 // DOM helpers. Strings always become text nodes, and are never parsed as HTML.
 
-/** h("button", { class: "quiet", onclick: save }, "Save") */
+/** h("button", { onclick: save }, "Save") */
 export function h(tag, properties = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(properties)) {
@@ -9,7 +9,7 @@ export function h(tag, properties = {}, ...children) {
     else if (name === "value") element.value = value;
     else element.setAttribute(name, value === true ? "" : value);
   }
-  element.append(...children.flat().filter((child) => child !== null && child !== undefined && child !== false));
+  for (const child of children.flat()) if (child !== null && child !== undefined && child !== false) element.append(child);
   return element;
 }
 
@@ -30,6 +30,40 @@ export function table(headings, rows, name) {
 }
 
 export const number = (value) => Number(value).toLocaleString("en");
+
+/** counted(2, "key") is "2 keys". */
+export const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`;
+
+export function duration(seconds) {
+  const [unit, length] = [["days", 86_400], ["h", 3600], ["min", 60]].find(([, one]) => seconds >= 2 * one) ?? ["s", 1];
+  return `${number(Math.round(seconds / length))} ${unit}`;
+}
+
+/** Turn the tokens of `syntax.js` into nodes. */
+export const colored = (tokens) => tokens.map(([kind, text]) => (kind ? h("span", { class: `syntax-${kind}` }, text) : text));
+
+/** Put text on the clipboard, and report the outcome. */
+export async function copy(text, done) {
+  try {
+    if (navigator.clipboard) await navigator.clipboard.writeText(text);
+    else copyByEvent(text);
+    toast(done);
+  } catch {
+    toast("The browser denied access to the clipboard.", { isBad: true });
+  }
+}
+
+/** The only way on a page without TLS that is not on localhost. */
+function copyByEvent(text) {
+  const fill = (event) => {
+    event.clipboardData.setData("text/plain", text);
+    event.preventDefault();
+  };
+  document.addEventListener("copy", fill);
+  const isCopied = document.execCommand("copy");
+  document.removeEventListener("copy", fill);
+  if (!isCopied) throw new Error("not copied");
+}
 
 export function size(bytes) {
   if (bytes < 1024) return `${bytes} B`;

@@ -1,7 +1,8 @@
 // The Live view: a feed of changes, which can be limited to a prefix, filtered and paused.
 
+import { addressOf } from "./address.js";
 import { readKeyValue, rangeOf } from "./api.js";
-import { decode, prefixEnd, readKey, shownKey } from "./bytes.js";
+import { decode, prefixEnd, readKey, shownKey, shownText } from "./bytes.js";
 import { h, number } from "./dom.js";
 
 const SHOWN_MAX = 300;
@@ -102,14 +103,14 @@ export class FeedView {
   }
 }
 
-function rowOf({ name, text, isDeleted, version, changed, now }) {
+function rowOf({ key, name, text, isDeleted, version, changed, now }) {
   const kind = isDeleted ? "deleted" : version === 1 ? "new" : "changed";
   return h(
     "li",
     {},
     h("time", { class: "quiet" }, new Date(now).toLocaleTimeString("en-GB")),
     h("span", { class: `badge ${kind}` }, kind),
-    h("a", { class: "mono", href: `#/keys/${encodeURIComponent(name)}`, title: `revision ${number(changed)}` }, name),
-    h("span", { class: "mono quiet text" }, text.slice(0, VALUE_MAX).replace(/\s+/g, " ")),
+    h("a", { class: "mono", href: addressOf({ key }), title: `revision ${number(changed)}` }, name),
+    h("span", { class: "mono quiet text" }, shownText(text.slice(0, VALUE_MAX)).replace(/\s+/g, " ")),
   );
 }

@@ -1,8 +1,9 @@
 // Formats values as text, JSON, YAML or hex. JSON is reformatted token by token instead of being
-// parsed, so that large integers keep their precision.
+// parsed, so that large integers keep their precision. Pure.
 
-import { decode, isPrintable } from "./bytes.js";
+import { decode, isPrintable, shownText } from "./bytes.js";
 import { objectOf } from "./kubernetes.js";
+import { looksLikeYaml } from "./syntax.js";
 
 const TOKENS = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*|true|false|null|[{}[\],:]/g;
 const JSON_MAX = 4 << 20;
@@ -14,14 +15,17 @@ export function formatsOf(value) {
   if (objectOf(value) !== null) return ["yaml", "json", "hex"];
   const text = decode(value);
   if (text === null || !isPrintable(text)) return text === null ? ["hex"] : ["hex", "text"];
-  return isJson(text) ? ["json", "yaml", "text", "hex"] : ["text", "hex"];
+  if (isJson(text)) return ["json", "yaml", "text", "hex"];
+  return looksLikeYaml(text) ? ["yaml", "text", "hex"] : ["text", "hex"];
 }
 
+/** Return a value as text that is safe to show. */
 export function inFormat(value, format) {
   if (format === "hex") return hexLines(value);
-  const text = objectOf(value) ?? decode(value) ?? "";
-  if (format === "json") return jsonLines(text);
-  return format === "yaml" ? yamlOf(text) : text;
+  const object = objectOf(value);
+  const text = object ?? decode(value) ?? "";
+  if (format === "json") return shownText(jsonLines(text));
+  return shownText(format === "yaml" && (object !== null || isJson(text)) ? yamlOf(text) : text);
 }
 
 function isJson(text) {

@@ -39,7 +39,7 @@ export class HistoryPanel {
     this.list = h("ol", { class: "entries" });
     this.status = h("p", { class: "quiet" }, "Loading …");
     this.place.replaceChildren(
-      h("header", { class: "key-head" }, h("button", { class: "quiet", "aria-label": "Back to the value", onclick: () => this.callbacks.value(key, 0) }, "‹"), h("h1", { class: "mono" }, shownKey(key))),
+      h("header", { class: "key-head" }, h("button", { "aria-label": "Back to the value", onclick: () => this.callbacks.value(key, 0) }, "‹"), h("h1", { class: "mono" }, shownKey(key))),
       this.status,
       this.list,
     );
@@ -87,12 +87,12 @@ export class HistoryPanel {
     const { kv, isDeleted, before } = entry;
     const kind = isDeleted ? "deleted" : entry.isFirst ? "oldest" : kv.version === 1 ? "created" : "changed";
     const open = async (event) => {
-      await prepareFor(before?.kv.value ?? kv.value);
+      const [permissions] = await Promise.all([this.#api.permissions(), prepareFor(before?.kv.value ?? kv.value)]);
       if (!event.target.open || event.target.children.length > 1) return;
       const old = !before || before.isDeleted ? null : before.kv.value;
       event.target.append(
         isDeleted ? changeOf(old ?? "", null) : changeOf(entry.isFirst ? null : old, kv.value),
-        h("div", { class: "actions" }, !isDeleted && h("button", { onclick: () => this.callbacks.value(kv.key, kv.changed) }, "Browse this revision"), !isDeleted && h("button", { onclick: (click) => this.#offer(entry, click.target) }, "Restore this value …")),
+        h("div", { class: "actions" }, !isDeleted && h("button", { onclick: () => this.callbacks.value(kv.key, kv.changed) }, "Browse this revision"), !isDeleted && permissions.mayWrite(kv.key) && h("button", { onclick: (click) => this.#offer(entry, click.target) }, "Restore this value …")),
       );
     };
     return h(
@@ -119,7 +119,7 @@ export class HistoryPanel {
         toast(`Not written: ${error.message}`, { isBad: true });
       }
     };
-    const offer = h("div", { class: "message" }, h("p", {}, "Restoring applies this change:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Apply"), h("button", { class: "quiet", onclick: () => offer.remove() }, "Cancel")));
+    const offer = h("div", { class: "message" }, h("p", {}, "Restoring applies this change:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Apply"), h("button", { onclick: () => offer.remove() }, "Cancel")));
     button.closest("details").append(offer);
   }
 }

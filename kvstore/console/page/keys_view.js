@@ -1,25 +1,31 @@
 // The Keys view: the key tree, and a panel with a value, a history or a comparison.
 
-import { readKey, shownKey } from "./bytes.js";
-import { h, number } from "./dom.js";
+import { prefixEnd, readKey, shownKey } from "./bytes.js";
+import { deleteFolder } from "./delete_folder.js";
+import { h } from "./dom.js";
 import { ComparePanel } from "./compare_panel.js";
 import { HistoryPanel } from "./history_panel.js";
+import { Permissions } from "./permissions.js";
+import { SearchList } from "./search_list.js";
 import { TimeBar } from "./time_bar.js";
 import { Tree } from "./tree.js";
 import { ValuePanel } from "./value.js";
 
 export class KeysView {
   #searching = 0;
+  #api;
+  #permissions = new Permissions(null);
 
   /** `go({ key, at, aspect })` navigates by changing the URL. */
   constructor(api, live, moments, go) {
     this.go = go;
+    this.#api = api;
     this.search = h("input", {
       type: "search",
       class: "mono",
       id: "search",
-      placeholder: "Key prefix …",
-      "aria-label": "Key prefix",
+      placeholder: "Search keys …",
+      "aria-label": "Search keys",
       spellcheck: "false",
       autocapitalize: "off",
       autocomplete: "off",
@@ -27,6 +33,11 @@ export class KeysView {
       onkeydown: (event) => this.#pressed(event),
     });
     this.separator = h("input", { class: "mono separator", value: "/", maxlength: "8", "aria-label": "Folder separator", title: "Folder separator; leave empty for a flat list", oninput: () => this.#typed() });
+    this.mode = h("select", { "aria-label": "Match", onchange: () => this.#search() }, h("option", { value: "text" }, "contains"), h("option", { value: "prefix" }, "prefix"));
+    this.results = new SearchList(api, () => this.search.focus());
+    this.add = h("button", { title: "New key (n)", "aria-label": "New key", onclick: () => this.create() }, "+");
+    this.folderName = h("span", { class: "mono quiet" });
+    this.folderBar = h("div", { class: "side-foot", hidden: true }, this.folderName, h("button", { class: "danger", title: "Delete all keys in this folder (Del)", onclick: () => this.#deleteFolder() }, "Delete folder …"));
     const treePlace = h("div", { class: "tree", tabindex: "0", role: "tree", "aria-label": "Keys" });
     const keyPlace = h("section", { class: "key", "aria-label": "Key" });
     this.time = new TimeBar(
@@ -37,19 +48,23 @@ export class KeysView {
     const columns = h(
       "div",
       { class: "keys" },
-      h("div", { class: "side" }, h("div", { class: "search" }, this.search, this.separator, h("button", { title: "New key (n)", "aria-label": "New key", onclick: () => this.create() }, "+")), treePlace),
+      h("div", { class: "side" }, h("div", { class: "search" }, this.search, this.mode, this.separator, this.add), treePlace, this.results.element, this.folderBar),
       keyPlace,
     );
     this.columns = columns;
     this.element = h("div", { class: "view" }, this.time.element, columns);
-    this.tree = new Tree(treePlace, api, live, (key) => this.#change({ key, aspect: "" }));
+    this.tree = new Tree(treePlace, api, live, (key) => this.#change({ key, aspect: "" }), () => this.#drawActions());
     this.live = live;
     api.onRevision = (revision) => (this.time.newest = revision);
     const closed = () => this.#change({ key: null, aspect: "" });
-    this.panel = new ValuePanel(keyPlace, api, live, {
+    this.panel = new ValuePanel(keyPlace, api, live, moments, {
       written: (key) => {
-        this.tree.refresh().catch(() => {}); // on failure, the watch triggers another refresh
+        this.#refreshTree();
         this.#change({ key });
+      },
+      deleted: (key) => {
+        this.#refreshTree();
+        this.results.remove(key);
       },
       closed,
       history: (key) => this.#change({ key, aspect: "history" }),
@@ -67,6 +82,7 @@ export class KeysView {
   /** Stop all requests while another view is shown. */
   hide() {
     this.live.hold(true);
+    this.results.stop();
     this.history.close();
     this.compare.close();
   }
@@ -77,8 +93,11 @@ export class KeysView {
 
   /** Show a key (null: none) at a revision (0: now); `aspect` is "", "history" or "changes". */
   show({ key, at, aspect }) {
-    if (at !== this.shown.at) this.tree.show({ prefix: this.tree.prefix, separator: this.tree.separator, revision: at });
+    const hasMoved = at !== this.shown.at;
     this.shown = { key, at, aspect };
+    if (hasMoved) this.#search();
+    this.results.choose(key);
+    this.loadPermissions();
     this.live.hold(false);
     this.time.show(at);
     this.columns.classList.toggle("has-key", key !== null || aspect === "changes");
@@ -92,7 +111,7 @@ export class KeysView {
   }
 
   create() {
-    if (this.shown.at) return;
+    if (this.add.disabled) return;
     this.history.close();
     this.compare.close();
     this.columns.classList.add("has-key");
@@ -106,22 +125,54 @@ export class KeysView {
     if (name === "/") this.search.focus();
     else if (name === "n") this.create();
     else if (name === "e") this.panel.edit();
+    else if (name === "Delete" && document.activeElement === this.tree.place) this.#deleteFolder();
     else return false;
     return true;
   }
 
   #typed() {
     clearTimeout(this.#searching);
-    this.#searching = setTimeout(() => {
-      this.tree.show({ prefix: readKey(this.search.value), separator: readKey(this.separator.value), revision: this.shown.at });
-    }, 150);
+    this.#searching = setTimeout(() => this.#search(), 200);
+  }
+
+  #search() {
+    const isPrefix = this.mode.value === "prefix";
+    const text = isPrefix ? "" : this.search.value;
+    this.tree.place.hidden = text !== "";
+    this.tree.show({ prefix: isPrefix ? readKey(this.search.value) : "", separator: readKey(this.separator.value), revision: this.shown.at });
+    this.results.show(text, this.shown.at);
+    this.#drawActions();
+  }
+
+  #refreshTree() {
+    this.tree.refresh().catch(() => {}); // on failure, the watch triggers another refresh
+  }
+
+  /** Find out which writes to offer. */
+  async loadPermissions() {
+    this.#permissions = await this.#api.permissions();
+    this.#drawActions();
+  }
+
+  #drawActions() {
+    const folder = this.shown.at || this.tree.place.hidden ? null : this.tree.focusedFolder;
+    this.folderBar.hidden = folder === null || !this.#permissions.mayWrite(folder, prefixEnd(folder));
+    this.folderName.textContent = shownKey(folder ?? "");
+    this.add.disabled = this.shown.at > 0 || this.#permissions.writable.length === 0;
+  }
+
+  async #deleteFolder() {
+    if (this.folderBar.hidden) return;
+    await deleteFolder(this.#api, this.tree.focusedFolder);
+    this.#refreshTree();
+    this.tree.place.focus();
   }
 
   #pressed(event) {
     if (event.key === "Escape" && this.search.value) {
       this.search.value = "";
       this.#typed();
-    } else if (event.key === "ArrowDown" || event.key === "Enter") this.tree.place.focus();
+    } else if (event.key === "ArrowDown" || event.key === "Enter") (this.tree.place.hidden ? this.results : this.tree.place).focus();
     else return;
     event.preventDefault();
   }

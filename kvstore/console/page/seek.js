@@ -1,6 +1,6 @@
 // Finds the key at an index without reading the keys before it. etcd's API has no offset, but it
 // can count ranges. So each step splits the range on its next differing byte, counts the parts in
-// one transaction, and descends into the part that contains the index.
+// one transaction, and descends into the part that contains the index. Pure.
 
 import { isBefore } from "./bytes.js";
 

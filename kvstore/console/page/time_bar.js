@@ -30,7 +30,7 @@ export class TimeBar {
     this.label = h("output", { class: "when" });
     this.back = h("button", { class: "back", onclick: () => go(0) }, "Back to now");
     this.steps = h("select", { "aria-label": "Go back", onchange: () => this.#step() }, h("option", { value: "" }, "Go back …"), STEPS.map(([name, time]) => h("option", { value: time }, name)));
-    this.element = h("div", { class: "time", role: "group", "aria-label": "Time" }, this.steps, this.slider, this.label, h("button", { class: "quiet what", onclick: compare }, "What changed?"), this.back);
+    this.element = h("div", { class: "time", role: "group", "aria-label": "Time" }, this.steps, this.slider, this.label, h("button", { class: "what", onclick: compare }, "What changed?"), this.back);
     this.#draw();
   }
 

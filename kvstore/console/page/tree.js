@@ -27,8 +27,9 @@ export class Tree {
   #problem = "";
   #goal = null; // a key to reveal once its folder is loaded
 
-  /** `choose(key)` is called when the user selects a key. */
-  constructor(place, api, live, choose) {
+  /** `choose(key)` is called when the user selects a key, and `drawn()` after each change. */
+  constructor(place, api, live, choose, drawn) {
+    this.drawn = drawn;
     this.#api = api;
     this.#live = live;
     this.choose = choose;
@@ -85,6 +86,7 @@ export class Tree {
     else if (outline.size === 0) drawn.push(h("p", { class: "tree-note" }, this.prefix ? "No keys have this prefix." : "There are no keys."));
     this.space.replaceChildren(...drawn);
     this.place.setAttribute("aria-activedescendant", `row-${this.#row}`);
+    this.drawn();
     if (!this.#problem) this.#load();
     this.#follow();
   }
@@ -188,7 +190,7 @@ export class Tree {
 
   /** Fall back to the ranges that the user has permission to read. */
   async #loadPermissions() {
-    const ranges = await readableRanges(this.#api);
+    const { readable: ranges } = await this.#api.permissions();
     if (ranges.length === 0) this.#problem = "Your roles have no read permissions.";
     this.#isLoading = false;
     this.limitTo(ranges);
@@ -300,6 +302,14 @@ export class Tree {
     return here.part.kind === FOLDER ? here.part.from : here.level.from;
   }
 
+  /** Like `folder`, but null unless it is a folder that the tree shows as a row. */
+  get focusedFolder() {
+    const here = this.#problem ? null : this.#outline.rows(this.#row, 1)[0];
+    if (!here || here.part.kind === GAP || here.part.isRange) return null;
+    if (here.part.kind === FOLDER) return here.part.from;
+    return here.depth > 0 && here.level.end === prefixEnd(here.level.base) && here.level.from === here.level.base ? here.level.base || null : null;
+  }
+
   /** Select a key, opening its folders and scrolling to it. */
   reveal(key) {
     if (key !== this.chosen) this.#goal = key;
@@ -330,21 +340,4 @@ function nameOfRange({ from, end }) {
   if (end === `${from}\0`) return shownKey(from);
   if (end === prefixEnd(from)) return `${shownKey(from)}…`;
   return `${shownKey(from)} … ${end === null ? "" : shownKey(end)}`;
-}
-
-/** Return the key ranges that the current user's roles may read. */
-async function readableRanges(api) {
-  const { roles = [] } = await api.call("auth/user/get", { name: api.user });
-  const responses = await Promise.all(roles.map((role) => api.call("auth/role/get", { role })));
-  const found = responses
-    .flatMap((response) => response.perm ?? [])
-    .filter((permission) => permission.permType !== "WRITE")
-    .map(({ key, range_end: end }) => {
-      const from = atob(key ?? "");
-      if (!end) return { from, end: `${from}\0` };
-      return { from: from === "\0" ? "" : from, end: atob(end) === "\0" ? null : atob(end) };
-    });
-  return found
-    .sort((a, b) => (a.from < b.from ? -1 : 1))
-    .filter(({ from, end }, i, all) => !all.some((other, j) => j < i && other.from <= from && (other.end === null || (end !== null && end <= other.end))));
 }

@@ -1,10 +1,13 @@
-// The value panel: shows one key's value in several formats, and edits it.
+// The value panel: shows one key's value in several formats, and opens the editor.
 
-import { decode, encode, isPrintable, readKey, shownKey, toArray } from "./bytes.js";
-import { h, number, toast, size } from "./dom.js";
-import { asHex, formatsOf, inFormat, readHex } from "./formats.js";
-import { prepareFor } from "./kubernetes.js";
-import { put, remove } from "./write.js";
+import { decode, shownKey, toArray } from "./bytes.js";
+import { colored, copy, duration, h, number, toast, size } from "./dom.js";
+import { Editor } from "./editor.js";
+import { asHex, formatsOf, inFormat } from "./formats.js";
+import { objectOf, prepareFor } from "./kubernetes.js";
+import { shownTime } from "./moments.js";
+import { tokensOf } from "./syntax.js";
+import { remove } from "./write.js";
 
 const SHOWN_MAX = 256 << 10; // characters; more on request
 const NAMES = { json: "JSON", yaml: "YAML", text: "Text", hex: "Hex" };
@@ -12,6 +15,8 @@ const NAMES = { json: "JSON", yaml: "YAML", text: "Text", hex: "Hex" };
 export class ValuePanel {
   #api;
   #live;
+  #moments;
+  #mayWrite = false;
   #seen = null; // the displayed key-value pair; null if the key does not exist
   #key = null;
   #revision = 0;
@@ -20,11 +25,12 @@ export class ValuePanel {
   #editor = null;
   #generation = 0;
 
-  /** `callbacks` has `written(key)`, `closed()` and `history(key)`. */
-  constructor(place, api, live, callbacks) {
+  /** `callbacks` has `written(key)`, `deleted(key)`, `closed()` and `history(key)`. */
+  constructor(place, api, live, moments, callbacks) {
     this.place = place;
     this.#api = api;
     this.#live = live;
+    this.#moments = moments;
     this.callbacks = callbacks;
     this.#drawNothing();
   }
@@ -37,6 +43,7 @@ export class ValuePanel {
   async show(key, revision) {
     if (key === this.#key && revision === this.#revision && this.isEditing) return;
     this.#editor = null;
+    if (key !== this.#key || revision !== this.#revision) this.#mayWrite = false; // until it is loaded
     this.#key = key;
     this.#revision = revision;
     this.#shown = SHOWN_MAX;
@@ -59,8 +66,9 @@ export class ValuePanel {
     const key = this.#key;
     try {
       const { kv, asOf } = await this.#api.get(key, this.#revision);
-      await prepareFor(kv?.value);
+      const [permissions] = await Promise.all([this.#api.permissions(), prepareFor(kv?.value)]);
       if (generation !== this.#generation) return asOf;
+      this.#mayWrite = !this.#revision && permissions.mayWrite(key);
       const hasChanged = this.isEditing && kv?.changed !== this.#seen?.changed;
       if (this.isEditing) {
         if (hasChanged) this.#editor.warn();
@@ -97,9 +105,9 @@ export class ValuePanel {
       h(
         "header",
         { class: "key-head" },
-        h("button", { class: "back quiet", onclick: () => this.callbacks.closed(), "aria-label": "Back to the keys" }, "‹"),
+        h("button", { class: "back", onclick: () => this.callbacks.closed(), "aria-label": "Back to the keys" }, "‹"),
         h("h1", { class: "mono", title: shown }, shown),
-        h("button", { class: "quiet", onclick: () => this.#copy(shown, "Key copied.") }, "Copy"),
+        h("button", { onclick: () => copy(shown, "Key copied.") }, "Copy key"),
       ),
       ...content.filter(Boolean),
     );
@@ -111,7 +119,7 @@ export class ValuePanel {
       const when = this.#revision ? ` at revision ${number(this.#revision)}` : "";
       this.#frame(
         h("p", { class: "note" }, `This key does not exist${when}.`),
-        h("p", { class: "actions" }, this.#historyButton(), !this.#revision && h("button", { onclick: () => this.edit() }, "Create")),
+        h("p", { class: "actions" }, this.#historyButton(), this.#mayWrite && h("button", { onclick: () => this.edit() }, "Create")),
       );
       return;
     }
@@ -126,25 +134,37 @@ export class ValuePanel {
         { class: "actions" },
         h("div", { class: "choice", role: "group", "aria-label": "Format" }, formats.map((one) => this.#formatButton(one, one === format))),
         h("span", { class: "space" }),
+        !this.#mayWrite && !this.#revision && h("span", { class: "badge", title: "Your roles do not allow writing this key." }, "read-only"),
         this.#historyButton(),
-        h("button", { class: "quiet", onclick: () => this.#save(kv) }, "Download"),
-        !this.#revision && h("button", { class: "quiet danger", onclick: (event) => this.#confirmDelete(event.target) }, "Delete"),
-        !this.#revision && h("button", { class: "main", onclick: () => this.edit() }, "Edit"),
+        h("button", { onclick: () => this.#copyValue(kv, format) }, "Copy value"),
+        h("button", { onclick: () => this.#save(kv) }, "Download"),
+        this.#mayWrite && h("button", { class: "danger", onclick: (event) => this.#confirmDelete(event.target) }, "Delete"),
+        this.#mayWrite && h("button", { class: "main", onclick: () => this.edit() }, "Edit"),
       ),
-      h("pre", { class: "value", tabindex: "0", "data-format": format }, kv.value === "" ? h("i", {}, "empty") : text.slice(0, this.#shown)),
+      h("pre", { class: "value", tabindex: "0", "data-format": format }, kv.value === "" ? h("i", {}, "empty") : colored(tokensOf(text.slice(0, this.#shown), format))),
       isCut && h("button", { onclick: () => this.#showMore() }, `Show more of ${size(kv.value.length)}`),
     );
   }
 
   #facts(kv) {
-    const facts = [
-      ["Mod revision", number(kv.changed)],
-      ["Create revision", number(kv.created)],
-      ["Version", number(kv.version)],
-      ["Size", size(kv.value.length)],
-    ];
-    if (kv.lease !== "0") facts.push(["Lease", BigInt(kv.lease).toString(16)]);
-    return h("dl", { class: "facts" }, facts.map(([name, fact]) => h("div", {}, h("dt", {}, name), h("dd", {}, fact))));
+    const fact = (name, ...content) => h("div", {}, h("dt", {}, name), h("dd", {}, ...content));
+    const [changedAt, createdAt, expiry] = [0, 1, 2].map(() => h("span", { class: "quiet" }));
+    // These details arrive later, and the facts are complete without them.
+    this.#moments.of([kv.changed, kv.created]).then((times) => {
+      for (const [place, time] of [[changedAt, times.get(kv.changed)], [createdAt, times.get(kv.created)]]) if (time) place.append(` · ${shownTime(time)}`);
+    }, () => {});
+    if (kv.lease !== "0" && !this.#revision) {
+      this.#api.call("lease/timetolive", { ID: kv.lease }).then(({ grantedTTL }) => grantedTTL && expiry.append(` · TTL ${duration(Number(grantedTTL))}`), () => {});
+    }
+    return h(
+      "dl",
+      { class: "facts" },
+      fact("Modified", `revision ${number(kv.changed)}`, changedAt),
+      fact("Created", `revision ${number(kv.created)}`, createdAt),
+      fact("Version", number(kv.version)),
+      fact("Size", size(kv.value.length)),
+      kv.lease !== "0" && fact("Lease", BigInt.asUintN(64, BigInt(kv.lease)).toString(16), expiry),
+    );
   }
 
   #formatButton(format, isOn) {
@@ -156,7 +176,7 @@ export class ValuePanel {
   }
 
   #historyButton() {
-    return this.callbacks.history && h("button", { class: "quiet", onclick: () => this.callbacks.history(this.#key) }, "History");
+    return this.callbacks.history && h("button", { onclick: () => this.callbacks.history(this.#key) }, "History");
   }
 
   #showMore() {
@@ -164,13 +184,12 @@ export class ValuePanel {
     this.#draw();
   }
 
-  async #copy(text, done) {
-    try {
-      await navigator.clipboard.writeText(text);
-      toast(done);
-    } catch {
-      toast("The browser denied access to the clipboard.", { isBad: true });
-    }
+  /** Copy the stored text. A value that is not text is copied as it is shown. */
+  #copyValue(kv, format) {
+    const text = decode(kv.value);
+    if (format === "hex") copy(asHex(kv.value), "Value copied as hexadecimal digits.");
+    else if (objectOf(kv.value) !== null) copy(inFormat(kv.value, format), `Value copied as ${NAMES[format]}.`);
+    else copy(text, "Value copied.");
   }
 
   #save(kv) {
@@ -183,7 +202,7 @@ export class ValuePanel {
   // --- writing
 
   #confirmDelete(button) {
-    const prompt = h("span", { class: "confirm" }, "Delete this key? ", h("button", { class: "danger", onclick: () => this.#delete() }, "Yes, delete"), h("button", { class: "quiet", onclick: () => this.#draw() }, "No"));
+    const prompt = h("span", { class: "confirm" }, "Delete this key? ", h("button", { class: "danger", onclick: () => this.#delete() }, "Yes, delete"), h("button", { onclick: () => this.#draw() }, "No"));
     button.replaceWith(prompt);
     prompt.querySelector("button").focus();
   }
@@ -195,7 +214,7 @@ export class ValuePanel {
       if (outcome.isDone) toast("Deleted.");
       else toast("Not deleted: the key was modified concurrently. Review it first.", { isBad: true });
       this.#load();
-      this.callbacks.written(seen.key);
+      if (outcome.isDone) this.callbacks.deleted(seen.key);
     } catch (error) {
       toast(`Not deleted: ${error.message}`, { isBad: true });
     }
@@ -203,7 +222,7 @@ export class ValuePanel {
 
   /** Open the editor for the displayed key. */
   edit() {
-    if (this.#key === null || this.#revision || this.isEditing) return;
+    if (this.#key === null || !this.#mayWrite || this.isEditing) return;
     this.#editor = new Editor(this.#api, this.#key, this.#seen, this.#endOfEditing());
     this.#frame(this.#editor.element);
     this.#editor.focus();
@@ -232,98 +251,5 @@ export class ValuePanel {
       this.#key = key ?? this.#key;
       this.#load();
     };
-  }
-}
-
-class Editor {
-  #api;
-  #key;
-  #seen;
-  #done;
-
-  /** `done(key)` is called after a write, and `done(null)` if the edit is canceled. */
-  constructor(api, key, seen, done, prefix = "") {
-    this.#api = api;
-    this.#key = key;
-    this.#seen = seen;
-    this.#done = done;
-    const text = seen ? decode(seen.value) : "";
-    this.isHex = text === null || !isPrintable(text);
-    this.name = key === null && h("input", { class: "mono", id: "new-key", value: shownKey(prefix), spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
-    this.area = h("textarea", { class: "value", "aria-label": "Value", spellcheck: "false", autocapitalize: "off" });
-    this.area.value = this.isHex ? asHex(seen.value) : text;
-    this.before = this.area.value;
-    this.message = h("div", { class: "message", role: "status" });
-    this.element = h(
-      "form",
-      { class: "editor", onsubmit: (event) => this.#submit(event), onkeydown: (event) => this.#pressed(event) },
-      this.name && h("label", { for: "new-key" }, "Key", this.name),
-      this.isHex && h("p", { class: "quiet" }, "This value is binary. Enter its bytes as hexadecimal digits."),
-      this.area,
-      this.message,
-      h("div", { class: "actions" }, h("span", { class: "quiet" }, h("kbd", {}, "Ctrl"), " ", h("kbd", {}, "Enter"), " saves, ", h("kbd", {}, "Esc"), " cancels"), h("span", { class: "space" }), h("button", { type: "button", class: "quiet", onclick: () => done(null) }, "Cancel"), h("button", { class: "main" }, "Save")),
-    );
-  }
-
-  focus() {
-    const field = this.name || this.area;
-    field.focus();
-    field.setSelectionRange(field.value.length, field.value.length);
-    this.area.scrollTop = 0;
-  }
-
-  /** Warn that the key has changed since the editor was opened. */
-  warn() {
-    this.message.replaceChildren("This key has changed since you started editing. Saving will show the conflict.");
-  }
-
-  #pressed(event) {
-    if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) this.element.requestSubmit();
-    else if (event.key === "Escape" && this.area.value === this.before) this.#done(null);
-    else if (event.key === "Escape") this.message.replaceChildren("You have unsaved changes. Use Cancel to discard them.");
-    else return;
-    event.preventDefault();
-  }
-
-  async #submit(event) {
-    event.preventDefault();
-    const key = this.#key ?? readKey(this.name.value);
-    const value = this.isHex ? readHex(this.area.value) : encode(this.area.value);
-    if (key === "") this.message.replaceChildren("The key must not be empty.");
-    else if (value === null) this.message.replaceChildren("Enter each byte as two hexadecimal digits.");
-    else await this.#write(key, value);
-  }
-
-  async #write(key, value) {
-    try {
-      const outcome = await put(this.#api, key, value, this.#seen);
-      if (outcome.isDone) {
-        toast("Saved.");
-        this.#done(key);
-      } else this.#showConflict(key, value, outcome.now);
-    } catch (error) {
-      const unsure = error.isUnavailable ? " The write may still have been applied: check before you save again." : "";
-      this.message.replaceChildren(`Not saved: ${error.message}${unsure}`);
-    }
-  }
-
-  /** Show the conflicting value, and let the user choose which one to keep. */
-  #showConflict(key, value, now) {
-    const overwrite = () => {
-      this.#seen = now;
-      this.#write(key, value);
-    };
-    const formats = now && formatsOf(now.value);
-    this.message.replaceChildren(
-      h("strong", {}, this.#conflictMessage(now)),
-      now ? h("pre", { class: "value theirs" }, inFormat(now.value, formats.includes("text") ? "text" : "hex").slice(0, 20_000)) : "",
-      h("div", { class: "actions" }, h("button", { type: "button", onclick: () => this.#done(null) }, now ? "Keep theirs" : "Leave it deleted"), h("button", { type: "button", class: "danger", onclick: overwrite }, now ? "Overwrite" : "Create again")),
-    );
-  }
-
-  #conflictMessage(now) {
-    if (now === null) return "Not saved: the key was deleted concurrently.";
-    if (this.#seen === null) return "Not saved: this key already exists. Its value:";
-    return "Not saved: the key was modified concurrently. Its current value:";
   }
 }
