@@ -2,7 +2,8 @@
 
 import copy
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -65,6 +66,8 @@ class AsyncKeyspace:
         )
         self._timeout_s = timing.timeout_s
         self._key_prefix = b""
+        self._before_close: dict[Callable[[float], Awaitable[None]], None] = {}
+        """Cleanups that take a timeout, in the order of registration. Copies share them."""
         self._origin = weakref.ref(self)
         """The client that `within` and `namespace` derived this one from, or this one."""
 
@@ -86,10 +89,28 @@ class AsyncKeyspace:
     async def close(self) -> None:
         """Cancel all calls and watches and close the connections. Leases are left to expire.
 
+        Callers that wait for a lock or another recipe are taken out of their queues first.
         On the result of `within` or `namespace` it does nothing while the original client exists.
         """
-        if self._owns_connection:
+        if not self._owns_connection:
+            return
+        deadline = self.clock.monotonic() + self._connection.timing.connect_timeout_s
+        try:
+            # Newest first, so that no waiter's turn comes because an older one has left.
+            for cleanup in reversed(list(self._before_close)):
+                if (left_s := deadline - self.clock.monotonic()) > 0:
+                    await cleanup(left_s)
+        finally:
             await self._connection.close()
+
+    @contextmanager
+    def _on_close(self, cleanup: Callable[[float], Awaitable[None]]) -> Iterator[None]:
+        """For recipes: have a `close` during the block run `cleanup` while calls still work."""
+        self._before_close[cleanup] = None
+        try:
+            yield
+        finally:
+            del self._before_close[cleanup]
 
     # begin asyncio only
     async def aclose(self) -> None:

@@ -35,7 +35,7 @@ class AsyncHolder:
         self._role = role
         self._ttl = ttl
         self._on_lost = on_lost
-        self._state_lock = threading.Lock()  # never held across I/O
+        self._state_lock = threading.RLock()  # a signal handler may call `cancel`
         self._current: AsyncQueueEntry | None = None
         """The entry that waits or holds."""
         self._acquired: AsyncQueueEntry | None = None

@@ -3,7 +3,7 @@
 import os
 import threading
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from typing import Final
 
 from kvstore.base.errors import (
@@ -11,6 +11,7 @@ from kvstore.base.errors import (
     KvstoreError,
     LeaseNotFound,
     OutcomeUnknown,
+    RpcError,
     TooManyRequests,
     Unavailable,
 )
@@ -87,10 +88,10 @@ class AsyncQueueEntry:
         self._own: KeyValue | None = None
         self._cleanup = AsyncExitStack()
         self._guard: AsyncBackground | None = None
-        self._state_lock = threading.Lock()  # never held across I/O
+        self._state_lock = threading.RLock()  # never held across I/O
         self._watches: set[AsyncWatch] = set()
         self._loss: str | None = None
-        self._is_client_closed = False
+        self._has_lease = self._is_holder = self._is_client_closed = False
         self._on_lost: Callable[[], object] | None = None
 
     @property
@@ -116,7 +117,9 @@ class AsyncQueueEntry:
 
     async def join(self) -> View:
         """Grant the lease, and create the entry at the end of the queue."""
+        self._cleanup.enter_context(self._client._on_close(self._withdraw))  # noqa: SLF001
         await self._cleanup.enter_async_context(self.lease)
+        self._has_lease = True
         self._cleanup.callback(self.lease.on_lost(lambda: self.lose(_LEASE_ENDED)))
         result = await self._send_own(self.role.join(self.lease.lease_id))
         nested, own = result.results
@@ -147,7 +150,7 @@ class AsyncQueueEntry:
         """Have a later loss call `on_lost`, or raise if the entry has ended already."""
         with self._state_lock:
             if not (self.ended.is_set() or self.lease.is_lost):
-                self._on_lost = on_lost
+                self._is_holder, self._on_lost = True, on_lost
                 return
         self._check()
 
@@ -285,6 +288,17 @@ class AsyncQueueEntry:
     def cancel(self) -> None:
         """Make the pending or next step of a wait raise `WaitCanceled`."""
         self._end(None)
+
+    async def _withdraw(self, timeout_s: float) -> None:
+        """Leave the queue before the client closes. A holder may still be at work, so it stays."""
+        with self._state_lock:
+            if self._is_holder or self.is_inherited:
+                return
+            self._is_client_closed = True
+            self._end(None)
+        if self._has_lease:
+            with suppress(RpcError, ClientClosed):  # then it is gone already, or expires
+                await self._client.within(timeout_s).revoke(self.lease.lease_id)
 
     def _end(self, loss: str | None) -> bool:
         """Wake everything that waits. Return False if the entry had ended before."""

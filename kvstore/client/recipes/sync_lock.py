@@ -36,7 +36,7 @@ class Holder:
         self._role = role
         self._ttl = ttl
         self._on_lost = on_lost
-        self._state_lock = threading.Lock()  # never held across I/O
+        self._state_lock = threading.RLock()  # a signal handler may call `cancel`
         self._current: QueueEntry | None = None
         """The entry that waits or holds."""
         self._acquired: QueueEntry | None = None

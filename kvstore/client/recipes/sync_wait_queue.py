@@ -4,7 +4,7 @@
 import os
 import threading
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Final
 
 from kvstore.base.errors import (
@@ -12,6 +12,7 @@ from kvstore.base.errors import (
     KvstoreError,
     LeaseNotFound,
     OutcomeUnknown,
+    RpcError,
     TooManyRequests,
     Unavailable,
 )
@@ -88,10 +89,10 @@ class QueueEntry:
         self._own: KeyValue | None = None
         self._cleanup = ExitStack()
         self._guard: Background | None = None
-        self._state_lock = threading.Lock()  # never held across I/O
+        self._state_lock = threading.RLock()  # never held across I/O
         self._watches: set[Watch] = set()
         self._loss: str | None = None
-        self._is_client_closed = False
+        self._has_lease = self._is_holder = self._is_client_closed = False
         self._on_lost: Callable[[], object] | None = None
 
     @property
@@ -117,7 +118,9 @@ class QueueEntry:
 
     def join(self) -> View:
         """Grant the lease, and create the entry at the end of the queue."""
+        self._cleanup.enter_context(self._client._on_close(self._withdraw))  # noqa: SLF001
         self._cleanup.enter_context(self.lease)
+        self._has_lease = True
         self._cleanup.callback(self.lease.on_lost(lambda: self.lose(_LEASE_ENDED)))
         result = self._send_own(self.role.join(self.lease.lease_id))
         nested, own = result.results
@@ -148,7 +151,7 @@ class QueueEntry:
         """Have a later loss call `on_lost`, or raise if the entry has ended already."""
         with self._state_lock:
             if not (self.ended.is_set() or self.lease.is_lost):
-                self._on_lost = on_lost
+                self._is_holder, self._on_lost = True, on_lost
                 return
         self._check()
 
@@ -286,6 +289,17 @@ class QueueEntry:
     def cancel(self) -> None:
         """Make the pending or next step of a wait raise `WaitCanceled`."""
         self._end(None)
+
+    def _withdraw(self, timeout_s: float) -> None:
+        """Leave the queue before the client closes. A holder may still be at work, so it stays."""
+        with self._state_lock:
+            if self._is_holder or self.is_inherited:
+                return
+            self._is_client_closed = True
+            self._end(None)
+        if self._has_lease:
+            with suppress(RpcError, ClientClosed):  # then it is gone already, or expires
+                self._client.within(timeout_s).revoke(self.lease.lease_id)
 
     def _end(self, loss: str | None) -> bool:
         """Wake everything that waits. Return False if the entry had ended before."""

@@ -250,10 +250,21 @@ def test_a_waiter_is_told_at_once(recipe: str, how: str) -> None:
                 await (other.delete(key) if how == "delete" else client.close())
             with pytest.raises(ClientClosed if how == "close" else LockLost):
                 await outcome(waiter)
-            await asyncio.sleep(11 if how == "close" else 0)
             assert await store.leases() == [holder.lease_id]
 
     simulate(scenario)
+
+
+@simulated
+async def test_closing_a_client_takes_all_its_waiters_out_of_the_queue(
+    store: VirtualStore, client: AsyncClient
+) -> None:
+    async with store.client().lock("q") as holder:
+        waiters = [await started(client.within(5).lock("q").acquire()) for _ in range(3)]
+        await client.close()
+        assert await store.leases() == [holder.lease_id]
+    errors = await asyncio.gather(*waiters, return_exceptions=True)
+    assert [type(error) for error in errors] == [ClientClosed] * 3
 
 
 @simulated
