@@ -3,6 +3,7 @@
 Global flags may appear anywhere, and Boolean flags accept `--flag=true` and `--flag=false`.
 """
 
+import functools
 import re
 from collections.abc import Callable, Container, Mapping, Sequence
 
@@ -64,7 +65,8 @@ def _remember(context: click.Context, parameter: click.Parameter, value: object)
         context.find_root().ensure_object(dict)[parameter.opts[-1].removeprefix("--")] = given
 
 
-def global_options(*, hidden: bool = True) -> list[click.Parameter]:
+@functools.cache  # shared, because building them for every command slows the start
+def global_options(*, hidden: bool = True) -> Sequence[click.Parameter]:
     """Return the flags that every command takes; `kvstorectl options` shows them."""
     strings = [
         click.Option(
@@ -88,7 +90,7 @@ def global_options(*, hidden: bool = True) -> list[click.Parameter]:
         )
         for name, (_, text) in BOOLEANS.items()
     ]
-    return [*strings, *booleans]
+    return (*strings, *booleans)
 
 
 class _HelpWithExamples(click.Command):

@@ -1,7 +1,6 @@
 """A running command's settings, its client, and its output."""
 
 import contextlib
-import getpass
 import json
 import re
 import signal
@@ -210,6 +209,8 @@ def prompted(question: str) -> str:
     Raises:
         Stop: the input is at EOF.
     """
+    import getpass
+
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         with warnings.catch_warnings():

@@ -347,7 +347,7 @@ def test_a_context_connects_both_clients_with_mutual_tls(tmp_path: Path) -> None
     async def read() -> bytes | None:
         async with AsyncClient.from_env(environment=environment) as client:
             found = await client.get("k")
-            return found and found.value
+            return None if found is None else found.value
 
     with ClusterProcess(KVSTORED, tls=files) as cluster:
         profile = {
