@@ -76,6 +76,7 @@ check: $(READY) ## Check formatting, lint, types, layers, generated code and myp
 	@$(BIN)/ruff format --check
 	@$(BIN)/ruff check
 	@$(BIN)/mypy
+	@$(BIN)/python tools/check_example_types.py
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_proto.py --check
 	@$(BIN)/python tools/generate_sync_client.py --check
