@@ -1,6 +1,6 @@
 """The `Disk` interface: the few file operations that the WAL needs.
 
-Callers rely only on these guarantees; `tests/support/sim_disk.py` simulates the worst case:
+Callers rely only on these guarantees; `kvstore/simulation/fakes/disk.py` simulates the worst case:
 
 * Written bytes survive a power failure only after `DiskFile.sync` has returned. Until then, any
   subset of the affected 512-byte sectors may have reached the disk.

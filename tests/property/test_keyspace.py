@@ -32,7 +32,7 @@ from kvstore.mvcc.layout import HEAD, HISTORY_BYTES, scan_heads
 from kvstore.mvcc.range import RangeQuery, RangeResult, run_range
 from kvstore.mvcc.read_view import ReadView
 from kvstore.mvcc.store import Store
-from tests.support.keyspace import with_previous
+from kvstore.simulation.oracle import with_previous
 from tests.support.keyspace_model import KeyspaceModel
 
 _LONG = b"k" * 480

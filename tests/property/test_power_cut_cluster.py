@@ -22,9 +22,9 @@ from kvstore.base.errors import MemberFailed
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.mvcc import RangeQuery, decode_key_value
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.simulation.members.machine import Machine
 from tests.support.keyspace import EVERYTHING
 from tests.support.power_cut_keyspaces import PowerCutKeyspaces, small_data_files
 from tests.support.readme import ROOT
@@ -51,7 +51,7 @@ State = dict[bytes, bytes]
 """key -> encoded KeyValue."""
 
 
-class World:
+class Simulator:
     """One cluster, its clients' writes, and a model of the expected state."""
 
     def __init__(self, directory: Path, seed: int, members: int, *, is_pinned: bool = True) -> None:
@@ -167,9 +167,9 @@ def run_world(
 ) -> int:
     """Run one simulation; return the number of data file images."""
     with small_data_files(), TemporaryDirectory(prefix="kvstore-power-cut-") as directory:
-        world = World(Path(directory), seed, members, is_pinned=is_pinned)
-        world.run(cuts, of_all=of_all)
-        return sum(keyspaces.images for keyspaces in world.keyspaces)
+        sim = Simulator(Path(directory), seed, members, is_pinned=is_pinned)
+        sim.run(cuts, of_all=of_all)
+        return sum(keyspaces.images for keyspaces in sim.keyspaces)
 
 
 @pytest.mark.slow

@@ -18,8 +18,8 @@ from hypothesis.stateful import (
 from kvstore.base.errors import StorageFull, WalFailed
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.wal import Recovered, SyncJob, WalBase, WalEntry, WalIdentity, WriteAheadLog
-from tests.support.sim_disk import SimDisk
 
 DIRECTORY = Path("/wal")
 EVERY_STEP = {"create", "write", "sync", "rename", "unlink", "sync_directory"}

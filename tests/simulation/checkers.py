@@ -7,8 +7,8 @@ from zlib import crc32
 
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.raft.consensus import Entry, EntryKind
-from tests.simulation.outcome import Violation
-from tests.support.world import START, World
+from kvstore.simulation.fakes.simulator import START, Simulator
+from kvstore.simulation.oracle import Violation
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,8 +24,8 @@ class Committed:
 class Checkers:
     """The oracle of one run, which observes all nodes."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, sim: Simulator) -> None:
+        self._sim = sim
         self._entries: dict[tuple[int, int], tuple[int, int]] = {}
         self._leaders: dict[Term, MemberId] = {}
         self._votes: dict[tuple[MemberId, Term], MemberId] = {}
@@ -37,7 +37,7 @@ class Checkers:
         self.counts: Counter[str] = Counter()
 
     def fail(self, guarantee: str, detail: str) -> NoReturn:
-        raise Violation(guarantee, f"{detail} (at {self._world.now - START:.4f} s)")
+        raise Violation(guarantee, f"{detail} (at {self._sim.now - START:.4f} s)")
 
     def record(self, what: str) -> None:
         """Count an event that should occur in some seeds."""

@@ -6,13 +6,13 @@ from functools import partial
 
 from kvstore.base.ids import MemberId
 from kvstore.raft.consensus import Membership
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import START, Simulator
 from tests.simulation.checkers import Checkers
 from tests.simulation.disks import MemoryDisk, SectorDisk
 from tests.simulation.node import HashChainMember
 from tests.simulation.outcome import FAULTS_MIN, Outcome, faults_in, is_ahead, run
 from tests.simulation.profile import Profile
-from tests.support.sim_network import SimNetwork
-from tests.support.world import START, World
 
 _CONVERGENCE_S = 300.0
 _MEMBERS_MAX = 6
@@ -35,11 +35,11 @@ class Cluster:
     faults_for_s = 58.0
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
-        self.world = World(seed, is_traced=is_traced)
-        self.checkers = Checkers(self.world)
-        self.profile = Profile.draw(self.world.rng)
+        self.sim = Simulator(seed, is_traced=is_traced)
+        self.checkers = Checkers(self.sim)
+        self.profile = Profile.draw(self.sim.rng)
         self.network = SimNetwork(
-            self.world,
+            self.sim,
             delay_s=self.profile.delay_s,
             leftovers=self.profile.leftovers,
             unordered=self.profile.unordered,
@@ -77,10 +77,10 @@ class Cluster:
     # --- machines
 
     def _add(self, node_id: MemberId, first: Membership) -> HashChainMember:
-        rng = self.world.rng
+        rng = self.sim.rng
         member = HashChainMember(
             node_id,
-            self.world,
+            self.sim,
             self.network,
             self.checkers,
             self.profile,
@@ -113,10 +113,10 @@ class Cluster:
         self._check_durability(f"commit by {member.node_id}")
         for gone in member.state.membership.removed:
             removed = self.members[gone]
-            if not removed.is_removed and self.world.rng.random() < 0.1:
+            if not removed.is_removed and self.sim.rng.random() < 0.1:
                 # A peer refuses the removed node, which then stops permanently.
                 removed.is_removed = True
-                self.world.after(0.0, removed.crash)
+                self.sim.after(0.0, removed.crash)
 
     def _check_durability(self, why: str) -> None:
         committed = self.checkers.committed
@@ -141,7 +141,7 @@ class Cluster:
 
     def _at_rate(self, rate: float, action: Callable[[], None]) -> None:
         if rate:
-            self._every(partial(self.world.rng.expovariate, rate), action)
+            self._every(partial(self.sim.rng.expovariate, rate), action)
 
     def _every(
         self, wait_s: Callable[[], float], action: Callable[[], None], *, is_for_ever: bool = False
@@ -149,10 +149,10 @@ class Cluster:
         def act() -> None:
             if self._is_quiet and not is_for_ever:
                 return
-            self.world.after(wait_s(), act)
+            self.sim.after(wait_s(), act)
             action()
 
-        self.world.after(wait_s(), act)
+        self.sim.after(wait_s(), act)
 
     def _propose(self) -> None:
         if is_ahead(self):
@@ -160,7 +160,7 @@ class Cluster:
         for leader in self._leaders:
             if leader.backlog > _BACKLOG_MAX:
                 continue
-            for _ in range(self.world.rng.randint(1, self.profile.burst)):
+            for _ in range(self.sim.rng.randint(1, self.profile.burst)):
                 leader.propose(self._next_command())
 
     def _next_command(self) -> bytes:
@@ -170,16 +170,16 @@ class Cluster:
     def _read(self) -> None:
         # Half of the reads go to nodes that consider themselves leader: a deposed one must not
         # serve them.
-        candidates = self._leaders if self.world.rng.random() < 0.5 else self._running
+        candidates = self._leaders if self.sim.rng.random() < 0.5 else self._running
         if candidates:
-            member = self.world.rng.choice(candidates)
-            for _ in range(self.world.rng.randint(1, _CONCURRENT_READS)):
+            member = self.sim.rng.choice(candidates)
+            for _ in range(self.sim.rng.randint(1, _CONCURRENT_READS)):
                 member.read()
 
     def _compact(self) -> None:
         for member in self._running:
-            if self.world.rng.random() < 0.5:
-                member.compact(self.world.rng.randint(0, self.profile.retained_entries))
+            if self.sim.rng.random() < 0.5:
+                member.compact(self.sim.rng.randint(0, self.profile.retained_entries))
 
     def _transfer(self) -> None:
         for leader in self._leaders:
@@ -189,7 +189,7 @@ class Cluster:
     # --- membership
 
     def _change_membership(self) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         if not self._leaders:
             return
         leader = rng.choice(self._leaders)
@@ -219,13 +219,13 @@ class Cluster:
         if rng.random() < self.profile.change_crashes:
             self.checkers.record("fault: change_cut_short")
             leader.stall_disk(_CUT_SHORT_S)
-            self.world.after(rng.uniform(0.0, _CUT_SHORT_S), self._crash, [leader])
+            self.sim.after(rng.uniform(0.0, _CUT_SHORT_S), self._crash, [leader])
 
     # --- faults
 
     def _fault(self) -> None:
-        rng, weights = self.world.rng, self.profile.weights
-        is_late = self.world.now - START > self.faults_for_s
+        rng, weights = self.sim.rng, self.profile.weights
+        is_late = self.sim.now - START > self.faults_for_s
         if is_late and faults_in(self.counts) >= FAULTS_MIN and rng.random() < _SKIP_FAULT:
             return
         kind = rng.choice([name for name, weight in weights.items() for _ in range(weight)])
@@ -236,7 +236,7 @@ class Cluster:
         self._faults[kind](present)
 
     def _crash_one(self, present: list[MemberId]) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         victim = rng.choice(self._alive)
         if self._leaders and rng.random() < 0.5:
             victim = rng.choice(self._leaders)
@@ -246,31 +246,31 @@ class Cluster:
         self._crash(self._alive)
 
     def _break(self, present: list[MemberId]) -> None:
-        self.network.break_link(*self.world.rng.sample(present, 2))
+        self.network.break_link(*self.sim.rng.sample(present, 2))
 
     def _stall(self, present: list[MemberId]) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         sender, receiver = rng.sample(present, 2)
-        until = self.world.now + rng.choice((0.1, 1.0, 5.0)) * rng.random()
+        until = self.sim.now + rng.choice((0.1, 1.0, 5.0)) * rng.random()
         self.network.stall(sender, receiver, until)
 
     def _slow_disk(self, present: list[MemberId]) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         rng.choice(self._alive).stall_disk(rng.choice((0.1, 1.0, 3.0)) * rng.random())
 
     def _pause(self, present: list[MemberId]) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         rng.choice(self._alive).pause(rng.choice((0.1, 1.0, 3.0)) * rng.random())
 
     def _crash(self, victims: list[HashChainMember]) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         for victim in victims:
             victim.crash()
             down_s = rng.choice((0.01, 0.5, 3.0)) * (0.5 + rng.random())
-            self.world.after(down_s, self._restart, victim)
+            self.sim.after(down_s, self._restart, victim)
 
     def _partition(self, present: list[MemberId]) -> None:
-        rng = self.world.rng
+        rng = self.sim.rng
         side = sorted(rng.sample(present, rng.randint(1, len(present) - 1)))
         loses_all = rng.random() < 0.5
         is_partial = rng.random() < 0.3
@@ -278,35 +278,35 @@ class Cluster:
             for two in present:
                 if two not in side and (not is_partial or rng.random() < 0.6):
                     self.network.cut(one, two, loses_all=loses_all)
-        self.world.after(rng.choice((0.2, 1.0, 6.0)) * (0.5 + rng.random()), self.network.heal)
+        self.sim.after(rng.choice((0.2, 1.0, 6.0)) * (0.5 + rng.random()), self.network.heal)
 
     def _leave_with_old_leader(self, present: list[MemberId]) -> None:
         """Partition off the leader and one follower, and delay that follower's messages."""
-        rng = self.world.rng
+        rng = self.sim.rng
         if not self._leaders:
             return
         leader = rng.choice(self._leaders).node_id
         follower = rng.choice([node_id for node_id in present if node_id != leader])
-        self.network.stall(follower, leader, self.world.now + rng.uniform(1.0, 8.0))
+        self.network.stall(follower, leader, self.sim.now + rng.uniform(1.0, 8.0))
         for one in (leader, follower):
             for two in present:
                 if two not in {leader, follower}:
                     self.network.cut(one, two)
-        self.world.after(rng.uniform(1.0, 5.0), self.network.heal)
+        self.sim.after(rng.uniform(1.0, 5.0), self.network.heal)
 
     # --- convergence
 
     def converge(self) -> None:
         """Heal all faults; check that one leader commits on every member, and nothing is lost."""
         self._is_quiet = True
-        self.world.log("all is healed")
+        self.sim.log("all is healed")
         self.network.heal()
         for member in self.members.values():
             member.heal()
             self._restart(member)
-        end = self.world.now + _CONVERGENCE_S
-        while self.world.now < end:
-            self.world.run(self.world.now + 1.0)
+        end = self.sim.now + _CONVERGENCE_S
+        while self.sim.now < end:
+            self.sim.run(self.sim.now + 1.0)
             if len(self._leaders) == 1 and self._agrees_with(self._leaders[0]):
                 self.checkers.record("converged")
                 return
@@ -316,13 +316,13 @@ class Cluster:
     def _agrees_with(self, leader: HashChainMember) -> bool:
         before = self.checkers.counts["write acknowledged"]
         leader.propose(self._next_command())
-        self.world.run(self.world.now + 1.0)
+        self.sim.run(self.sim.now + 1.0)
         if not leader.is_leader or self.checkers.counts["write acknowledged"] == before:
             return False
         last = leader.applied_index
         if last < self.checkers.acknowledged_index:
             self.checkers.fail("commit_durability", "an acknowledged write is gone")
-        self.world.run(self.world.now + 1.0)
+        self.sim.run(self.sim.now + 1.0)
         members = [self.members[node_id] for node_id in leader.membership.members]
         return all(
             member.is_removed or (member.is_alive and member.applied_index >= last)

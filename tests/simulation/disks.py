@@ -8,13 +8,13 @@ from typing import Protocol
 from kvstore.base.ids import ClusterId, LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft.journal import Journal
+from kvstore.simulation.fakes.disk import SimDisk
+from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.wal.jobs import SyncJob
 from kvstore.wal.segment import WalIdentity
 from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
 from tests.simulation.checkers import Checkers
 from tests.support.memory_log import Image, MemoryLog
-from tests.support.sim_disk import SimDisk
-from tests.support.world import SeededEntropy
 
 _DIRECTORY = Path("/member/wal")
 _SEGMENT_BYTES = 32 * 1024

@@ -18,12 +18,12 @@ from kvstore.raft.journal import Applied, Journal
 from kvstore.raft.membership import decode_membership, encode_membership
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy, Simulator
 from kvstore.wal.jobs import SyncJob
 from tests.simulation.checkers import Checkers
 from tests.simulation.disks import NodeDisk, PowerCut
 from tests.simulation.profile import Profile
-from tests.support.sim_network import SimNetwork
-from tests.support.world import DriftingClock, SeededEntropy, World
 
 _SNAPSHOT = b"S"
 _RAFT = b"R"
@@ -67,7 +67,7 @@ class HashChainMember:
     def __init__(  # noqa: PLR0913, PLR0917
         self,
         node_id: MemberId,
-        world: World,
+        sim: Simulator,
         network: SimNetwork,
         checkers: Checkers,
         profile: Profile,
@@ -77,8 +77,8 @@ class HashChainMember:
         self.node_id = node_id
         self.is_alive = False
         self.is_removed = False
-        self.rate = 1.0 + world.rng.uniform(-profile.drift, profile.drift)
-        self._world = world
+        self.rate = 1.0 + sim.rng.uniform(-profile.drift, profile.drift)
+        self._sim = sim
         self._network = network
         self._checkers = checkers
         self._profile = profile
@@ -94,7 +94,7 @@ class HashChainMember:
     # --- lifecycle
 
     def start(self) -> None:
-        world, profile = self._world, self._profile
+        sim, profile = self._sim, self._profile
         self._incarnation += 1
         self.is_alive = True
         wal, recovered = self._disk.open()
@@ -121,8 +121,8 @@ class HashChainMember:
             self.node_id,
             self.journal,
             self,
-            DriftingClock(world, rate=self.rate),
-            SeededEntropy(Random(world.rng.getrandbits(64))),
+            DriftingClock(sim, rate=self.rate),
+            SeededEntropy(Random(sim.rng.getrandbits(64))),
             RaftTiming(heartbeat_s=profile.heartbeat_s, election_s=profile.election_s),
             applied=Applied(
                 self.state.index, self.state.term, self.state.membership, self._generation
@@ -131,24 +131,24 @@ class HashChainMember:
                 peer_window_bytes=profile.window_bytes, peer_frame_bytes_max=profile.message_bytes
             ),
         )
-        world.log(self.node_id, "starts at", self.state.index, "log to", self.journal.last_index)
-        world.after(world.rng.random() * profile.tick_s, self._tick, self._incarnation)
+        sim.log(self.node_id, "starts at", self.state.index, "log to", self.journal.last_index)
+        sim.after(sim.rng.random() * profile.tick_s, self._tick, self._incarnation)
         self._after_step()
 
     def crash(self) -> None:
         if not self.is_alive:
             return
-        self._world.log(self.node_id, "crashes, durable to", self.journal.durable_index)
+        self._sim.log(self.node_id, "crashes, durable to", self.journal.durable_index)
         self.is_alive = False
         self._disk.crash(self.journal, self._under_way[0] if self._under_way else None)
         self._network.drop_node(self.node_id)
         self.on_crash(self, f"crash of {self.node_id}")
 
     def pause(self, seconds: float) -> None:
-        self._paused_until = max(self._paused_until, self._world.now + seconds)
+        self._paused_until = max(self._paused_until, self._sim.now + seconds)
 
     def stall_disk(self, seconds: float) -> None:
-        self._disk_stalled_until = self._world.now + seconds
+        self._disk_stalled_until = self._sim.now + seconds
 
     def heal(self) -> None:
         """End all faults on this node."""
@@ -156,7 +156,7 @@ class HashChainMember:
 
     @property
     def is_paused(self) -> bool:
-        return self._paused_until > self._world.now
+        return self._paused_until > self._sim.now
 
     # --- state
 
@@ -252,7 +252,7 @@ class HashChainMember:
     # --- ConsensusHost
 
     def apply(self, entries: Sequence[Entry]) -> bool:
-        checkers, rng = self._checkers, self._world.rng
+        checkers, rng = self._checkers, self._sim.rng
         if rng.random() < _BUSY:
             self._schedule_iteration()
             return False
@@ -281,19 +281,19 @@ class HashChainMember:
                     self._checkers.vote_sent(self.node_id, term, self.node_id)
                 case _:
                     pass
-            if self._world.rng.random() < self._profile.vote_crashes:
-                delay = self._world.rng.uniform(0.0, 2 * self._profile.disk_s[1])
-                self._world.after(delay, self._crash_after_vote, self._incarnation)
+            if self._sim.rng.random() < self._profile.vote_crashes:
+                delay = self._sim.rng.uniform(0.0, 2 * self._profile.disk_s[1])
+                self._sim.after(delay, self._crash_after_vote, self._incarnation)
         self._network.send(self.node_id, member, _RAFT + message)
 
     def leader_changed(self, leader: MemberId | None, term: Term) -> None:
-        self._world.log(self.node_id, "follows", leader, "in term", term)
+        self._sim.log(self.node_id, "follows", leader, "in term", term)
 
     def membership_changed(self, membership: Membership) -> None:
-        self._world.log(self.node_id, "members", sorted(membership.voters), membership.learners)
+        self._sim.log(self.node_id, "members", sorted(membership.voters), membership.learners)
 
     def snapshot_wanted(self, member: MemberId) -> None:
-        now = self._world.now
+        now = self._sim.now
         if now < self._snapshot_after.get(member, 0.0):
             return
         self._snapshot_after[member] = now + _SNAPSHOT_EVERY_S
@@ -301,7 +301,7 @@ class HashChainMember:
         content = b"".join(
             number.to_bytes(8, "little") for number in (state.index, state.term, state.chain)
         ) + encode_membership(state.membership)
-        delay = self._world.rng.uniform(0.005, 0.4)
+        delay = self._sim.rng.uniform(0.005, 0.4)
         self._network.send_aside(self.node_id, member, _SNAPSHOT + content, delay)
 
     # --- Endpoint
@@ -320,7 +320,7 @@ class HashChainMember:
             return
         if self._held_up or self.is_paused:
             if not self._held_up:
-                self._world.at(self._paused_until, self._resume, incarnation)
+                self._sim.at(self._paused_until, self._resume, incarnation)
             self._held_up.append((sender, message, is_stale))
             return
         self._take(sender, message, is_stale=is_stale)
@@ -330,7 +330,7 @@ class HashChainMember:
         if incarnation != self._incarnation:
             return
         if self.is_paused:
-            self._world.at(self._paused_until, self._resume, incarnation)
+            self._sim.at(self._paused_until, self._resume, incarnation)
             return
         while self._held_up and self.is_alive:
             sender, message, is_stale = self._held_up.popleft()
@@ -340,8 +340,8 @@ class HashChainMember:
         if is_stale and not self._profile.unordered:
             return  # PeerTransport discards a closed link's messages
         kind, content = message[:1], message[1:]
-        if self._world.trace is not None and kind == _RAFT:
-            self._world.log(sender, "->", self.node_id, wire.decode(content))
+        if self._sim.trace is not None and kind == _RAFT:
+            self._sim.log(sender, "->", self.node_id, wire.decode(content))
         has_work = True
         try:
             if kind == _RAFT:
@@ -351,7 +351,7 @@ class HashChainMember:
         except PowerCut:
             self._checkers.record("power cut inside an installation")
             self.crash()
-            self._world.after(0.05 + self._world.rng.random(), self._restart)
+            self._sim.after(0.05 + self._sim.rng.random(), self._restart)
             return
         self._after_step()
         if has_work:
@@ -378,14 +378,14 @@ class HashChainMember:
             del self._generations[older]
 
     def _crash_point(self) -> None:
-        if self._world.rng.random() < self._profile.crash_points:
+        if self._sim.rng.random() < self._profile.crash_points:
             raise PowerCut
 
     def _crash_after_vote(self, incarnation: int) -> None:
         if self.is_alive and incarnation == self._incarnation:
             self._checkers.record("fault: crash after a vote")
             self.crash()
-            self._world.after(0.05 * self._world.rng.random(), self._restart)
+            self._sim.after(0.05 * self._sim.rng.random(), self._restart)
 
     def _restart(self) -> None:
         if not self.is_alive and not self.is_removed:
@@ -396,14 +396,14 @@ class HashChainMember:
     def _tick(self, incarnation: int) -> None:
         if not self.is_alive or incarnation != self._incarnation:
             return
-        pause = self._profile.tick_s * self._world.rng.uniform(0.7, 1.3)
-        self._world.after(pause, self._tick, incarnation)
+        pause = self._profile.tick_s * self._sim.rng.uniform(0.7, 1.3)
+        self._sim.after(pause, self._tick, incarnation)
         self._iterate()
 
     def _schedule_iteration(self) -> None:
         if not self._is_scheduled:
             self._is_scheduled = True
-            self._world.after(self._profile.iteration_s, self._run_scheduled, self._incarnation)
+            self._sim.after(self._profile.iteration_s, self._run_scheduled, self._incarnation)
 
     def _run_scheduled(self, incarnation: int) -> None:
         if self.is_alive and incarnation == self._incarnation:
@@ -431,11 +431,11 @@ class HashChainMember:
 
     def _sync_soon(self) -> None:
         while (job := self._wal.begin_sync()) is not None:
-            world = self._world
-            begun = max(world.now, self._disk_stalled_until, self._last_sync_at)
-            self._last_sync_at = begun + world.rng.uniform(*self._profile.disk_s)
+            sim = self._sim
+            begun = max(sim.now, self._disk_stalled_until, self._last_sync_at)
+            self._last_sync_at = begun + sim.rng.uniform(*self._profile.disk_s)
             self._under_way.append(job)
-            world.at(self._last_sync_at, self._synced, job, self._incarnation)
+            sim.at(self._last_sync_at, self._synced, job, self._incarnation)
 
     def _synced(self, job: SyncJob, incarnation: int) -> None:
         if not self.is_alive or incarnation != self._incarnation:

@@ -4,7 +4,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from tests.support.world import START, World
+from kvstore.simulation.fakes.simulator import START, Simulator
+from kvstore.simulation.oracle import Violation
 
 OPERATIONS_MIN = 200
 FAULTS_MIN = 5
@@ -13,14 +14,6 @@ _PACE = 1.05
 _FAULTS_FOR_MAX_S = 480.0
 """A run without enough operations and faults by this time does not count."""
 _STEP_S = 2.0
-
-
-class Violation(AssertionError):
-    """A guarantee was violated."""
-
-    def __init__(self, guarantee: str, detail: str) -> None:
-        super().__init__(f"{guarantee}: {detail}")
-        self.guarantee = guarantee
 
 
 @dataclass(slots=True)
@@ -60,7 +53,7 @@ class Cluster(Protocol):
     """The minimum duration of fault injection in virtual seconds, excluding convergence."""
 
     @property
-    def world(self) -> World: ...
+    def sim(self) -> Simulator: ...
 
     @property
     def counts(self) -> Counter[str]: ...
@@ -77,7 +70,7 @@ class Cluster(Protocol):
 
 def is_ahead(cluster: Cluster) -> bool:
     """Whether the clients are ahead of the rate that the seed needs to count."""
-    elapsed_s = cluster.world.now - START
+    elapsed_s = cluster.sim.now - START
     return cluster.operations > _PACE * OPERATIONS_MIN * elapsed_s / cluster.faults_for_s
 
 
@@ -88,23 +81,23 @@ def faults_in(counts: Counter[str]) -> int:
 
 def run(seed: int, cluster: Cluster, *, is_traced: bool) -> Outcome:
     """Inject faults until the seed counts, then heal and verify."""
-    world = cluster.world
+    sim = cluster.sim
     outcome = Outcome(seed, counts=cluster.counts)
     try:
-        world.run(START + cluster.faults_for_s)
-        while not _is_enough(cluster) and world.now < START + _FAULTS_FOR_MAX_S:
-            world.run(world.now + _STEP_S)
+        sim.run(START + cluster.faults_for_s)
+        while not _is_enough(cluster) and sim.now < START + _FAULTS_FOR_MAX_S:
+            sim.run(sim.now + _STEP_S)
         cluster.converge()
     except Violation as violation:
         outcome.guarantee, outcome.detail = violation.guarantee, str(violation)
     except Exception as problem:  # any exception that stops a member is a failure
         outcome.guarantee = f"no_exception ({type(problem).__name__})"
-        outcome.detail = f"{problem!r} (at {world.now - START:.4f} s)"
+        outcome.detail = f"{problem!r} (at {sim.now - START:.4f} s)"
         if is_traced:
-            print("\n".join(world.trace or []))
+            print("\n".join(sim.trace or []))
             raise
-    outcome.trace = world.trace or []
-    outcome.virtual_s = world.now - START
+    outcome.trace = sim.trace or []
+    outcome.virtual_s = sim.now - START
     outcome.operations = cluster.operations
     return outcome
 

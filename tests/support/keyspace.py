@@ -1,11 +1,11 @@
 """Drives a keyspace one request at a time, each in its own transaction."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from kvstore.backend.backend import Backend
 from kvstore.base.key_range import KeyRange
-from kvstore.mvcc.event import Changes, Event
+from kvstore.mvcc.event import Changes
 from kvstore.mvcc.hash import HashResult
 from kvstore.mvcc.key_value import KeyValue, decode_key_value
 from kvstore.mvcc.range import RangeQuery, RangeResult
@@ -13,14 +13,6 @@ from kvstore.mvcc.store import Store
 from kvstore.mvcc.write_txn import KeyspaceWriter
 
 EVERYTHING = KeyRange(b"\x00", None)
-
-
-def with_previous(changes: Iterable[Changes]) -> list[tuple[int, list[Event]]]:
-    """Return committed changes as events, with their previous values."""
-    return [
-        (main, [Event(e.is_delete, e.key, e.key_value, e.previous, e.is_create) for e in events])
-        for main, events in changes
-    ]
 
 
 class Keyspace:

@@ -6,8 +6,8 @@ from random import Random
 
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.wal import Recovered, WalIdentity, WriteAheadLog
-from tests.support.sim_disk import SimDisk
 
 DIRECTORY = Path("/wal")
 IDENTITY = WalIdentity(ClusterId(0xC1), MemberId(0xA1))

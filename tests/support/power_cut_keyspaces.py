@@ -23,9 +23,9 @@ from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.base import failpoint
 from kvstore.base.limits import KIB, Limits
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
+from kvstore.simulation.fakes.disk import SECTOR
+from kvstore.simulation.fakes.host import PowerCut
 from tests.support.data_files import trusted_by_former_versions
-from tests.support.sim_disk import SECTOR
-from tests.support.sim_member import PowerCut
 
 PAGE = 4096
 CUT_POINTS = ("checkpoint_before_sync", "checkpoint_before_save", "checkpoint_after_save")

@@ -11,9 +11,9 @@ from kvstore.raft.consensus import Entry, EntryKind, Membership, Role
 from kvstore.raft.journal import Applied, Journal
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
+from kvstore.simulation.fakes.simulator import SeededEntropy
 from tests.support.manual_clock import ManualClock
 from tests.support.memory_log import Image, MemoryLog
-from tests.support.world import SeededEntropy
 
 TIMING = RaftTiming(heartbeat_s=0.1, election_s=1.0)
 

@@ -11,14 +11,14 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Membership
 from kvstore.raft.timing import RaftTiming
+from kvstore.simulation.fakes.host import SimKeyspaces
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import Simulator
+from kvstore.simulation.machine import Machine
+from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, StreamRequest, UnaryRequest, Wire
-from tests.simulation.members.machine import Machine
-from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
-from tests.support.sim_member import SimKeyspaces
-from tests.support.sim_network import SimNetwork
-from tests.support.world import World
 
 _Response = TypeVar("_Response", bound=Message)
 
@@ -65,15 +65,15 @@ class MemberLab:
         self._profile = profile = calm_profile(
             members, limits or Limits(wal_segment_bytes=16 * 1024)
         )
-        self.world = World(seed)
-        self.oracle = Oracle(self.world)
-        self.network = SimNetwork(self.world, delay_s=profile.delay_s)
-        self._wire = Wire(self.world, profile.client_delay_s)
+        self.sim = Simulator(seed)
+        self.oracle = Oracle(self.sim)
+        self.network = SimNetwork(self.sim, delay_s=profile.delay_s)
+        self._wire = Wire(self.sim, profile.client_delay_s)
         voters = frozenset(MemberId(number + 1) for number in range(members))
         self.machines = [
             Machine(
                 member_id,
-                self.world,
+                self.sim,
                 self.network,
                 self.oracle,
                 profile,
@@ -97,9 +97,7 @@ class MemberLab:
     def join(self, member_id: MemberId) -> Machine:
         """Start an added member with the leader's applied membership."""
         membership = self.leader().node.member.cluster.applied
-        machine = Machine(
-            member_id, self.world, self.network, self.oracle, self._profile, membership
-        )
+        machine = Machine(member_id, self.sim, self.network, self.oracle, self._profile, membership)
         self.machines.append(machine)
         self.network.attach(member_id, machine)
         machine.start()
@@ -112,7 +110,7 @@ class MemberLab:
 
     def elapse(self, seconds: float) -> None:
         """Advance virtual time."""
-        self.world.run(self.world.now + seconds)
+        self.sim.run(self.sim.now + seconds)
 
     def leader(self) -> Machine:
         """Wait for the leader of the newest term, and return it."""
@@ -220,7 +218,7 @@ class MemberLab:
 
     def _connect(self) -> None:
         self.network.connect_all()
-        self.world.after(0.05, self._connect)
+        self.sim.after(0.05, self._connect)
 
 
 class _OneMessage:

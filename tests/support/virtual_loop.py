@@ -1,33 +1,33 @@
-"""An asyncio event loop on the virtual time of a `World`, with connections in memory."""
+"""An asyncio event loop on the virtual time of a `Simulator`, with connections in memory."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any
 
-from tests.support.world import START, World
+from kvstore.simulation.fakes.simulator import START, Simulator
 
 _TIME_MAX_S = 3600.0
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
-    """Runs the world's events whenever no task can run, and never sleeps."""
+    """Runs the simulator's events whenever no task can run, and never sleeps."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, sim: Simulator) -> None:
         super().__init__()
         self.hosts: dict[str, Callable[[], Link]] = {}
         """Accepts a connection to a host name, or raises OSError. No other host is reachable."""
-        self._world = world
+        self._sim = sim
         self._selector = self
 
     def time(self) -> float:
-        return self._world.now
+        return self._sim.now
 
     def select(self, timeout_s: float | None) -> list[Any]:
-        """Advance time to the world's next event, but by at most `timeout_s`."""
-        world = self._world
-        assert world.now < START + _TIME_MAX_S, "the scenario does not end"
-        until = world.now + (_TIME_MAX_S if timeout_s is None else timeout_s)
-        world.run(min(until, world._heap[0][0]) if world._heap else until)
+        """Advance time to the simulator's next event, but by at most `timeout_s`."""
+        sim = self._sim
+        assert sim.now < START + _TIME_MAX_S, "the scenario does not end"
+        until = sim.now + (_TIME_MAX_S if timeout_s is None else timeout_s)
+        sim.run(min(until, sim._heap[0][0]) if sim._heap else until)
         return []
 
     def _process_events(self, events: list[Any]) -> None:
@@ -47,9 +47,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
 class Link:
     """A connection that delivers bytes in order, each write after `delay_s()`."""
 
-    def __init__(self, world: World, delay_s: Callable[[], float]) -> None:
-        self.client = _End(self, world, delay_s)
-        self.server = _End(self, world, delay_s)
+    def __init__(self, sim: Simulator, delay_s: Callable[[], float]) -> None:
+        self.client = _End(self, sim, delay_s)
+        self.server = _End(self, sim, delay_s)
         self.client.peer, self.server.peer = self.server, self.client
         self.is_silent = False
         """Whether everything sent from now on is dropped, including the end of the connection."""
@@ -63,10 +63,10 @@ class Link:
 class _End(asyncio.Transport):
     peer: "_End"
 
-    def __init__(self, link: Link, world: World, delay_s: Callable[[], float]) -> None:
+    def __init__(self, link: Link, sim: Simulator, delay_s: Callable[[], float]) -> None:
         super().__init__()
         self._link = link
-        self._world = world
+        self._sim = sim
         self._delay_s = delay_s
         self._last_arrival = 0.0
         self._is_closed = False
@@ -100,8 +100,8 @@ class _End(asyncio.Transport):
 
     def _send(self, action: Callable[..., None], *arguments: object) -> None:
         if not (self._is_closed or self._link.is_silent):
-            self._last_arrival = max(self._last_arrival, self._world.now + self._delay_s())
-            self._world.at(self._last_arrival, action, *arguments)
+            self._last_arrival = max(self._last_arrival, self._sim.now + self._delay_s())
+            self._sim.at(self._last_arrival, action, *arguments)
 
     def _receive(self, data: bytes) -> None:
         if not self._is_closed:

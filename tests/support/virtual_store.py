@@ -31,11 +31,11 @@ from kvstore.base.limits import Limits
 from kvstore.client import AsyncClient, KeyValue, decoding
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.server.net.listener import Connection, Listener
+from kvstore.simulation.fakes.simulator import DriftingClock
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.simulation.members.calls import CallResult, UnaryRequest, Wire
 from tests.support.sim_member_lab import MemberLab
 from tests.support.virtual_loop import Link, VirtualLoop
-from tests.support.world import DriftingClock
 
 Result = TypeVar("Result")
 _DELAY_S = (0.0002, 0.003)
@@ -87,8 +87,8 @@ class VirtualStore:
     """A member, its clients, and the ground truth. Its own reads and writes suffer no faults."""
 
     def __init__(self, lab: MemberLab, loop: VirtualLoop) -> None:
-        self.rng = lab.world.rng
-        self.clock = DriftingClock(lab.world)
+        self.rng = lab.sim.rng
+        self.clock = DriftingClock(lab.sim)
         self.counts: Counter[str] = Counter()
         """Requests by method name ("Txn", "Watch"), and these totals:
 
@@ -222,7 +222,7 @@ class VirtualStore:
     def _accept(self, client: AsyncClient) -> Link:
         if client in self._cut_off:
             raise ConnectionRefusedError
-        link = Link(self._lab.world, partial(self.rng.uniform, *_DELAY_S))
+        link = Link(self._lab.sim, partial(self.rng.uniform, *_DELAY_S))
         link.server.attach(Connection(self._listener))
         self._links[client].append(link)
         return link
@@ -245,7 +245,7 @@ class VirtualStore:
             if fate is Fate.APPLIED_LATE:
                 instant = self.clock.monotonic() + self.late_s()
                 self._late_until = max(self._late_until, instant)
-                self._lab.world.at(instant, self._send, path, request)
+                self._lab.sim.at(instant, self._send, path, request)
 
         def open_stream(call: StreamCall) -> StreamHandler:
             assert isinstance(method, StreamMethod)
@@ -258,7 +258,7 @@ class VirtualStore:
     def _send(
         self, path: str, request: bytes, done: Callable[[CallResult], Any] = lambda _: None
     ) -> None:
-        wire = Wire(self._lab.world, (0.0, 0.0))
+        wire = Wire(self._lab.sim, (0.0, 0.0))
         UnaryRequest(wire, self._machine, path, request, done, timeout_s=10.0)
 
     def _count(self, name: str, request: bytes) -> None:
@@ -327,7 +327,7 @@ def simulate(scenario: Callable[[VirtualStore], Awaitable[Result]], seed: int = 
     """Run `scenario` on a new store. It fails if it leaves a task running, or a callback raises."""
     lab = MemberLab(1, Limits(wal_segment_bytes=64 * 1024), seed=seed)
     lab.leader()
-    loop = VirtualLoop(lab.world)
+    loop = VirtualLoop(lab.sim)
     unhandled: list[Mapping[str, Any]] = []
     loop.set_exception_handler(lambda _, context: unhandled.append(context))
 
@@ -335,7 +335,7 @@ def simulate(scenario: Callable[[VirtualStore], Awaitable[Result]], seed: int = 
         return await VirtualStore(lab, loop)._run(scenario)
 
     # The client draws lease IDs and jitter from `SystemEntropy.bits`.
-    seeded = mock.patch("secrets.randbits", lab.world.rng.getrandbits)
+    seeded = mock.patch("secrets.randbits", lab.sim.rng.getrandbits)
     with seeded, asyncio.Runner(loop_factory=lambda: loop) as runner:
         result = runner.run(main())
     assert not unhandled, unhandled

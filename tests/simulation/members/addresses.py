@@ -25,7 +25,7 @@ class Addresses:
 
     def __init__(self, recorder: Recorder) -> None:
         self._recorder = recorder
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._machines = recorder.cluster.machines
         self._record = recorder.cluster.oracle.record
         self._true = {member: address_of(member) for member in self._machines}
@@ -43,9 +43,9 @@ class Addresses:
         """Update a member's peer URL to a wrong address, or to its real one."""
         if not self._moving:
             return
-        member = self._world.rng.choice(self._moving)
+        member = self._sim.rng.choice(self._moving)
         url = self._true[member]
-        if self._world.rng.random() < 0.6:
+        if self._sim.rng.random() < 0.6:
             self._typos += 1
             url = f"http://typo-{self._typos}:2380"
         self._update(member, url)
@@ -66,7 +66,7 @@ class Addresses:
                     self.are_right = True
                     return
                 self._update(wrong[0], self._true[wrong[0]])
-            self._world.after(_RETRY_S, self.correct)
+            self._sim.after(_RETRY_S, self.correct)
 
         request = rpc_pb2.MemberListRequest(linearizable=True)
         self._recorder.send("mover", "/etcdserverpb.Cluster/MemberList", request, listed)

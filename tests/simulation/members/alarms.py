@@ -33,7 +33,7 @@ class Alarms:
         self._random = Random(f"alarms {seed}")
         self._recorder = recorder
         self._cluster = recorder.cluster
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._rounds = 0
         self._raised: list[tuple[float, float]] = []
         """The intervals during which the alarm was certainly active."""
@@ -50,16 +50,16 @@ class Alarms:
         """Disarm the alarm once the cluster has healed."""
         if not self._is_enabled:
             return
-        world, machines = self._world, self._cluster.machines.values()
+        sim, machines = self._sim, self._cluster.machines.values()
         while any(machine.is_paused for machine in machines):  # it may still raise the alarm
-            world.run(world.now + 1.0)
-        world.run(world.now + _ATTEMPT_S)
+            sim.run(sim.now + 1.0)
+        sim.run(sim.now + _ATTEMPT_S)
         results: list[CallResult] = []
         for _ in range(_LAST_ATTEMPTS):
             # Prefer the leader: a learner refuses the request.
             leader = next((one.id for one in machines if one.is_alive and one.leads), None)
             self._send(_DISARM, results.append, leader)
-            world.run(world.now + _ATTEMPT_S)
+            sim.run(sim.now + _ATTEMPT_S)
             if isinstance(results[-1], bytes):
                 return
         self._cluster.oracle.fail("convergence", f"the alarm cannot be disarmed: {results}")
@@ -77,7 +77,7 @@ class Alarms:
                     oracle.record("put refused by the alarm")
 
     def _raise_later(self) -> None:
-        self._world.after(self._random.uniform(1.0, 6.0), self._raise)
+        self._sim.after(self._random.uniform(1.0, 6.0), self._raise)
 
     def _raise(self) -> None:
         def done(result: CallResult) -> None:
@@ -85,16 +85,16 @@ class Alarms:
                 self._disarm()
             else:
                 self._cluster.oracle.record("alarm raised")
-                self._world.after(self._random.uniform(0.0, 1.0), self._burst, self._world.now)
+                self._sim.after(self._random.uniform(0.0, 1.0), self._burst, self._sim.now)
 
         if not self._cluster.is_quiet:
             self._send(_RAISE, done)
 
     def _burst(self, raised_at: float) -> None:
         """Send a put, a disarm and a delete to the leader while its followers are paused."""
-        world, profile = self._world, self._cluster.profile
+        sim, profile = self._sim, self._cluster.profile
         if self._is_certain:
-            self._raised.append((raised_at, world.now))
+            self._raised.append((raised_at, sim.now))
         alive = [machine for machine in self._cluster.machines.values() if machine.is_alive]
         leader = next((machine for machine in alive if machine.leads), None)
         if leader is None or self._cluster.is_quiet:
@@ -107,8 +107,8 @@ class Alarms:
         self._rounds += 1
         put = rpc_pb2.PutRequest(key=b"n/put", value=b"alarm.%d" % self._rounds)
         self._recorder.submit("alarm", put, lambda _: None, member=leader.id)
-        world.after(gap_s, self._disarm, leader.id)
-        world.after(2 * gap_s, self._delete, leader.id)
+        sim.after(gap_s, self._disarm, leader.id)
+        sim.after(2 * gap_s, self._delete, leader.id)
 
     def _delete(self, member: MemberId) -> None:
         delete = rpc_pb2.DeleteRangeRequest(key=b"k/", range_end=b"k0")
@@ -118,7 +118,7 @@ class Alarms:
         def done(result: CallResult) -> None:
             if isinstance(result, Status):
                 self._is_certain = self._is_certain and not result.is_ambiguous
-                self._world.after(_RETRY_S, self._disarm)
+                self._sim.after(_RETRY_S, self._disarm)
             else:
                 self._raise_later()
 

@@ -9,9 +9,9 @@ from kvstore.check import Operation as CheckedOperation
 from kvstore.check.json_value import Json
 from kvstore.check.transactions import check_transactions
 from kvstore.check.verdict import Verdict
+from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.records import Fate, Operation
 
 _PREFIX = b"a/"
@@ -59,13 +59,13 @@ class AppendClient:
         self._name = f"a{number}"
         self._recorder = recorder
         self._records = records
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._next = number * _ELEMENTS_A_CLIENT
         self._again_soon()
 
     def _again_soon(self) -> None:
-        self._world.after(self._rng.uniform(0.1, 2.5), self._read)
+        self._sim.after(self._rng.uniform(0.1, 2.5), self._read)
 
     def _read(self) -> None:
         if self._recorder.cluster.is_quiet:
@@ -75,7 +75,7 @@ class AppendClient:
         request = rpc_pb2.TxnRequest()
         for key in chosen:
             request.success.add().request_range.key = key
-        invoked = self._world.now
+        invoked = self._sim.now
 
         def read(operation: Operation) -> None:
             response = operation.response

@@ -14,10 +14,10 @@ from google.protobuf.message import Message
 
 from kvstore.base.errors import InvalidAuthToken, PermissionDenied, PermissionNotGranted
 from kvstore.base.key_range import prefix_end
+from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.simulation.members.calls import REFUSED_CONNECTION, CallResult, Status
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.records import Fate, Operation
 
 _PREFIX = b"p/"
@@ -114,10 +114,10 @@ class Administrator:
         self._recorder = recorder
         self._permission = permission
         self._cluster = recorder.cluster
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._has_granted = False
-        self._world.after(self._rng.uniform(0.5, 10.0), self._set_up, 0)
+        self._sim.after(self._rng.uniform(0.5, 10.0), self._set_up, 0)
 
     def _set_up(self, number: int) -> None:
         if self._cluster.is_quiet:
@@ -133,7 +133,7 @@ class Administrator:
             is_done = not isinstance(result, Status) or (
                 bool(step.is_done_if) and step.is_done_if in result.text
             )
-            self._world.after(0.3, self._set_up, number + is_done)
+            self._sim.after(0.3, self._set_up, number + is_done)
 
         self._submit(step.rpc, step.request, done)
 
@@ -141,10 +141,10 @@ class Administrator:
         if self._cluster.is_quiet:
             return
         is_grant = not self._has_granted
-        change = self._permission.begin_change(is_grant=is_grant, now=self._world.now)
+        change = self._permission.begin_change(is_grant=is_grant, now=self._sim.now)
 
         def done(result: CallResult) -> None:
-            change.returned = self._world.now
+            change.returned = self._sim.now
             if isinstance(result, Status):
                 change.fate = Fate.UNKNOWN if result.is_ambiguous else Fate.REFUSED
                 if result.text == PermissionNotGranted.message:
@@ -152,7 +152,7 @@ class Administrator:
             else:
                 change.fate = Fate.OK
                 self._has_granted = is_grant
-            self._world.after(self._rng.uniform(0.5, 5.0), self._change)
+            self._sim.after(self._rng.uniform(0.5, 5.0), self._change)
 
         rpc = "RoleGrantPermission" if is_grant else "RoleRevokePermission"
         self._submit(rpc, _GRANT if is_grant else _TAKE, done)
@@ -168,14 +168,14 @@ class Worker:
         self._recorder = recorder
         self._permission = permission
         self._cluster = recorder.cluster
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._token = ""
         self._number = 0
         self._next_soon()
 
     def _next_soon(self) -> None:
-        self._world.after(self._rng.uniform(0.1, 1.0), self._next)
+        self._sim.after(self._rng.uniform(0.1, 1.0), self._next)
 
     def _next(self) -> None:
         if self._cluster.is_quiet:

@@ -12,10 +12,10 @@ from google.protobuf.message import Message
 
 from kvstore.base.errors import UserNameEmpty
 from kvstore.base.ids import MemberId
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, UnaryRequest
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Fate, Operation
 
 _KEY = b"s/secret"
@@ -43,7 +43,7 @@ class AuthSwitch:
         self._random = Random(f"auth switch {seed}")
         self._recorder = recorder
         self._cluster = recorder.cluster
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._rounds = 0
         self._is_certain = True
         """False once a disable has an unknown outcome: it may take effect at any time."""
@@ -61,7 +61,7 @@ class AuthSwitch:
     def _enable_later(self) -> None:
         enable = rpc_pb2.AuthEnableRequest()
         pause_s = self._random.uniform(0.5, 3.0)
-        self._world.after(pause_s, self._insist, "AuthEnable", enable, self._put)
+        self._sim.after(pause_s, self._insist, "AuthEnable", enable, self._put)
 
     def _put(self) -> None:
         self._rounds += 1
@@ -76,8 +76,8 @@ class AuthSwitch:
                 for machine in self._cluster.machines.values():
                     for _ in range(2):
                         delay_s = known_s * self._random.uniform(0.5, 2.0)
-                        self._world.after(delay_s, self._read, machine, secret)
-            self._world.after(self._random.uniform(0.0, 4 * known_s), self._delete)
+                        self._sim.after(delay_s, self._read, machine, secret)
+            self._sim.after(self._random.uniform(0.0, 4 * known_s), self._delete)
 
         request = rpc_pb2.PutRequest(key=_KEY, value=secret)
         self._recorder.submit("switch", request, done, member=self._leader())
@@ -102,7 +102,7 @@ class AuthSwitch:
             if delete.fate is Fate.OK:
                 self._insist("AuthDisable", rpc_pb2.AuthDisableRequest(), self._enable_later)
             else:
-                self._world.after(_RETRY_S, self._delete)
+                self._sim.after(_RETRY_S, self._delete)
 
         if not self._cluster.is_quiet:
             self._recorder.submit("switch", rpc_pb2.DeleteRangeRequest(key=_KEY), done)
@@ -116,7 +116,7 @@ class AuthSwitch:
                 return
             if rpc == "AuthDisable" and result.is_ambiguous:
                 self._is_certain = False
-            self._world.after(_RETRY_S, self._insist, rpc, request, then)
+            self._sim.after(_RETRY_S, self._insist, rpc, request, then)
 
         if not self._cluster.is_quiet:
             path = f"/etcdserverpb.Auth/{rpc}"

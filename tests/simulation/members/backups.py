@@ -10,6 +10,10 @@ from kvstore.base.ids import MemberId
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import RangeQuery
 from kvstore.raft.consensus import Membership
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import Simulator
+from kvstore.simulation.machine import Machine
+from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, StreamRequest, UnaryRequest, Wire
 from tests.simulation.members.clients import Recorder
@@ -18,11 +22,7 @@ from tests.simulation.members.inspections import (
     PendingInspection,
     backup_revision,
 )
-from tests.simulation.members.machine import Machine
-from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
-from tests.support.sim_network import SimNetwork
-from tests.support.world import World
 
 _EVERYTHING = KeyRange(b"\x00", None)
 _INITIAL_MEMBERS = Membership(voters=frozenset({MemberId(1), MemberId(2), MemberId(3)}))
@@ -54,8 +54,8 @@ class BackupClient:
         self._name = name
         self._wire = recorder.wire
         self._cluster = recorder.cluster
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._backups = backups
         self._recorder = recorder
         self._blobs: list[bytes] = []
@@ -63,14 +63,14 @@ class BackupClient:
         InspectionClient(f"{name}'s inspector", recorder)
 
     def _again_soon(self) -> None:
-        self._world.after(self._rng.uniform(1.0, 15.0), self._begin)
+        self._sim.after(self._rng.uniform(1.0, 15.0), self._begin)
 
     def _begin(self) -> None:
         if self._cluster.is_quiet:
             return
         self._blobs = []
         machine = self._cluster.machines[self._cluster.any_member()]
-        self._world.log(self._name, "streams from", machine.id)
+        self._sim.log(self._name, "streams from", machine.id)
         self._inspection = PendingInspection(self._recorder, machine, "backup")
         stream = StreamRequest(
             self._wire,
@@ -86,7 +86,7 @@ class BackupClient:
 
     def ended(self, status: Status) -> None:
         is_whole = status.code is Code.OK
-        self._world.log(self._name, "ended:", status.text or "whole")
+        self._sim.log(self._name, "ended:", status.text or "whole")
         self._cluster.oracle.record("backup taken" if is_whole else "backup cut short")
         if is_whole:
             self._backups.newest = backup = b"".join(self._blobs)
@@ -99,14 +99,14 @@ class _Restored:
 
     def __init__(self, backup: Path, former: Oracle, profile: Profile) -> None:
         self._former = former
-        self._world = world = World(0)
-        self._oracle = Oracle(world)
+        self._sim = sim = Simulator(0)
+        self._oracle = Oracle(sim)
         self._calm = calm = replace(
             profile, has_operator=False, start_cuts=0.0, switch_cuts=0.0, message_loss=0.0
         )
-        network = SimNetwork(world, delay_s=calm.delay_s)
+        network = SimNetwork(sim, delay_s=calm.delay_s)
         self._machines = [
-            Machine(member, world, network, self._oracle, calm, _INITIAL_MEMBERS)
+            Machine(member, sim, network, self._oracle, calm, _INITIAL_MEMBERS)
             for member in sorted(_INITIAL_MEMBERS.voters)
         ]
         for machine in self._machines:
@@ -141,16 +141,16 @@ class _Restored:
 
     def _serve(self, revision: int) -> None:
         """Check that a put continues the history after the backup's revision."""
-        world, results = self._world, list[CallResult]()
+        sim, results = self._sim, list[CallResult]()
         put = rpc_pb2.PutRequest(key=b"restored").SerializeToString()
-        until = world.now + _TIMEOUT_S
-        while world.now < until:
-            wire = Wire(world, self._calm.client_delay_s)
+        until = sim.now + _TIMEOUT_S
+        while sim.now < until:
+            wire = Wire(sim, self._calm.client_delay_s)
             path = "/etcdserverpb.KV/Put"
             UnaryRequest(wire, self._machines[0], path, put, results.append, timeout_s=9.0)
             before = len(results)
             while len(results) == before:
-                world.run(world.now + _STEP_S)
+                sim.run(sim.now + _STEP_S)
             result = results[-1]
             if isinstance(result, bytes):
                 written = rpc_pb2.PutResponse.FromString(result).header.revision

@@ -7,9 +7,9 @@ from typing import Protocol
 
 from kvstore.base.errors import Code
 from kvstore.rpc.call import BufferedBody, StreamMethod, UnaryMethod
+from kvstore.simulation.fakes.simulator import Simulator
+from kvstore.simulation.machine import Machine
 from kvstore.wire.http import Body, BodyEvents
-from tests.simulation.members.machine import Machine
-from tests.support.world import World
 
 REFUSED_CONNECTION = "connection refused"
 LOST_CONNECTION = "connection lost"
@@ -36,12 +36,12 @@ class Status:
 class Wire:
     """Delays between clients and members."""
 
-    def __init__(self, world: World, delay_s: tuple[float, float]) -> None:
-        self.world = world
+    def __init__(self, sim: Simulator, delay_s: tuple[float, float]) -> None:
+        self.sim = sim
         self._delay_s = delay_s
 
     def later(self, action: Callable[..., None], *arguments: object) -> None:
-        self.world.after(self.world.rng.uniform(*self._delay_s), action, *arguments)
+        self.sim.after(self.sim.rng.uniform(*self._delay_s), action, *arguments)
 
 
 CallResult = bytes | Status
@@ -68,7 +68,7 @@ class UnaryRequest:
         self._machine = machine
         self._done = done
         wire.later(self._arrive, path, message)
-        wire.world.after(timeout_s, self._finish, Status(Code.DEADLINE_EXCEEDED, CLIENT_DEADLINE))
+        wire.sim.after(timeout_s, self._finish, Status(Code.DEADLINE_EXCEEDED, CLIENT_DEADLINE))
 
     # --- the server's side (kvstore.rpc UnaryCall)
 
@@ -101,7 +101,7 @@ class UnaryRequest:
 
     def _lost(self) -> None:
         lost = Status(Code.UNAVAILABLE, LOST_CONNECTION)
-        self._wire.world.after(_DETECTION_S, self._finish, lost)
+        self._wire.sim.after(_DETECTION_S, self._finish, lost)
 
     def _finish(self, result: CallResult) -> None:
         if self.is_open:
@@ -211,7 +211,7 @@ class StreamRequest:
     def _read_on(self) -> None:
         if not self._is_reading:
             self._is_reading = True
-            self._wire.world.after(self._message_s, self._read)
+            self._wire.sim.after(self._message_s, self._read)
 
     def _read(self) -> None:
         self._is_reading = False
@@ -233,7 +233,7 @@ class StreamRequest:
 
     def _lost(self) -> None:
         lost = Status(Code.UNAVAILABLE, LOST_CONNECTION)
-        self._wire.world.after(_DETECTION_S, self._ended, lost)
+        self._wire.sim.after(_DETECTION_S, self._ended, lost)
 
     def _ended(self, status: Status) -> None:
         if self.is_open:

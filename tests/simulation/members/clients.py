@@ -8,9 +8,9 @@ from google.protobuf.message import Message
 
 from kvstore.base.ids import MemberId
 from kvstore.base.key_range import prefix_end
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, UnaryRequest, Wire
-from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Fate, Operation, Records, Request, Response
 from tests.simulation.outcome import is_ahead
 
@@ -41,7 +41,7 @@ class Recorder:
 
     def __init__(self, wire: Wire, records: Records, cluster: "Cluster") -> None:
         self.wire = wire
-        self.world = wire.world
+        self.sim = wire.sim
         self.records = records
         self.cluster = cluster
 
@@ -57,7 +57,7 @@ class Recorder:
     ) -> Machine:
         """Send an RPC to `member` (default: a random one), and return its machine."""
         machine = self.cluster.machines[member or self.cluster.any_member()]
-        self.world.log(client, "calls", machine.id, type(request).__name__)
+        self.sim.log(client, "calls", machine.id, type(request).__name__)
         message = request.SerializeToString()
         UnaryRequest(
             self.wire, machine, path, message, on_result, timeout_s=_TIMEOUT_S, token=token
@@ -74,11 +74,11 @@ class Recorder:
         token: str = "",
     ) -> None:
         """Send a request and record its outcome. `done` is called once."""
-        world, record = self.world, self.cluster.oracle.record
+        sim, record = self.sim, self.cluster.oracle.record
         path, parse = _METHODS[type(request)]
 
         def on_result(result: CallResult) -> None:
-            operation.returned = world.now
+            operation.returned = sim.now
             if isinstance(result, Status):
                 operation.why = result.text
                 operation.fate = Fate.UNKNOWN if result.is_ambiguous else Fate.REFUSED
@@ -87,12 +87,12 @@ class Recorder:
                 operation.fate = Fate.OK
                 operation.response = parse(result)
                 record("operation ok")
-            world.log(operation)
+            sim.log(operation)
             done(operation)
 
         path = f"/etcdserverpb.{path}"
         machine = self.send(client, path, request, on_result, member=member, token=token)
-        operation = Operation(client, machine.id, request, world.now)
+        operation = Operation(client, machine.id, request, sim.now)
         self.records.operations.append(operation)
 
 
@@ -102,9 +102,9 @@ class Client:
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name
         self._recorder = recorder
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._profile = recorder.cluster.profile
-        self._rng = recorder.world.rng
+        self._rng = recorder.sim.rng
         self._number = 0
         self._known: dict[bytes, int] = {}
         """key -> mod revision, as last read."""
@@ -124,7 +124,7 @@ class Client:
             (3, self._compact),
         )
         self._weights = [weight for weight, _ in self._kinds]
-        self._world.after(self._pause_s(), self._next)
+        self._sim.after(self._pause_s(), self._next)
 
     def _pause_s(self) -> float:
         think_s, wave_s = self._profile.think_s, self._profile.waves_s
@@ -133,7 +133,7 @@ class Client:
         pause_s = self._rng.expovariate(1 / think_s)
         if not wave_s:
             return pause_s
-        now = self._world.now
+        now = self._sim.now
         return ceil((now + pause_s) / wave_s) * wave_s - now
 
     def _next(self) -> None:
@@ -148,7 +148,7 @@ class Client:
             self._learn(operation.response)
             if isinstance(operation.request, rpc_pb2.CompactionRequest):
                 self._compacted = operation.request.revision
-        self._world.after(self._pause_s(), self._next)
+        self._sim.after(self._pause_s(), self._next)
 
     def _learn(self, response: Response) -> None:
         self._revision = max(self._revision, response.header.revision)

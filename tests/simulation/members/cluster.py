@@ -9,6 +9,10 @@ from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.mvcc import HashResult, ReadView
 from kvstore.raft.consensus import Membership
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import Simulator
+from kvstore.simulation.machine import Machine
+from kvstore.simulation.oracle import Oracle, Violation
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.addresses import Addresses, address_of
 from tests.simulation.members.alarms import Alarms
@@ -22,18 +26,14 @@ from tests.simulation.members.hung_disks import HungDisks
 from tests.simulation.members.late_responses import LateResponses
 from tests.simulation.members.lease_clients import LeaseClient
 from tests.simulation.members.lock_clients import LockClient, LockRecords
-from tests.simulation.members.machine import Machine
 from tests.simulation.members.operator import Operator
-from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
 from tests.simulation.members.records import Fate, Operation, Records
 from tests.simulation.members.slow_links import SlowLinks
 from tests.simulation.members.verification import verify
 from tests.simulation.members.watchers import WatchClient
-from tests.simulation.outcome import Outcome, Violation, run
-from tests.support.sim_network import SimNetwork
+from tests.simulation.outcome import Outcome, run
 from tests.support.watch_world import ListHistory
-from tests.support.world import World
 
 _CONVERGENCE_S = 120.0
 _CALMING_S = 5.0
@@ -71,25 +71,25 @@ class Cluster:
     faults_for_s = 55.0
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
-        self.world = World(seed, is_traced=is_traced)
-        self.oracle = Oracle(self.world)
-        self.profile = profile = Profile.draw(self.world.rng)
+        self.sim = Simulator(seed, is_traced=is_traced)
+        self.oracle = Oracle(self.sim)
+        self.profile = profile = Profile.draw(self.sim.rng)
         self.records = Records()
         self.is_quiet = False
-        self._network = SimNetwork(self.world, delay_s=profile.delay_s, leftovers=profile.leftovers)
+        self._network = SimNetwork(self.sim, delay_s=profile.delay_s, leftovers=profile.leftovers)
         voters = frozenset(MemberId(n + 1) for n in range(profile.voters))
         initial = Membership(
             voters=voters, peer_urls={member: (address_of(member),) for member in voters}
         )
         self.machines = {
-            member_id: Machine(member_id, self.world, self._network, self.oracle, profile, initial)
+            member_id: Machine(member_id, self.sim, self._network, self.oracle, profile, initial)
             for member_id in sorted(voters)
         }
         for member_id, machine in self.machines.items():
             self._network.attach(member_id, machine)
         for machine in self.machines.values():
             machine.start()
-        wire = Wire(self.world, profile.client_delay_s)
+        wire = Wire(self.sim, profile.client_delay_s)
         self._recorder = Recorder(wire, self.records, self)
         self._addresses = Addresses(self._recorder)
         self._network.can_connect = self._addresses.can_connect
@@ -165,13 +165,11 @@ class Cluster:
 
     def any_member(self) -> MemberId:
         """Pick the member for a client's next request."""
-        return self.world.rng.choice(self._present)
+        return self.sim.rng.choice(self._present)
 
     def join(self, member_id: MemberId, membership: Membership) -> None:
         """Start an added member with the membership that it fetched from a peer."""
-        machine = Machine(
-            member_id, self.world, self._network, self.oracle, self.profile, membership
-        )
+        machine = Machine(member_id, self.sim, self._network, self.oracle, self.profile, membership)
         self.machines[member_id] = machine
         self._network.attach(member_id, machine)
         machine.start()
@@ -180,7 +178,7 @@ class Cluster:
     # --- background activity
 
     def _begin(self) -> None:
-        profile, world = self.profile, self.world
+        profile, sim = self.profile, self.sim
         self._connect()
         for number in range(profile.clients):
             Client(f"c{number}", self._recorder)
@@ -199,13 +197,13 @@ class Cluster:
         if profile.has_authentication:
             Administrator(self._recorder, self._permission)
             Worker(self._recorder, self._permission)
-        world.after(world.rng.expovariate(profile.faults), self._fault)
+        sim.after(sim.rng.expovariate(profile.faults), self._fault)
 
     def _connect(self) -> None:
         self._network.connect_all()
         if self.profile.has_operator:
             self._stop_removed()
-        self.world.after(0.25, self._connect)
+        self.sim.after(0.25, self._connect)
 
     def _stop_removed(self) -> None:
         """Stop each removed member that is connected to a peer that knows of its removal."""
@@ -232,36 +230,36 @@ class Cluster:
     def _fault(self) -> None:
         if self.is_quiet:
             return
-        rng, profile = self.world.rng, self.profile
-        self.world.after(rng.expovariate(profile.faults), self._fault)
+        rng, profile = self.sim.rng, self.profile
+        self.sim.after(rng.expovariate(profile.faults), self._fault)
         kind = rng.choice(self._fault_bag)
         if not self._alive or (len(self._present) < 2 and kind in _FAULTS_BETWEEN):
             return
-        self.world.log("fault:", kind)
+        self.sim.log("fault:", kind)
         self.oracle.record(f"fault: {kind}")
         self._faults[kind]()
 
     def _victim(self) -> Machine:
-        rng = self.world.rng
+        rng = self.sim.rng
         return rng.choice(self._leaders if self._leaders and rng.random() < 0.5 else self._alive)
 
     def _span_s(self, *typical_s: float) -> float:
-        return self.world.rng.choice(typical_s) * (0.5 + self.world.rng.random())
+        return self.sim.rng.choice(typical_s) * (0.5 + self.sim.rng.random())
 
     def _kill(self) -> None:
         victim = self._victim()
         victim.kill()
-        self.world.after(self._span_s(0.01, 0.5, 3.0), victim.restart)
+        self.sim.after(self._span_s(0.01, 0.5, 3.0), victim.restart)
 
     def _cut_power(self) -> None:
         victim = self._victim()
         victim.cut_power()
-        self.world.after(self._span_s(0.01, 0.5, 3.0), victim.restart)
+        self.sim.after(self._span_s(0.01, 0.5, 3.0), victim.restart)
 
     def _cut_power_of_all(self) -> None:
         for victim in self._alive:
             victim.cut_power()
-            self.world.after(self._span_s(0.01, 0.5, 3.0), victim.restart)
+            self.sim.after(self._span_s(0.01, 0.5, 3.0), victim.restart)
 
     def _pause(self) -> None:
         self._victim().pause(self._span_s(0.1, 1.0, 3.0, 8.0))
@@ -278,30 +276,30 @@ class Cluster:
     def _full_disk(self) -> None:
         victim = self._victim()
         victim.fill_disk()
-        self.world.after(self._span_s(0.5, 5.0), victim.free_disk)
+        self.sim.after(self._span_s(0.5, 5.0), victim.free_disk)
 
     def _cut(self, side: list[MemberId], chance: float, *, for_s: float | None = None) -> None:
-        loses_all = self.world.rng.random() < 0.5
+        loses_all = self.sim.rng.random() < 0.5
         for one in side:
             for two in self.machines:
-                if two not in side and self.world.rng.random() < chance:
+                if two not in side and self.sim.rng.random() < chance:
                     self._network.cut(one, two, loses_all=loses_all)
-        self.world.after(for_s or self._span_s(0.2, 2.0, 8.0), self._network.heal)
+        self.sim.after(for_s or self._span_s(0.2, 2.0, 8.0), self._network.heal)
 
     def _partition(self) -> None:
-        rng, present = self.world.rng, self._present
+        rng, present = self.sim.rng, self._present
         side = sorted(rng.sample(present, rng.randint(1, len(present) - 1)))
         self._cut(side, 1.0)
 
     def _partial_partition(self) -> None:
-        self._cut(sorted(self.world.rng.sample(self._present, 1)), 0.6)
+        self._cut(sorted(self.sim.rng.sample(self._present, 1)), 0.6)
 
     def _one_way(self) -> None:
-        sender, receiver = self.world.rng.sample(self._present, 2)
-        self._network.stall(sender, receiver, self.world.now + self._span_s(0.2, 1.0, 4.0))
+        sender, receiver = self.sim.rng.sample(self._present, 2)
+        self._network.stall(sender, receiver, self.sim.now + self._span_s(0.2, 1.0, 4.0))
 
     def _break(self) -> None:
-        self._network.break_link(*self.world.rng.sample(self._present, 2))
+        self._network.break_link(*self.sim.rng.sample(self._present, 2))
 
     def _leave_with_old_leader(self) -> None:
         """Partition the leader from the majority. Its clients can still reach it."""
@@ -314,19 +312,19 @@ class Cluster:
             held_s, leads_s = self._span_s(4.0), self._span_s(1.0, 2.0)
             for machine in self._alive:  # with fast peers it would resign
                 machine.hold_disk(held_s if machine is leader else leads_s)
-            self.world.after(leads_s, self._isolate, leader)
+            self.sim.after(leads_s, self._isolate, leader)
 
     def _put_to_sleep(self) -> None:
         """Suspend the leader's host: its clients wait, and messages from its peers are lost."""
         for leader in self._leaders[:1]:
             span_s = self._span_s(3.0, 8.0)
             leader.pause(span_s)
-            self._cut([leader.id], 1.0, for_s=span_s + self.world.rng.random())
+            self._cut([leader.id], 1.0, for_s=span_s + self.sim.rng.random())
 
     def _respond_late(self) -> None:
         for leader in self._leaders[:1]:
             if others := [machine for machine in self._alive if machine is not leader]:
-                LateResponses(self._recorder, leader, self.world.rng.choice(others)).begin()
+                LateResponses(self._recorder, leader, self.sim.rng.choice(others)).begin()
 
     def _isolate(self, machine: Machine) -> None:
         if not self.is_quiet:
@@ -335,7 +333,7 @@ class Cluster:
     def _transfer(self) -> None:
         for leader in self._leaders:
             consensus = leader.node.member.consensus
-            target = self.world.rng.choice([None, *sorted(consensus.membership.voters)])
+            target = self.sim.rng.choice([None, *sorted(consensus.membership.voters)])
             leader.post(0.0, self._transfer_leadership, leader, target)
 
     def _transfer_leadership(self, leader: Machine, target: MemberId | None) -> None:
@@ -357,40 +355,40 @@ class Cluster:
         victim.kill()
         if victim.flip_a_bit():
             self.oracle.record("bit flipped")
-        self.world.after(self._span_s(0.01, 0.5), victim.restart)
+        self.sim.after(self._span_s(0.01, 0.5), victim.restart)
 
     # --- convergence
 
     def _heal_and_settle(self) -> None:
         """Heal all faults, and check that all members agree, serve, and have lost nothing."""
         self.is_quiet = True
-        self.world.log("all is healed")
+        self.sim.log("all is healed")
         self._network.heal()
         for machine in self.machines.values():
             machine.heal()
-        self.world.run(self.world.now + _CALMING_S)
-        end = self.world.now + _CONVERGENCE_S
+        self.sim.run(self.sim.now + _CALMING_S)
+        end = self.sim.now + _CONVERGENCE_S
         if self.counts["fault: address"]:
             self._addresses.correct()
         while not (self._addresses.are_right and self._is_calm()):
-            if self.world.now > end:
+            if self.sim.now > end:
                 self._fail_to_converge("no agreement")
-            self.world.run(self.world.now + 0.5)
+            self.sim.run(self.sim.now + 0.5)
         self._alarms.disarm_finally()
         self._serve_a_last_time()
         self._wait_until_quiet(end)
         self._slow_links.check_large_writes(self._leaders[0])
-        self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
+        self._wait_until_quiet(self.sim.now + _CONVERGENCE_S)
         self._hung_disks.check_writes_continue(self._leaders[0])
-        self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
+        self._wait_until_quiet(self.sim.now + _CONVERGENCE_S)
         self._check_equality()
         self.oracle.record("converged")
 
     def _wait_until_quiet(self, end: float) -> None:
         while not (self._is_calm() and self._no_lease_is_left() and self._all_is_watched()):
-            if self.world.now > end:
+            if self.sim.now > end:
                 self._fail_to_converge("not quiet in the end")
-            self.world.run(self.world.now + 0.5)
+            self.sim.run(self.sim.now + 0.5)
 
     def _fail_to_converge(self, why: str) -> None:
         states = "; ".join(map(_describe, self.machines.values()))
@@ -427,7 +425,7 @@ class Cluster:
                     self._recorder.submit("final", get, read, member=member)
                 elif attempt < _LAST_ATTEMPTS:
                     # Installing a snapshot fails a member's pending requests.
-                    self.world.after(_LAST_PAUSE_S, submit, member, key, attempt + 1)
+                    self.sim.after(_LAST_PAUSE_S, submit, member, key, attempt + 1)
 
             def read(operation: Operation) -> None:
                 if operation.fate is Fate.OK:
@@ -445,11 +443,11 @@ class Cluster:
             self.oracle.fail("acknowledged_write_survives", f"revision {self._last_write}")
 
     def _await_last(self, pending: set[tuple[MemberId, bytes]]) -> None:
-        end = self.world.now + _LAST_OPERATIONS_S
+        end = self.sim.now + _LAST_OPERATIONS_S
         while pending:
-            if self.world.now > end:
+            if self.sim.now > end:
                 self.oracle.fail("convergence", f"a healed cluster did not serve {sorted(pending)}")
-            self.world.run(self.world.now + 0.5)
+            self.sim.run(self.sim.now + 0.5)
             # A member that has just resumed may still forward a request to remove a member.
             pending -= {each for each in pending if self.machines[each[0]].is_removed}
 

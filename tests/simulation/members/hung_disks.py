@@ -6,9 +6,9 @@ This uses a separate RNG, so that it does not change the histories of other seed
 from random import Random
 
 from kvstore.base.ids import MemberId
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Fate, Operation
 
 _SHARE_OF_SEEDS = 1 / 3
@@ -27,7 +27,7 @@ class HungDisks:
         self._random = Random(f"hung disks {seed}")
         self._recorder = recorder
         self._cluster = recorder.cluster
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._puts = 0
         self._is_enabled = self._random.random() < _SHARE_OF_SEEDS
         if self._is_enabled:
@@ -38,21 +38,21 @@ class HungDisks:
         voters = sorted(leader.node.member.consensus.membership.voters)
         if not self._is_enabled or len(voters) < _VOTERS_MIN:
             return
-        world, oracle = self._world, self._cluster.oracle
+        sim, oracle = self._sim, self._cluster.oracle
         election_s = self._cluster.profile.timing.election_s
         others = [voter for voter in voters if voter != leader.id]
-        began, end = world.now, world.now + _RECOVERS_ELECTIONS * election_s
+        began, end = sim.now, sim.now + _RECOVERS_ELECTIONS * election_s
         leader.hang_disk(end - began)
         done: list[Operation] = []
         while not any(put.fate is Fate.OK for put in done):
-            if world.now >= end:
+            if sim.now >= end:
                 oracle.fail("writes_continue", f"no put since the disk of leader {leader.id} hangs")
-            if world.now > began + _RESIGNS_ELECTIONS * election_s and leader.leads:
+            if sim.now > began + _RESIGNS_ELECTIONS * election_s and leader.leads:
                 oracle.fail("writes_continue", f"{leader.id} still leads, and its disk hangs")
             self._put(self._random.choice(others), done)
-            world.run(world.now + election_s / 2)
+            sim.run(sim.now + election_s / 2)
         oracle.record("write beside a hung leader")
-        world.run(end)
+        sim.run(end)
 
     def _put(self, member: MemberId, done: list[Operation]) -> None:
         self._puts += 1
@@ -60,7 +60,7 @@ class HungDisks:
         self._recorder.submit("hung", put, done.append, member=member)
 
     def _schedule_fault(self) -> None:
-        self._world.after(self._random.expovariate(1 / _MEAN_PAUSE_S), self._hang)
+        self._sim.after(self._random.expovariate(1 / _MEAN_PAUSE_S), self._hang)
 
     def _hang(self) -> None:
         if self._cluster.is_quiet:
@@ -70,6 +70,6 @@ class HungDisks:
         leaders = [machine for machine in alive if machine.leads]
         if alive:
             victim = self._random.choice(self._random.choice((alive, leaders or alive)))
-            self._world.log("fault: hung_disk", victim.id)
+            self._sim.log("fault: hung_disk", victim.id)
             self._cluster.oracle.record("fault: hung_disk")
             victim.hang_disk(self._random.uniform(5.0, 20.0))

@@ -10,10 +10,10 @@ from tempfile import TemporaryDirectory
 from kvstore.base.errors import Code
 from kvstore.member.node import Node
 from kvstore.server.restore.backup import summary
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, StreamRequest
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Inspection
 
 _KEYS = rpc_pb2.RangeRequest(key=b"k/", range_end=b"k0")
@@ -26,7 +26,7 @@ class PendingInspection:
         self._recorder = recorder
         self._machine = machine
         self._what = what
-        self._invoked = recorder.world.now
+        self._invoked = recorder.sim.now
         self._node, self._unconfirmed = self._majority()
 
     def complete(self, revision: int) -> None:
@@ -56,12 +56,12 @@ class InspectionClient:
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name
         self._recorder = recorder
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._next()
 
     def _next(self) -> None:
-        self._world.after(self._rng.uniform(0.1, 2.0), self._inspect)
+        self._sim.after(self._rng.uniform(0.1, 2.0), self._inspect)
 
     def _inspect(self) -> None:
         cluster = self._recorder.cluster

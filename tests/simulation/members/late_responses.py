@@ -10,8 +10,8 @@ Independent faults line up like this only once in several thousand runs:
 
 from collections.abc import Callable
 
+from kvstore.simulation.machine import Machine
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
 
 _POLL_S = 0.05
 _STEP_S_MAX = 8.0
@@ -25,7 +25,7 @@ class LateResponses:
 
     def __init__(self, recorder: Recorder, leader: Machine, follower: Machine) -> None:
         self._cluster = recorder.cluster
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._leader = leader
         self._follower = follower
 
@@ -36,7 +36,7 @@ class LateResponses:
 
     def _pause_leader(self) -> None:
         self._leader.pause(_REQUEST_WINDOW_S)
-        self._world.after(_REQUEST_WINDOW_S / 2, self._restart_again)
+        self._sim.after(_REQUEST_WINDOW_S / 2, self._restart_again)
 
     def _restart_again(self) -> None:
         self._restart_follower()
@@ -70,15 +70,15 @@ class LateResponses:
         *,
         meanwhile: Callable[[], None] = lambda: None,
     ) -> None:
-        deadline = self._world.now + _STEP_S_MAX
+        deadline = self._sim.now + _STEP_S_MAX
 
         def poll() -> None:
-            if self._cluster.is_quiet or self._world.now > deadline or not self._leader.is_alive:
+            if self._cluster.is_quiet or self._sim.now > deadline or not self._leader.is_alive:
                 return
             if self._follower.is_alive and is_ready():
                 step()
             else:
                 meanwhile()
-                self._world.after(_POLL_S, poll)
+                self._sim.after(_POLL_S, poll)
 
         poll()

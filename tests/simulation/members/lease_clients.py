@@ -15,21 +15,21 @@ class LeaseClient:
         self._name = name
         self._recorder = recorder
         self._cluster = recorder.cluster
-        self.world = recorder.world
-        self._rng = recorder.world.rng
+        self.sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._number = 0
         self._renewals_left = 0
         self._next_lease_soon()
 
     def _next_lease_soon(self) -> None:
-        self.world.after(self._rng.uniform(0.1, 2.0), self._grant)
+        self.sim.after(self._rng.uniform(0.1, 2.0), self._grant)
 
     def _grant(self) -> None:
         if self._cluster.is_quiet:
             return
         self._number += 1
         lease = self._rng.getrandbits(40) + 1
-        sent_at = self.world.now
+        sent_at = self.sim.now
         request = rpc_pb2.LeaseGrantRequest(ID=lease, TTL=self._rng.choice((1, 3, 5)))
 
         def granted(operation: Operation) -> None:
@@ -58,7 +58,7 @@ class LeaseClient:
         if self._renewals_left > 0 and not self._cluster.is_quiet:
             self._renewals_left -= 1
             pause = record.ttl_s * self._rng.choice((0.1, 0.4, 0.95, 1.4))
-            self.world.after(pause, self._renew, record)
+            self.sim.after(pause, self._renew, record)
         elif self._rng.random() < 0.2:
             record.may_be_revoked = True
             request = rpc_pb2.LeaseRevokeRequest(ID=record.lease)
@@ -87,8 +87,8 @@ class LeaseClient:
 
     def renewed(self, record: LeaseRecord, sent_at: float, ttl_s: int) -> None:
         """Check and record a keep-alive response."""
-        now, oracle = self.world.now, self._cluster.oracle
-        self.world.log(self._name, "renewed", record.lease, "sent", sent_at, "ttl", ttl_s)
+        now, oracle = self.sim.now, self._cluster.oracle
+        self.sim.log(self._name, "renewed", record.lease, "sent", sent_at, "ttl", ttl_s)
         if ttl_s > 0:
             oracle.record("lease renewed")
             record.renewals.append((sent_at, now))
@@ -111,12 +111,12 @@ class _Renewal:
     def __init__(self, client: LeaseClient, record: LeaseRecord) -> None:
         self._client = client
         self._record = record
-        self._sent_at = client.world.now
+        self._sent_at = client.sim.now
         self._is_over = False
         self._stream = client.renew_with(self)
         request = rpc_pb2.LeaseKeepAliveRequest(ID=record.lease)
         self._stream.request(request.SerializeToString())
-        client.world.after(_RENEWAL_TIMEOUT_S, self._give_up)
+        client.sim.after(_RENEWAL_TIMEOUT_S, self._give_up)
 
     def received(self, message: bytes, sent_state: int) -> None:
         if not self._is_over:

@@ -6,10 +6,10 @@ from kvstore.check import Operation as CheckedOperation
 from kvstore.check.json_value import Fields
 from kvstore.check.locks import check_locks
 from kvstore.check.verdict import Verdict
+from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
 from tests.simulation.members.calls import REFUSED_CONNECTION, CallResult, Status
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.oracle import Oracle
 
 LOCK_PREFIX = b"q/"
 _NAME = LOCK_PREFIX + b"mutex"
@@ -66,20 +66,20 @@ class LockClient:
         self._recorder = recorder
         self._records = records
         self._cluster = recorder.cluster
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._lease = 0
         self._again_soon()
 
     def _again_soon(self) -> None:
-        self._world.after(self._rng.uniform(0.1, 2.0), self._grant)
+        self._sim.after(self._rng.uniform(0.1, 2.0), self._grant)
 
     def _grant(self) -> None:
         if self._cluster.is_quiet:
             return
         self._lease = self._rng.getrandbits(40) + 1
         request = rpc_pb2.LeaseGrantRequest(ID=self._lease, TTL=self._rng.choice((2, 5)))
-        invoked = self._world.now
+        invoked = self._sim.now
 
         def granted(reply: CallResult) -> None:
             ttl = 0.0
@@ -98,7 +98,7 @@ class LockClient:
     def _lock(self) -> None:
         request = v3lock_pb2.LockRequest(name=_NAME, lease=self._lease)
         arguments = {"name": _NAME.decode(), "lease": self._lease}
-        invoked = self._world.now
+        invoked = self._sim.now
 
         def locked(reply: CallResult) -> None:
             if isinstance(reply, Status):
@@ -112,7 +112,7 @@ class LockClient:
             result = {"key": key, "revision": response.header.revision}
             self._record("lock", arguments, invoked, reply, result)
             self._cluster.oracle.record("lock taken")
-            self._world.after(self._rng.choice((0.0, 0.5, 4.0)), self._let_go, key)
+            self._sim.after(self._rng.choice((0.0, 0.5, 4.0)), self._let_go, key)
 
         self._recorder.send(self._name, "/v3lockpb.Lock/Lock", request, locked)
 
@@ -120,7 +120,7 @@ class LockClient:
         if self._cluster.is_quiet or self._rng.random() < 0.3:
             self._again_soon()  # like a crashed client: the lease must expire
             return
-        invoked = self._world.now
+        invoked = self._sim.now
 
         def unlocked(reply: CallResult) -> None:
             self._record("unlock", {"key": key}, invoked, reply, {})
@@ -137,7 +137,7 @@ class LockClient:
             kind,
             arguments,
             invoked=invoked,
-            returned=self._world.now,
+            returned=self._sim.now,
             reply=reply,
             result=result,
         )

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from google.protobuf.message import Message
 
 from kvstore.base.ids import MemberId
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
 
 _PAUSE_S = (0.5, 3.0)
 _MORE_MAX = 2
@@ -27,14 +27,14 @@ class Operator:
         self._name = name
         self._recorder = recorder
         self._cluster = recorder.cluster
-        self._world = recorder.world
-        self._rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = recorder.sim.rng
         self._addresses = 0
         self._usual = len(self._cluster.machines)
         self._list_members_soon()
 
     def _list_members_soon(self) -> None:
-        self._world.after(self._rng.uniform(*_PAUSE_S), self._list_members)
+        self._sim.after(self._rng.uniform(*_PAUSE_S), self._list_members)
 
     def _list_members(self) -> None:
         if self._cluster.is_quiet:

@@ -5,26 +5,17 @@ from random import Random
 
 from kvstore.base.limits import KIB, MIB, Limits
 from kvstore.raft.timing import RaftTiming
+from kvstore.simulation.machine import MachineProfile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Profile:
+class Profile(MachineProfile):
     """The parameters of one seed. Rates are per virtual second."""
 
     voters: int
-    timing: RaftTiming
-    iteration_s: float
-    """The duration of a loop iteration. Input that arrives meanwhile shares the next one."""
-    ticks: int
-    """The number of ticks per heartbeat interval."""
     delay_s: tuple[float, float]
     client_delay_s: tuple[float, float]
     leftovers: float
-    message_loss: float
-    """The probability that a message is dropped, as when a link's queue is full."""
-    drift: float
-    disk_s: tuple[float, float]
-    limits: Limits
     clients: int
     think_s: float
     """A client's mean pause between two operations."""
@@ -44,10 +35,10 @@ class Profile:
     value_bytes: int
     faults: float
     weights: dict[str, int]
-    start_cuts: float
-    """The probability of a power cut while a member starts."""
-    switch_cuts: float
-    """The probability of a power cut soon after a snapshot is installed."""
+
+    @property
+    def publishes_name(self) -> bool:
+        return self.has_operator
 
     @classmethod
     def draw(cls, rng: Random) -> "Profile":

@@ -7,11 +7,11 @@ from random import Random
 
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Fate, Operation, Request
-from tests.support.sim_network import SimNetwork
 
 _SHARE_OF_SEEDS = 1 / 3
 _MEAN_PAUSE_S = 15.0
@@ -27,7 +27,7 @@ class SlowLinks:
         self._random = Random(f"slow links {seed}")
         self._recorder = recorder
         self._cluster = recorder.cluster
-        self._world = recorder.world
+        self._sim = recorder.sim
         self._network = network
         self._is_enabled = self._random.random() < _SHARE_OF_SEEDS
         if self._is_enabled:
@@ -49,9 +49,9 @@ class SlowLinks:
             self._network.limit_bandwidth(each, _VALUE_BYTES / transfer_s)
         puts = self._submit(leader.id, _large_put(leader.id))
         self._submit(followers[0], _large_put(followers[0]))
-        self._world.run(self._world.now + transfer_s / 10)
+        self._sim.run(self._sim.now + transfer_s / 10)
         reads = self._submit(leader.id, rpc_pb2.RangeRequest(key=b"k/0"))
-        self._world.run(self._world.now + 2 * transfer_s + 2 * election_s)
+        self._sim.run(self._sim.now + 2 * transfer_s + 2 * election_s)
         self._network.heal()
 
         if member.consensus.term != term or not member.is_leader:
@@ -69,17 +69,17 @@ class SlowLinks:
         return ended
 
     def _schedule_fault(self) -> None:
-        self._world.after(self._random.expovariate(1 / _MEAN_PAUSE_S), self._fault)
+        self._sim.after(self._random.expovariate(1 / _MEAN_PAUSE_S), self._fault)
 
     def _fault(self) -> None:
         if self._cluster.is_quiet:
             return
         self._schedule_fault()
         victim = self._random.choice(sorted(self._cluster.machines))
-        self._world.log("fault: slow_link of", victim)
+        self._sim.log("fault: slow_link of", victim)
         self._cluster.oracle.record("fault: slow_link")
         self._network.limit_bandwidth(victim, self._random.choice((1, 4, 16)) * KIB)
-        self._world.after(self._random.uniform(1.0, 8.0), self._end_fault, victim)
+        self._sim.after(self._random.uniform(1.0, 8.0), self._end_fault, victim)
 
     def _end_fault(self, victim: MemberId) -> None:
         if not self._cluster.is_quiet:

@@ -10,9 +10,9 @@ from collections import defaultdict
 
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import decode_key_value
+from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.simulation.members.lock_clients import LOCK_PREFIX
-from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.records import Fate, Operation, Records
 
 _COMPACTED = "etcdserver: mvcc: required revision has been compacted"

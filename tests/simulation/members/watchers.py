@@ -3,13 +3,12 @@
 from collections.abc import Mapping
 
 from kvstore.base.key_range import KeyRange, prefix_end
+from kvstore.simulation.machine import Machine
+from kvstore.simulation.oracle import Revision, Violation
 from kvstore.watch import WatchSpec
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.machine import Machine
-from tests.simulation.members.oracle import Revision
-from tests.simulation.outcome import Violation
 from tests.support.watch_validators import VALIDATORS, Seen, StreamClient, WatchRecord
 from tests.support.watch_world import ListHistory
 
@@ -24,8 +23,8 @@ class WatchClient:
         self._wire = recorder.wire
         self._records = recorder.records
         self._cluster = recorder.cluster
-        self._world = recorder.world
-        self._rng = rng = recorder.world.rng
+        self._sim = recorder.sim
+        self._rng = rng = recorder.sim.rng
         self._key, self._range_end = rng.choice(_RANGES)
         self._message_s = rng.choice((0.0001, 0.02, 0.2))
         self._has_second = rng.random() < 0.3
@@ -49,7 +48,7 @@ class WatchClient:
             message_s=self._message_s,
             state=lambda: _compact_revision(machine),
         )
-        self._world.log(self._name, "watches at", machine.id, "from", self._next_revision)
+        self._sim.log(self._name, "watches at", machine.id, "from", self._next_revision)
         self._cluster.oracle.record("watch opened")
         self._watch(self._next_revision)
         if self._has_second:
@@ -82,7 +81,7 @@ class WatchClient:
         """Periodically request progress, or reconnect to another member."""
         if self._cluster.is_quiet:
             return
-        self._world.after(self._rng.uniform(0.5, 4.0), self._restless)
+        self._sim.after(self._rng.uniform(0.5, 4.0), self._restless)
         if self._stream is None:
             return
         if self._rng.random() < 0.2:
@@ -96,7 +95,7 @@ class WatchClient:
     def _begin_again(self) -> None:
         self.finished += self._reader.all_watches
         self._stream = None
-        self._world.after(self._rng.uniform(0.01, 0.5), self._open)
+        self._sim.after(self._rng.uniform(0.01, 0.5), self._open)
 
     # --- responses
 
@@ -118,11 +117,11 @@ class WatchClient:
         received = max((event.kv.mod_revision for event in response.events), default=0)
         if received:
             self._cluster.oracle.record("watch response")
-            self._records.seen.append((self._world.now, received))
+            self._records.seen.append((self._sim.now, received))
         self._advance()
 
     def ended(self, status: Status) -> None:
-        self._world.log(self._name, "watch ended:", status.text)
+        self._sim.log(self._name, "watch ended:", status.text)
         self._begin_again()
 
     def _advance(self) -> None:

@@ -8,10 +8,10 @@ import pytest
 from kvstore.base.limits import Limits
 from kvstore.member.maintenance.snapshots import _NUMBERED
 from kvstore.mvcc import RangeQuery
+from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
 from tests.simulation.members.calls import CallResult, Status, UnaryRequest
-from tests.simulation.members.machine import Machine
 from tests.support.keyspace import EVERYTHING
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
@@ -110,7 +110,7 @@ def test_18055_a_second_snapshot_is_ignored_while_the_first_is_being_installed()
     for number in range(40):
         lab.put(leader, b"k%d" % number, b"v" * 100)
     lab.elapse(1.0)
-    follower._disk_worker.held_until = lab.world.now + 3.0
+    follower._disk_worker.held_until = lab.sim.now + 3.0
     lab.network.heal()
     lab.elapse(1.5)
     assert lab.oracle.counts["snapshot installed"] == 0, "it waits for the disk"

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from kvstore.client import Event, Header, KeyValue
+from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy, Simulator
 from kvstore_kube.apiserver.endpoints import presenter as presenter_module
 from kvstore_kube.apiserver.endpoints.presenter import Presenter
 from kvstore_kube.apiserver.endpoints.watching import Watch
@@ -17,7 +18,6 @@ from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import WatchBatch
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.informer.resources import PODS
-from tests.support.world import DriftingClock, SeededEntropy, World
 
 NOTHING: Any = None
 
@@ -26,12 +26,12 @@ class Client:
     """One watch, and the bytes written to its connection."""
 
     def __init__(self, cache: WatchCache, form: Form, labels: str) -> None:
-        world = World(seed=1)
-        clock = DriftingClock(world)
+        sim = Simulator(seed=1)
+        clock = DriftingClock(sim)
         context = SimpleNamespace(
             cache=cache,
             clock=clock,
-            entropy=SeededEntropy(world.rng),
+            entropy=SeededEntropy(sim.rng),
             prefix=lambda *_: "/r/pods/",
         )
         call: Any = SimpleNamespace(context=context, resource=PODS, namespace="")

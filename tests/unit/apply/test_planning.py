@@ -25,10 +25,10 @@ from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step, execute
 from kvstore.rpc import kv_checks
 from kvstore.rpc.fast import requests
+from kvstore.simulation.oracle import with_previous
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from kvstore.wire.protobuf import message_field
 from tests.support.entries import batch_of
-from tests.support.keyspace import with_previous
 from tests.support.slices import finished
 
 _COMPARE = rpc_pb2.Compare

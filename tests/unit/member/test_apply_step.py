@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from kvstore.base.limits import KIB, Limits
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 STEP_BYTES = 2 * KIB

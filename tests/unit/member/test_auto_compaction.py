@@ -2,7 +2,7 @@
 
 from kvstore.member.config import AutoCompactionConfig
 from kvstore.member.maintenance.auto_compaction import AutoCompaction
-from tests.simulation.members.machine import Machine
+from kvstore.simulation.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 

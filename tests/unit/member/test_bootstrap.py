@@ -18,10 +18,10 @@ from kvstore.member.bootstrap import (
 )
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.membership import encode_membership
+from kvstore.simulation.fakes.disk import SimDisk
+from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces
+from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.wal.directory import record_failure
-from tests.support.sim_disk import SimDisk
-from tests.support.sim_member import PowerCut, SimKeyspaces
-from tests.support.world import SeededEntropy
 
 IDENTITY = Identity(cluster_id=ClusterId(0xC1), member_id=MemberId(0xA1), birth=7)
 INITIAL_MEMBERS = Membership(voters=frozenset({MemberId(0xA1), MemberId(0xA2)}))

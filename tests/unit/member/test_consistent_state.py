@@ -8,9 +8,9 @@ from google.protobuf.message import Message
 from kvstore.base.errors import SpaceExceeded, UserNameEmpty
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import UnaryMethod
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
 
@@ -61,9 +61,9 @@ def anonymous_read(machine: Machine, path: str) -> Call:
 
 
 def run_until(lab: MemberLab, is_done: Callable[[], object]) -> None:
-    deadline = lab.world.now + 1.0
+    deadline = lab.sim.now + 1.0
     while not is_done():
-        assert lab.world.now < deadline
+        assert lab.sim.now < deadline
         lab.elapse(0.00002)
 
 
@@ -175,7 +175,7 @@ def test_puts_that_arrive_together_wait_for_a_token_that_the_follower_does_not_k
     lab = MemberLab()
     follower = lab.follower()
     add_root(lab)
-    lab.network.stall(lab.leader().id, follower.id, lab.world.now + 0.1)
+    lab.network.stall(lab.leader().id, follower.id, lab.sim.now + 0.1)
     succeed(lab, "Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
     login = rpc_pb2.AuthenticateRequest(name="root", password="p")
     calls = Call(

@@ -13,8 +13,8 @@ from kvstore.member.maintenance.corruption import (
     contradicted,
 )
 from kvstore.mvcc import HashResult
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 ONE, TWO, THREE = map(MemberId, (1, 2, 3))

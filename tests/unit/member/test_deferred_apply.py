@@ -1,9 +1,9 @@
 """A follower defers and batches applies, which no client can observe."""
 
 from kvstore.apply.command import OperationKind
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
 

@@ -3,9 +3,9 @@
 import pytest
 
 from kvstore.base.errors import StorageFull
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 PATH = "Maintenance/Defragment"

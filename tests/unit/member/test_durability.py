@@ -7,9 +7,9 @@ from kvstore.apply.state_machine import ApplyTxn
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import KEYS
 from kvstore.base.errors import MemberFailed
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
 

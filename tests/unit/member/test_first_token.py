@@ -2,9 +2,9 @@
 
 from google.protobuf.message import Message
 
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, UnaryRequest, Wire
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 ROUNDS = 10
@@ -18,7 +18,7 @@ SETUP: tuple[tuple[str, Message], ...] = (
 def call(lab: MemberLab, machine: Machine, path: str, request: Message, token: str = "") -> bytes:
     """Send a request that must succeed, and return as soon as its response arrives."""
     results: list[CallResult] = []
-    wire, path, raw = Wire(lab.world, (0.0001, 0.0002)), f"/etcdserverpb.{path}", request
+    wire, path, raw = Wire(lab.sim, (0.0001, 0.0002)), f"/etcdserverpb.{path}", request
     UnaryRequest(
         wire, machine, path, raw.SerializeToString(), results.append, timeout_s=9.0, token=token
     )

@@ -9,10 +9,10 @@ from kvstore.base.errors import (
 from kvstore.base.ids import Term
 from kvstore.base.limits import Limits
 from kvstore.raft import messages as wire
+from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
@@ -43,7 +43,7 @@ def test_a_new_term_fails_forwarded_requests_as_unknown() -> None:
     lab, leader, _follower, results = forwarded()
     for machine in lab.machines:
         if machine is not leader:
-            lab.network.stall(leader.id, machine.id, lab.world.now + 60.0)
+            lab.network.stall(leader.id, machine.id, lab.sim.now + 60.0)
     lab.elapse(6 * ELECTION_S)
     assert lab.leader() is not leader
     assert results == [Status(Code.UNAVAILABLE, ProposalLeaderLost.message)]
@@ -53,7 +53,7 @@ def test_a_forwarded_write_succeeds_if_its_follower_briefly_loses_the_leader() -
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     lab.put(follower, b"k", b"first")
-    lab.network.stall(leader.id, follower.id, lab.world.now + 4 * ELECTION_S)
+    lab.network.stall(leader.id, follower.id, lab.sim.now + 4 * ELECTION_S)
     results: list[CallResult] = []
     lab.submit(follower, "KV/Put", PUT, results)
     lab.elapse(3 * ELECTION_S)

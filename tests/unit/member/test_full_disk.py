@@ -2,10 +2,10 @@ import pytest
 
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.host import SimBackend
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.simulation.members.machine import Machine
-from tests.support.sim_member import SimBackend
 from tests.support.sim_member_lab import MemberLab
 
 
@@ -14,9 +14,9 @@ def test_a_member_without_space_to_apply_waits_without_spinning() -> None:
     leader, follower = lab.leader(), lab.follower()
     follower.fill_disk()
     lab.put(leader, b"k", b"v")
-    before = lab.world.events_run
+    before = lab.sim.events_run
     lab.elapse(1.0)
-    assert lab.world.events_run - before < 1000
+    assert lab.sim.events_run - before < 1000
     assert follower.node.member.machine.store.revision == 1
 
 

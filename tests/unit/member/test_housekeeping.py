@@ -1,9 +1,9 @@
 import pytest
 
 from kvstore.base.limits import Limits
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 INTERVAL_S = 5.0
@@ -107,7 +107,7 @@ def test_nothing_is_trimmed_while_the_checkpoint_waits_for_the_disk() -> None:
 def test_entries_applied_during_a_checkpoint_are_not_trimmed() -> None:
     lab, machine = lab_of_one()
     put_many(lab, machine)
-    machine._disk_worker.held_until = lab.world.now + INTERVAL_S + 1.0
+    machine._disk_worker.held_until = lab.sim.now + INTERVAL_S + 1.0
     lab.elapse(INTERVAL_S + 0.5)
     held = machine.journal.last_index
     put_many(lab, machine)

@@ -9,9 +9,9 @@ from google.protobuf.message import Message
 
 import kvstore
 from kvstore.server.restore.backup import summary
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, StreamRequest, Wire
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 PACKAGE = Path(kvstore.__file__).parent
@@ -36,11 +36,11 @@ class Collected:
 def stream(lab: MemberLab, machine: Machine, path: str, request: Message) -> list[bytes]:
     """Run a streaming RPC, and return all its messages."""
     collected = Collected()
-    wire = Wire(lab.world, (0.0001, 0.0002))
+    wire = Wire(lab.sim, (0.0001, 0.0002))
     call = StreamRequest(wire, machine, f"/etcdserverpb.{path}", collected, message_s=0.0001)
     call.request(request.SerializeToString())
-    end = lab.world.now + TIMEOUT_S
-    while collected.status is None and lab.world.now < end:
+    end = lab.sim.now + TIMEOUT_S
+    while collected.status is None and lab.sim.now < end:
         lab.elapse(0.01)
     assert collected.status == Status(0, "")  # type: ignore[arg-type]
     return collected.messages

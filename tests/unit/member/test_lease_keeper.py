@@ -2,9 +2,9 @@ import pytest
 
 from kvstore.base.ids import LeaseId
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.simulator import DriftingClock
 from kvstore.wire.pb import rpc_pb2
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
-from tests.support.world import DriftingClock
 
 LEASE = 7
 TTL_S = 3
@@ -92,10 +92,10 @@ def test_a_leader_without_followers_proposes_no_revoke() -> None:
     lab.isolate(former)
     lab.elapse(0.29)
     assert former.leads, "it has not noticed yet"
-    while not former.node.member.machine.lessor.has_expired(lab.world.now):
+    while not former.node.member.machine.lessor.has_expired(lab.sim.now):
         lab.elapse(0.001)
     before = former.node.member.consensus.last_index
-    former.node.keeper._expire(lab.world.now)
+    former.node.keeper._expire(lab.sim.now)
     lab.elapse(0.01)
     assert former.leads
     assert former.node.member.consensus.last_index == before

@@ -11,11 +11,11 @@ from kvstore.base.errors import RpcError, SpaceExceeded
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB, MIB
 from kvstore.member.loop.quorum_space import QuorumSpace, _writable_bytes
+from kvstore.simulation.fakes.host import SimBackend, SimLinks
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.simulation.members.machine import Machine
 from tests.support.manual_clock import ManualClock
-from tests.support.sim_member import SimBackend, SimLinks
 from tests.support.sim_member_lab import MemberLab
 
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")

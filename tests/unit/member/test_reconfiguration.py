@@ -4,11 +4,11 @@ import pytest
 
 from kvstore.base.ids import MemberId
 from kvstore.member.changes import Change, ChangeKind
+from kvstore.simulation.fakes.host import SimLinks
+from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.simulation.members.machine import Machine
-from tests.support.sim_member import SimLinks
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 

@@ -3,10 +3,10 @@ import pytest
 from kvstore.apply.command import OperationKind
 from kvstore.base.errors import Code, ProposalConnectionLost
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.host import SimBackend
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.simulation.members.machine import Machine
-from tests.support.sim_member import SimBackend
 from tests.support.sim_member_lab import MemberLab
 
 KEYS = 60
@@ -84,12 +84,12 @@ def test_the_log_is_kept_for_a_member_that_is_receiving_a_snapshot() -> None:
     lab, follower = lab_with_one_left_behind(frame_bytes=300)
     lab.network.heal()
     lab.network._delay_s = (0.02, 0.03)
-    started, number = lab.world.now, 0
+    started, number = lab.sim.now, 0
     while not snapshots_of(lab):
         lab.put(lab.leader(), b"meanwhile", b"%d" % number)
         lab.elapse(0.02)
         number += 1
-    assert lab.world.now - started > 0.4, "checkpoints were made meanwhile: they trim the log"
+    assert lab.sim.now - started > 0.4, "checkpoints were made meanwhile: they trim the log"
     lab.elapse(1.0)
     assert follower.journal.last_index == lab.leader().journal.last_index
     assert snapshots_of(lab) == 1, "it continued from the log"
@@ -135,7 +135,7 @@ def test_a_transfer_restarts_when_its_receiver_does() -> None:
 
 def test_a_member_that_lost_an_acknowledged_snapshot_soon_gets_another() -> None:
     lab, follower = lab_with_one_left_behind()
-    follower._disk_worker.held_until = lab.world.now + 60.0
+    follower._disk_worker.held_until = lab.sim.now + 60.0
     lab.network.heal()
     lab.elapse(1.0)
     assert snapshots_of(lab) == 0, "it has all of it, and waits for its disk"

@@ -8,9 +8,9 @@ from kvstore.base.ids import LogIndex
 from kvstore.base.limits import MIB
 from kvstore.raft.consensus import EntryKind
 from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 HANGS_S = 60.0

@@ -4,10 +4,10 @@ import pytest
 
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.host import SimLinks
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.sim_member import SimLinks
 from tests.support.sim_member_lab import MemberLab
 
 KEYS = 3000
@@ -67,9 +67,9 @@ def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     while not member.is_applying:
         lab.elapse(0.00002)
     leader.fill_disk()
-    before = lab.world.events_run
+    before = lab.sim.events_run
     lab.elapse(2.0)
-    assert lab.world.events_run - before < 5000, "it waits and does not spin"
+    assert lab.sim.events_run - before < 5000, "it waits and does not spin"
     assert leader.is_alive
     assert member.is_applying
     leader.free_disk()

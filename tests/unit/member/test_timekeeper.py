@@ -3,8 +3,8 @@
 from bisect import bisect_right
 
 from kvstore.base.limits import Limits
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 SETTLE_S = 1.2

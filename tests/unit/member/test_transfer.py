@@ -1,6 +1,6 @@
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 
@@ -28,10 +28,10 @@ def test_a_failing_transfer_delays_requests_without_spinning() -> None:
     target.pause(10.0)
     for at in (leader, next(each for each in lab.machines if each not in {leader, target})):
         results = put_during_transfer(lab, at, target)
-        before = lab.world.events_run
+        before = lab.sim.events_run
         lab.elapse(0.8 * ELECTION_S)
         assert not results
-        assert lab.world.events_run - before < 1000
+        assert lab.sim.events_run - before < 1000
         lab.elapse(ELECTION_S)
         assert isinstance(results[0], bytes)
         assert leader.leads

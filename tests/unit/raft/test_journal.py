@@ -13,10 +13,10 @@ from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.journal import Journal
 from kvstore.raft.membership import encode_membership
+from kvstore.simulation.fakes.disk import SimDisk
+from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.wal.segment import WalIdentity
 from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
-from tests.support.sim_disk import SimDisk
-from tests.support.world import SeededEntropy
 
 FIRST = Membership(voters=frozenset({MemberId(1), MemberId(2)}))
 

@@ -6,8 +6,8 @@ from google.protobuf.message import Message
 from kvstore.base.errors import Code
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import StreamMethod, UnaryMethod
+from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.machine import Machine
 from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 

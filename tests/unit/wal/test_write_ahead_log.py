@@ -8,6 +8,7 @@ from kvstore.base import failpoint
 from kvstore.base.errors import CorruptWal, WalFailed, WrongDataDirectory
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import Limits
+from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.wal import RealDisk, Recovered, WalBase, WalIdentity, WriteAheadLog
 from kvstore.wal.directory import FAILURE_NAME
 from kvstore.wal.disk import Disk
@@ -22,7 +23,6 @@ from tests.support.log_bench import (
     indexes,
     run_maintenance,
 )
-from tests.support.sim_disk import SimDisk
 
 
 class PowerCut(BaseException):

@@ -13,6 +13,8 @@ from pathlib import Path
 from kvstore.base.entropy import Entropy
 
 SECTOR = 512
+_SURVIVAL = 0.5
+"""The probability that an unsynced change of a length or a name survives a power cut."""
 
 
 class _Inode:
@@ -48,7 +50,7 @@ class _Inode:
     def cut(self, entropy: Entropy) -> None:
         """Lose a random part of the unsynced changes, including the file's length."""
         image = bytearray(self.durable)
-        if len(self.live) != len(self.durable) and entropy.fraction() < 0.5:
+        if len(self.live) != len(self.durable) and entropy.fraction() < _SURVIVAL:
             image.extend(bytes(max(0, len(self.live) - len(image))))
         for number, versions in sorted(self.pending.items()):
             choice = entropy.bits(32) % (len(versions) + 1)
@@ -179,7 +181,7 @@ class SimDisk:
         """Cut the power: keep the synced data, and a random part of the rest."""
         self.epoch += 1
         for change in self._changes:
-            if entropy.fraction() < 0.5:
+            if entropy.fraction() < _SURVIVAL:
                 _apply(self._durable_names, change)
         self._changes = []
         self._names = dict(self._durable_names)

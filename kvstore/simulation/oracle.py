@@ -1,7 +1,7 @@
 """The ground truth: what the members actually applied."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NoReturn
 from zlib import crc32
@@ -10,9 +10,23 @@ from kvstore.apply.command import BatchId, decode_entry
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.mvcc import Changes, Event
 from kvstore.raft.consensus import Entry, EntryKind
-from tests.simulation.outcome import Violation
-from tests.support.keyspace import with_previous
-from tests.support.world import START, World
+from kvstore.simulation.fakes.simulator import START, Simulator
+
+
+class Violation(AssertionError):
+    """A guarantee was violated."""
+
+    def __init__(self, guarantee: str, detail: str) -> None:
+        super().__init__(f"{guarantee}: {detail}")
+        self.guarantee = guarantee
+
+
+def with_previous(changes: Iterable[Changes]) -> list[tuple[int, list[Event]]]:
+    """Return committed changes as events, with their previous values."""
+    return [
+        (main, [Event(e.is_delete, e.key, e.key_value, e.previous, e.is_create) for e in events])
+        for main, events in changes
+    ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +40,8 @@ class Revision:
 class Oracle:
     """Observes every member's entries, revisions and leaderships, and checks that they agree."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, sim: Simulator) -> None:
+        self._sim = sim
         self._entries: dict[LogIndex, tuple[Term, int]] = {}
         self._batches: dict[BatchId, LogIndex] = {}
         self._leaders: dict[Term, MemberId] = {}
@@ -35,7 +49,7 @@ class Oracle:
         self.counts: Counter[str] = Counter()
 
     def fail(self, guarantee: str, detail: str) -> NoReturn:
-        raise Violation(guarantee, f"{detail} (at {self._world.now - START:.4f} s)")
+        raise Violation(guarantee, f"{detail} (at {self._sim.now - START:.4f} s)")
 
     def record(self, what: str, count: int = 1) -> None:
         """Count an event that should occur in some seeds."""
@@ -67,10 +81,10 @@ class Oracle:
         for revision, events in with_previous(applied):
             known = self.history.get(revision)
             if known is None:
-                self.history[revision] = Revision(events, self._world.now)
+                self.history[revision] = Revision(events, self._sim.now)
                 if revision != self.last_revision:
                     self.fail("state_equality", f"{member} applies {revision} before others")
-                self._world.log(member, "applies revision", revision)
+                self._sim.log(member, "applies revision", revision)
             elif known.events != events:
                 self.fail("state_equality", f"{member} has other events at revision {revision}")
 

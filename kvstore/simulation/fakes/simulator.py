@@ -8,7 +8,7 @@ START = 1000.0
 """The initial virtual time; not 0, so that a timestamp cannot pass for a duration."""
 
 
-class World:
+class Simulator:
     """Runs events in order of time, then of scheduling, so that a seed determines the run."""
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
@@ -40,6 +40,10 @@ class World:
             action(*arguments)
         self.now = max(self.now, until)
 
+    def step(self) -> None:
+        """Advance to the next event, and run all events of that instant."""
+        self.run(self._heap[0][0])
+
     def log(self, *words: object) -> None:
         """Add a line to the trace, if tracing is enabled."""
         if self.trace is not None:
@@ -49,15 +53,15 @@ class World:
 class DriftingClock:
     """A node's `Clock`, with an arbitrary origin and a rate that may drift."""
 
-    def __init__(self, world: World, *, rate: float = 1.0) -> None:
-        self._world = world
+    def __init__(self, sim: Simulator, *, rate: float = 1.0) -> None:
+        self._sim = sim
         self._rate = rate
 
     def monotonic(self) -> float:
-        return self._world.now * self._rate
+        return self._sim.now * self._rate
 
     def unix(self) -> float:
-        return 1_700_000_000 + self._world.now * self._rate
+        return 1_700_000_000 + self._sim.now * self._rate
 
 
 class SeededEntropy:

@@ -1,4 +1,4 @@
-"""A simulated network between the nodes of a `World`.
+"""A simulated network between the nodes of a `Simulator`.
 
 A link between two nodes is up or down, and has an epoch that increases with each connect. Each
 direction is a FIFO, as in TCP. When a link breaks, some of its messages in flight may still arrive,
@@ -17,7 +17,11 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from kvstore.base.ids import MemberId
-from tests.support.world import World
+from kvstore.simulation.fakes.simulator import Simulator
+
+_DUPLICATED = 0.05
+_ON_TIME = 0.97
+"""The probabilities that a message is duplicated, and is not late, with `unordered`."""
 
 
 class Endpoint(Protocol):
@@ -62,13 +66,13 @@ class SimNetwork:
 
     def __init__(
         self,
-        world: World,
+        sim: Simulator,
         *,
         delay_s: tuple[float, float],
         leftovers: float = 0.5,
         unordered: bool = False,
     ) -> None:
-        self._world = world
+        self._sim = sim
         self._delay_s = delay_s
         self._leftovers = leftovers
         self._unordered = unordered
@@ -110,7 +114,7 @@ class SimNetwork:
         pair = pair_of(one, two)
         if self._up.pop(pair, None) is None:
             return
-        rng, now = self._world.rng, self._world.now
+        rng, now = self._sim.rng, self._sim.now
         for direction_of in (*_lanes(one, two), *_lanes(two, one)):
             direction = self._direction(direction_of)
             if not loses_all and direction.queue and rng.random() < self._leftovers:
@@ -118,7 +122,7 @@ class SimNetwork:
                 kept = rng.randint(0, len(direction.queue))
                 for due, epoch, message in list(direction.queue)[:kept]:
                     arrival = max(due, direction.stalled_until, now) + lag
-                    self._world.at(arrival, self._hand, direction_of, epoch, message)
+                    self._sim.at(arrival, self._hand, direction_of, epoch, message)
             self._directions[direction_of] = _Direction()
         for node, peer in ((one, two), (two, one)):
             if self._endpoints[node].is_alive:
@@ -164,24 +168,24 @@ class SimNetwork:
         if epoch is None:
             return False
         self.messages_sent += 1
-        world, rng = self._world, self._world.rng
+        sim, rng = self._sim, self._sim.rng
         delay = rng.uniform(*self._delay_s)
         lane = (sender, receiver, has_priority)
         direction = self._direction(lane)
         if bytes_per_s := self._bytes_per_s.get(sender):
-            direction.busy_until = max(direction.busy_until, world.now) + len(message) / bytes_per_s
-            delay += direction.busy_until - world.now
+            direction.busy_until = max(direction.busy_until, sim.now) + len(message) / bytes_per_s
+            delay += direction.busy_until - sim.now
         if self._unordered:
-            for _ in range(2 if rng.random() < 0.05 else 1):
-                late = 1 if rng.random() < 0.97 else rng.choice((3, 10, 50))
-                due = max(world.now + delay * late, direction.stalled_until)
-                world.at(due, self._hand, lane, epoch, message)
+            for _ in range(2 if rng.random() < _DUPLICATED else 1):
+                late = 1 if rng.random() < _ON_TIME else rng.choice((3, 10, 50))
+                due = max(sim.now + delay * late, direction.stalled_until)
+                sim.at(due, self._hand, lane, epoch, message)
             return True
-        due = direction.last_due = max(direction.last_due, world.now + delay)
+        due = direction.last_due = max(direction.last_due, sim.now + delay)
         direction.queue.append((due, epoch, message))
         if not direction.is_pumping:
             direction.is_pumping = True
-            world.at(due, self._pump, lane, direction)
+            sim.at(due, self._pump, lane, direction)
         return True
 
     def send_aside(
@@ -190,7 +194,7 @@ class SimNetwork:
         """Send a bulk message out of band, so that it does not delay others."""
         epoch = self._up.get(pair_of(sender, receiver))
         if epoch is not None:
-            self._world.after(delay_s, self._hand, (sender, receiver, False), epoch, message)
+            self._sim.after(delay_s, self._hand, (sender, receiver, False), epoch, message)
 
     # --- internals
 
@@ -215,14 +219,12 @@ class SimNetwork:
             return
         due, epoch, message = direction.queue[0]
         due = max(due, direction.stalled_until)
-        if due > self._world.now:
-            self._world.at(due, self._pump, between, direction)
+        if due > self._sim.now:
+            self._sim.at(due, self._pump, between, direction)
             return
         direction.queue.popleft()
         if direction.queue:
-            self._world.at(
-                max(direction.queue[0][0], self._world.now), self._pump, between, direction
-            )
+            self._sim.at(max(direction.queue[0][0], self._sim.now), self._pump, between, direction)
         else:
             direction.is_pumping = False
         self._hand(between, epoch, message)

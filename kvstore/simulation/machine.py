@@ -3,6 +3,7 @@
 import errno
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -13,27 +14,28 @@ from kvstore.auth.passwords import COST_MIN
 from kvstore.base import fast_paths
 from kvstore.base.errors import CorruptWal, MemberFailed, MemberRemoved, RpcError
 from kvstore.base.ids import ClusterId, MemberId, Term
+from kvstore.base.limits import Limits
 from kvstore.member import MemberConfig
 from kvstore.member.bootstrap import Identity, open_member
 from kvstore.member.node import Node
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
+from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import Method
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.server.config.auth import AuthSettings
 from kvstore.server.restore.backup import GENERATION, Plan, begin_log, fill_keyspace
 from kvstore.server.services import Services
+from kvstore.simulation.fakes.disk import SimDisk
+from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces, SimLinks, SimScheduler, SimWorker
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy, Simulator
+from kvstore.simulation.oracle import Oracle
 from kvstore.wal.recovery import recover
 from kvstore.wal.segment import HEADER_BYTES, WalIdentity
 from kvstore.wal.write_ahead_log import WriteAheadLog
 from kvstore.wire.pb import raft_pb2
-from tests.simulation.members.oracle import Oracle
-from tests.simulation.members.profile import Profile
-from tests.support.sim_disk import SimDisk
-from tests.support.sim_member import PowerCut, SimKeyspaces, SimLinks, SimScheduler, SimWorker
-from tests.support.sim_network import SimNetwork
-from tests.support.world import DriftingClock, SeededEntropy, World
 
 CLUSTER = ClusterId(0xC1)
 _WAL = Path("/member/wal")
@@ -45,6 +47,32 @@ _FULL_DISK_BYTES = 6000
 
 _Action = tuple[Callable[..., None], tuple[object, ...]]
 """A callback and its arguments."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MachineProfile:
+    """The speeds, limits and spontaneous faults of a simulation's machines."""
+
+    timing: RaftTiming
+    limits: Limits
+    iteration_s: float
+    """The duration of a loop iteration. Input that arrives meanwhile shares the next one."""
+    disk_s: tuple[float, float]
+    """The shortest and the longest duration of a sync."""
+    ticks: int = 1
+    """The number of ticks per heartbeat interval."""
+    message_loss: float = 0.0
+    """The probability that a message is dropped, as when a link's queue is full."""
+    drift: float = 0.0
+    start_cuts: float = 0.0
+    """The probability of a power cut while a member starts."""
+    switch_cuts: float = 0.0
+    """The probability of a power cut soon after a snapshot is installed."""
+
+    @property
+    def publishes_name(self) -> bool:
+        """Whether members publish their attributes, which membership changes require."""
+        return False
 
 
 class _ObservedHost:
@@ -87,10 +115,10 @@ class Machine:
     def __init__(  # noqa: PLR0913, PLR0917
         self,
         member_id: MemberId,
-        world: World,
+        sim: Simulator,
         network: SimNetwork,
         oracle: Oracle,
-        profile: Profile,
+        profile: MachineProfile,
         initial_members: Membership,
         keyspaces: SimKeyspaces | None = None,
     ) -> None:
@@ -102,14 +130,14 @@ class Machine:
         self.methods: dict[str, Method] = {}
         self.connections: dict[object, Callable[[], None]] = {}
         """The clients' open connections, each with a callback for when the process exits."""
-        self._world = world
+        self._sim = sim
         self._network = network
         self._oracle = oracle
         self._profile = profile
         self._initial_members = initial_members
         self._disk = SimDisk()
         self.keyspaces = keyspaces or SimKeyspaces()
-        self._rate = 1.0 + world.rng.uniform(-profile.drift, profile.drift)
+        self._rate = 1.0 + sim.rng.uniform(-profile.drift, profile.drift)
         self._incarnation = 0
         self._paused_until = 0.0
         self._hangs_until = 0.0
@@ -126,7 +154,7 @@ class Machine:
     def start(self) -> None:
         """Start the member's process; the power may be cut while it starts."""
         self._incarnation += 1
-        rng, profile = self._world.rng, self._profile
+        rng, profile = self._sim.rng, self._profile
         entropy = SeededEntropy(Random(rng.getrandbits(64)))
         if not self._is_healed and rng.random() < profile.start_cuts:
             self._start_cut_after = rng.randint(1, 12)
@@ -156,10 +184,10 @@ class Machine:
             self._oracle.fail("corruption_is_found", f"{self.id} starts in spite of {self._rot}")
         self.is_alive = True
         self.node.start()
-        if profile.has_operator:
+        if profile.publishes_name:
             self.publish_name()
         self._tick()
-        self._world.log(self.id, "starts at", self.node.member.machine.applied.index)
+        self._sim.log(self.id, "starts at", self.node.member.machine.applied.index)
 
     def restore(self, backup: Path) -> None:
         """Restore a backup onto the empty disk, as an initial member of a new cluster."""
@@ -176,7 +204,7 @@ class Machine:
             disk=self._disk,
             limits=self._profile.limits,
             identity=WalIdentity(CLUSTER, self.id),
-            entropy=SeededEntropy(self._world.rng),
+            entropy=SeededEntropy(self._sim.rng),
         )
         begin_log(wal, plan, head)
 
@@ -189,12 +217,12 @@ class Machine:
     def cut_power(self) -> None:
         """Cut the power. Unsynced writes may be lost or torn."""
         self._end()
-        self._start_cut_after = self._world.rng.randint(1, 4)
+        self._start_cut_after = self._sim.rng.randint(1, 4)
         self._log_worker.cut_off()
         self._disk_worker.cut_off()
         self._start_cut_after = None
         self._disk.fault = None
-        self._disk.crash(SeededEntropy(self._world.rng))
+        self._disk.crash(SeededEntropy(self._sim.rng))
         self.keyspaces.crash()
 
     def restart(self) -> None:
@@ -224,26 +252,29 @@ class Machine:
 
     def post(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
         """Run `action` after `delay_s` or the current pause, unless the process exits first."""
-        self._world.after(delay_s, self._act, self._incarnation, self._held_up, action, arguments)
+        self._sim.after(delay_s, self._act, self._incarnation, self._held_up, action, arguments)
 
     def set_timer(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
         """Like `post`, but after a pause run `action` after all posted actions.
 
         A resumed event loop reads its sockets before it runs timers.
         """
-        self._world.after(
-            delay_s, self._act, self._incarnation, self._late_timers, action, arguments
-        )
+        self._sim.after(delay_s, self._act, self._incarnation, self._late_timers, action, arguments)
 
     # --- faults
 
     def pause(self, duration_s: float) -> None:
         """Suspend the process. Its clock keeps running."""
-        self._paused_until = max(self._paused_until, self._world.now + duration_s)
+        self._paused_until = max(self._paused_until, self._sim.now + duration_s)
+
+    def resume(self) -> None:
+        """End a pause early."""
+        self._paused_until = 0.0
+        self._resume(self._incarnation)
 
     @property
     def is_paused(self) -> bool:
-        return self._world.now < self._paused_until
+        return self._sim.now < self._paused_until
 
     @property
     def leads(self) -> bool:
@@ -252,13 +283,13 @@ class Machine:
 
     def hold_disk(self, duration_s: float) -> None:
         """Block all syncs for `duration_s`."""
-        until = max(self._world.now + duration_s, self._hangs_until)
+        until = max(self._sim.now + duration_s, self._hangs_until)
         self._log_worker.held_until = until
         self._disk_worker.held_until = until
 
     def hang_disk(self, duration_s: float) -> None:
         """Like `hold_disk`, but a sync on the event loop also blocks the whole process."""
-        self._hangs_until = self._world.now + duration_s
+        self._hangs_until = self._sim.now + duration_s
         self.hold_disk(duration_s)
 
     def fail_syncs(self) -> None:
@@ -270,7 +301,7 @@ class Machine:
     def fill_disk(self) -> None:
         """Leave almost no free space, until `free_disk` or the next start."""
         self._may_fail = True
-        self._disk.free_bytes = self._world.rng.randint(0, _FULL_DISK_BYTES)
+        self._disk.free_bytes = self._sim.rng.randint(0, _FULL_DISK_BYTES)
         self.keyspaces.fill(is_full=True)
 
     def fill_log_disk(self) -> None:
@@ -297,7 +328,7 @@ class Machine:
         log = recover(_WAL, names, self._disk, WalIdentity(CLUSTER, self.id))
         if log is None or log.watermark <= log.segments[0].start:
             return False
-        rng = self._world.rng
+        rng = self._sim.rng
         position = rng.randrange(log.segments[0].start, log.watermark)
         segment = next(each for each in log.segments if position < each.end)
         offset = HEADER_BYTES + position - segment.start
@@ -332,7 +363,7 @@ class Machine:
     # --- internals
 
     def _open(self, entropy: SeededEntropy) -> None:
-        world, profile, member_id = self._world, self._profile, self.id
+        sim, profile, member_id = self._sim, self._profile, self.id
         opened = open_member(
             Identity(cluster_id=CLUSTER, member_id=member_id, birth=member_id),
             self.keyspaces,
@@ -346,11 +377,11 @@ class Machine:
         # One member runs without fast paths, and must end up with the same state as the others.
         self._machine.has_fast_paths = fast_paths.ARE_ON and member_id != _SLOW_PATH_MEMBER
         self.journal = opened.journal
-        clock = DriftingClock(world, rate=self._rate)
-        duration = partial(world.rng.uniform, *profile.disk_s)
-        self._log_worker = SimWorker(world, self, duration)
-        self._disk_worker = SimWorker(world, self, duration)
-        self._links = SimLinks(member_id, world, self._network, profile.message_loss)
+        clock = DriftingClock(sim, rate=self._rate)
+        duration = partial(sim.rng.uniform, *profile.disk_s)
+        self._log_worker = SimWorker(sim, self, duration)
+        self._disk_worker = SimWorker(sim, self, duration)
+        self._links = SimLinks(member_id, sim, self._network, profile.message_loss)
         headers = ResponseHeaders(CLUSTER, member_id)
         timing = profile.timing
         self.node = Node(
@@ -399,7 +430,7 @@ class Machine:
         applied = list(changes)
         self._oracle.revisions_applied(self.id, applied)
         self.node.hub.publish(applied)
-        self._world.now += self.fan_out_s
+        self._sim.now += self.fan_out_s
 
     def _tick(self) -> None:
         self.node.tick()
@@ -407,9 +438,9 @@ class Machine:
         if self.node.member.machine is not self._machine:
             self._machine = self.node.member.machine
             self._oracle.record("snapshot installed")
-            if not self._is_healed and self._world.rng.random() < self._profile.switch_cuts:
+            if not self._is_healed and self._sim.rng.random() < self._profile.switch_cuts:
                 self._oracle.record("fault: power_cut_after_snapshot")
-                self.post(self._world.rng.uniform(0.0, 0.3), self._cut_power_by_chance)
+                self.post(self._sim.rng.uniform(0.0, 0.3), self._cut_power_by_chance)
         interval = self._profile.timing.heartbeat_s / self._profile.ticks
         self.set_timer(interval / self._rate, self._tick)
 
@@ -427,7 +458,7 @@ class Machine:
             return
         if self._held_up or self._late_timers or self.is_paused:
             if not (self._held_up or self._late_timers):
-                self._world.at(self._paused_until, self._resume, incarnation)
+                self._sim.at(self._paused_until, self._resume, incarnation)
             held_up.append((action, arguments))
             return
         action(*arguments)
@@ -437,7 +468,7 @@ class Machine:
         if incarnation != self._incarnation:
             return
         if self.is_paused:
-            self._world.at(self._paused_until, self._resume, incarnation)
+            self._sim.at(self._paused_until, self._resume, incarnation)
             return
         while incarnation == self._incarnation and (waiting := self._held_up or self._late_timers):
             action, arguments = waiting.popleft()
@@ -452,22 +483,22 @@ class Machine:
         self.node.member.peer_disconnected(peer)
 
     def _receive(self, sender: MemberId, message: bytes) -> None:
-        self._world.log(sender, "->", self.id, message[0], len(message))
+        self._sim.log(sender, "->", self.id, message[0], len(message))
         self.node.member.receive(sender, message[0], message[1:])
 
     def _stopped(self, failure: BaseException) -> None:
         if isinstance(failure, MemberRemoved):
             self._oracle.record("member removed")
-            self._world.log(self.id, "is removed")
+            self._sim.log(self.id, "is removed")
             self.is_removed = True
             self.post(0.0, self.kill)
             return
         if not self._may_fail or not isinstance(failure, MemberFailed):
-            # Raise from the world's loop: inside this step it would stop the member again.
-            self._world.after(0.0, _raise, failure)
+            # Raise from the simulator's loop: inside this step it would stop the member again.
+            self._sim.after(0.0, _raise, failure)
             return
         self._oracle.record("member stopped by its disk")
-        self._world.log(self.id, "stops:", failure)
+        self._sim.log(self.id, "stops:", failure)
         # The process exits cleanly after the current step.
         self.post(0.0, self._exit)
 
@@ -487,7 +518,7 @@ class Machine:
             self._restart_later()
 
     def _restart_later(self) -> None:
-        self._world.after(_RESTART_S * (1 + self._world.rng.random()), self.restart)
+        self._sim.after(_RESTART_S * (1 + self._sim.rng.random()), self.restart)
 
     def _end(self) -> None:
         self._incarnation += 1
@@ -502,10 +533,10 @@ class Machine:
 
     def _fault(self, operation: str, path: Path) -> None:
         if (
-            operation == "sync" and self._world.now < self._hangs_until
+            operation == "sync" and self._sim.now < self._hangs_until
         ):  # so this sync is on the event loop
             self._oracle.record("loop blocked by a hung disk")
-            self.pause(self._hangs_until - self._world.now)
+            self.pause(self._hangs_until - self._sim.now)
         if self._start_cut_after is not None:
             self._start_cut_after -= 1
             if self._start_cut_after == 0:

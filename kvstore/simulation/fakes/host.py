@@ -13,9 +13,9 @@ from kvstore.backend.backend import Backend
 from kvstore.backend.memory_backend import MemoryBackend, MemoryCheckpoint
 from kvstore.base.errors import MemberFailed, StorageFull
 from kvstore.base.ids import MemberId
+from kvstore.simulation.fakes.peer_network import SimNetwork
+from kvstore.simulation.fakes.simulator import Simulator
 from kvstore.transport.session import Channel, has_priority
-from tests.support.sim_network import SimNetwork
-from tests.support.world import World
 
 _Result = TypeVar("_Result")
 _HANDOVER_S = 0.00005
@@ -161,8 +161,8 @@ _Job = tuple[Callable[[], object], Callable[[object], None]]
 class SimWorker:
     """A `Worker` whose jobs take virtual time, and which can be blocked."""
 
-    def __init__(self, world: World, gate: Gate, duration_s: Callable[[], float]) -> None:
-        self._world = world
+    def __init__(self, sim: Simulator, gate: Gate, duration_s: Callable[[], float]) -> None:
+        self._sim = sim
         self._gate = gate
         self._duration_s = duration_s
         self._jobs: deque[_Job] = deque()
@@ -183,8 +183,8 @@ class SimWorker:
         self._jobs.clear()
 
     def _run(self) -> None:
-        if self._world.now < self.held_until:
-            remaining_s = self.held_until - self._world.now
+        if self._sim.now < self.held_until:
+            remaining_s = self.held_until - self._sim.now
             self._gate.post(min(remaining_s, _HELD_POLL_S), self._run)
             return
         work, done = self._jobs[0]
@@ -202,9 +202,9 @@ class SimWorker:
 class SimLinks:
     """`PeerLinks` over the simulated network."""
 
-    def __init__(self, me: MemberId, world: World, network: SimNetwork, loss: float) -> None:
+    def __init__(self, me: MemberId, sim: Simulator, network: SimNetwork, loss: float) -> None:
         self._me = me
-        self._world = world
+        self._sim = sim
         self._network = network
         self.loss = loss
         """The probability that a message is dropped as if its queue were full."""
@@ -222,7 +222,7 @@ class SimLinks:
         self.refused = members
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
-        if self.loss and self._world.rng.random() < self.loss:
+        if self.loss and self._sim.rng.random() < self.loss:
             self.dropped += 1
             return False
         message, is_urgent = bytes((channel,)) + payload, has_priority(channel, payload)
