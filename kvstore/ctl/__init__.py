@@ -9,7 +9,8 @@
     connecting    the same connection flags, for subcommands of `kvstore`
     failure       exit codes; `hints` suggests fixes for common errors
     moments       parses `--at`, `--from` and `--to`; `past` resolves them to revisions
-    documents     JSON, YAML and .env for `export` and `import`
+    documents/    JSON, YAML and .env for `export` and `import`
+    importing     writes an import atomically where possible, and reports a partial one
     paths         keys as folders, for `kvstore shell`
     input_lines   reads standard input in any Unicode encoding
     go_text       Go's quoting, byte sizes and integer parsing

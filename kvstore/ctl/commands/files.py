@@ -1,31 +1,30 @@
 """The `export` and `import` commands, which convert between keys and JSON, YAML or .env files."""
 
+import contextlib
 import os
+import signal
 import sys
-from collections.abc import Iterator, Sequence
-from itertools import islice
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import click
 
-from kvstore.client import prefix as keys_under
-from kvstore.ctl.documents import FORMATS, format_of, read, written
+from kvstore.base.errors import RpcError
+from kvstore.base.saved_text import NotText, text_of
+from kvstore.ctl import importing
+from kvstore.ctl.documents.conversion import FORMATS, Setting, format_of, read, written
+from kvstore.ctl.documents.entries import InvalidDocument, Options, shown
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session
-from kvstore.ctl.output.terminal import print_status
+from kvstore.ctl.output.terminal import print_status, visible
 from kvstore.ctl.past import revision_at
 from kvstore.ctl.session import write
 
 if TYPE_CHECKING:
     from kvstore.client import Client
 
-_OPERATIONS_MAX = 128
-"""The most puts per transaction: the default of etcd's --max-txn-ops."""
-_BYTES_MAX = 1_000_000
-"""The most data per transaction: below the default of etcd's --max-request-bytes."""
-
-Pair = tuple[bytes, bytes]
+_WARNINGS_MAX = 10
 
 
 @click.command(
@@ -48,77 +47,186 @@ Pair = tuple[bytes, bytes]
 )
 @click.pass_context
 def export(context: click.Context, prefix: str, format_: str, moment: str) -> None:
+    from kvstore.client import prefix as keys_with
+
     session = get_session(context)
-    revision = revision_at(session, moment)
+    revision, start = revision_at(session, moment), os.fsencode(prefix)
     with session.client() as client:
-        keys = keys_under(os.fsencode(prefix))
-        revision = revision or client.range(keys, count_only=True).header.revision
-        pairs = [(kv.key, kv.value) for kv in client.scan(keys, revision=revision)]
+        pairs = [(kv.key, kv.value) for kv in client.scan(keys_with(start), revision=revision)]
     try:
-        write(written(pairs, format_, os.fsencode(prefix)).rstrip("\n"))
+        text, warnings = written(pairs, format_, start)
     except ValueError as error:
         raise Stop(Exit.ERROR, str(error)) from error
+    _warn(warnings)
+    write(text.removesuffix("\n"))
 
 
 @click.command(
     "import",
     cls=GoCommand,
-    help="Put the keys and values from a JSON, YAML or .env file, as written by "
-    "`export`.\n\n"
-    "Keys that already have the right value are skipped, and no key is deleted. Use "
+    help="Put the keys and values from a JSON, YAML or .env file.\n\n"
+    "Keys that already have the right value are skipped, and no key is deleted. The changes "
+    "are one transaction if they fit in one: by default, up to 4096 keys and 1.5 MiB. Use "
     "`-` as FILE for standard input.",
-    epilog="import app.json\nimport .env --prefix app/",
+    epilog="import app.json\nimport .env --prefix app/ --dry-run",
 )
 @click.argument("file", metavar="FILE")
 @click.option(
     "--format",
     "format_",
     type=click.Choice(FORMATS),
-    help="Input format (default: by the extension of FILE)",
+    help="Input format (default: by the name of FILE, or else json)",
 )
 @click.option("--prefix", default="", help="Prefix to prepend to each key")
-@click.option("--dry-run", is_flag=True, help="Count the changes without writing them")
+@click.option("--dry-run", is_flag=True, help="List the keys that would change, without writing")
+@click.option(
+    "--encoding",
+    default="",
+    metavar="NAME",
+    help="Encoding of FILE, such as cp1252 (default: UTF-8, UTF-16 or UTF-32)",
+)
+@click.option(
+    "--nulls",
+    type=click.Choice(("refuse", "skip", "empty")),
+    default="refuse",
+    help="What to do with null values (default: refuse)",
+)
+@click.option(
+    "--interpolate", is_flag=True, help="In .env, replace ${NAME} with an earlier line's value"
+)
+@click.option(
+    "--exact-names",
+    is_flag=True,
+    help="In .env, create a_b even if a key such as a/b is exported under that name",
+)
+@click.option(
+    "--old-export/--no-old-export",
+    default=None,
+    help="Whether an older version exported FILE, so that `base64:` values are binary "
+    "and .env is quoted for the shell (default: detected)",
+)
 @click.pass_context
-def import_(
-    context: click.Context, file: str, format_: str | None, prefix: str, *, dry_run: bool
+def import_(  # noqa: PLR0913  # one per flag
+    context: click.Context,
+    *,
+    file: str,
+    format_: str | None,
+    prefix: str,
+    dry_run: bool,
+    encoding: str,
+    nulls: Literal["refuse", "skip", "empty"],
+    interpolate: bool,
+    exact_names: bool,
+    old_export: bool | None,
 ) -> None:
     session = get_session(context)
-    data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+    start = os.fsencode(prefix)
+    options = Options(nulls=nulls, interpolates=interpolate, is_old_export=old_export)
+    source = "standard input" if file == "-" else visible(os.fsencode(file))
     try:
-        wanted = read(data.decode("utf-8-sig"), format_ or format_of(file), os.fsencode(prefix))
-    except ValueError as error:
-        raise Stop(Exit.INVALID_INPUT, f"{file}: {error}") from error
-    if b"" in wanted:
-        raise Stop(Exit.INVALID_INPUT, f"{file}: a key is empty")
-    with session.client() as client:
-        new = [pair for pair in wanted.items() if not _has(client, pair)]
-        if not dry_run:
-            for part in _parts(new):
-                _put(client, part)
-    write(f"{len(new)} put, {len(wanted) - len(new)} unchanged")
+        text = _text(sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes(), encoding)
+        format_ = format_ or format_of(file, text)
+        settings, warnings = read(text, format_, start, options)
+        if start and settings and all(one.key.startswith(start * 2) for one in settings):
+            warnings.append(
+                f"the names already start with {shown(start)}, "
+                f"so --prefix makes keys such as {shown(settings[0].key)}"
+            )
+        _warn(warnings, f"{source}: ")
+        with session.client() as client:
+            changed, new = importing.changes(client, settings)
+            if format_ == "env" and not exact_names:
+                restored, warnings = _with_original_keys(client, settings, start, new)
+                _warn(warnings, f"{source}: ")
+                if warnings:
+                    changed, new = importing.changes(client, restored)
+            if dry_run:
+                _show_plan(client, changed, new, source)
+            else:
+                with _deferred_interrupts() as is_interrupted:
+                    importing.put_all(client, changed, is_interrupted)
+    except (NotText, InvalidDocument) as error:
+        raise Stop(Exit.INVALID_INPUT, f"{source}: {error}") from error
+    except importing.KeyRefused as error:
+        raise Stop(Exit.ERROR, f"{source}: {error}\nNothing was written.", why=error.why) from error
+    write(f"{len(changed)} put, {len(settings) - len(changed)} unchanged")
     if dry_run:
+        sys.stdout.flush()
         print_status("nothing was put: --dry-run")
 
 
-def _has(client: "Client", pair: Pair) -> bool:
-    found = client.get(pair[0])
-    return found is not None and found.value == pair[1]
+def _text(saved: bytes, encoding: str) -> str:
+    """Decode a file. A legacy encoding is never guessed, since any bytes are valid in most."""
+    try:
+        text = saved.decode(encoding) if encoding else text_of(saved)
+    except LookupError as error:
+        raise Stop(Exit.BAD_ARGS, f"--encoding: {encoding} is not a known encoding") from error
+    except UnicodeError as error:
+        raise NotText(f"the file is not valid {encoding}: {error}") from error
+    except NotText as error:
+        raise NotText(f"{error}, or pass its --encoding, such as cp1252 or latin-1") from error
+    if "\0" in text:
+        line = text.count("\n", 0, text.index("\0")) + 1
+        raise NotText(f"line {line} has a NUL byte: the file is binary, or mixes encodings")
+    return text.removesuffix("\x1a")  # DOS tools end a file with Ctrl-Z
 
 
-def _parts(pairs: Sequence[Pair]) -> Iterator[list[Pair]]:
-    """Split `pairs` into batches that each fit in one transaction."""
-    rest = iter(pairs)
-    while part := list(islice(rest, _OPERATIONS_MAX)):
-        size, start = 0, 0
-        for position, pair in enumerate(part):
-            size += len(pair[0]) + len(pair[1])
-            if size > _BYTES_MAX and position > start:
-                yield part[start:position]
-                start, size = position, len(pair[0]) + len(pair[1])
-        yield part[start:]
+def _with_original_keys(
+    client: "Client", settings: Sequence[Setting], prefix: bytes, new: set[bytes]
+) -> tuple[list[Setting], list[str]]:
+    """Undo the renaming of an export to .env, so that `db_host` does not appear beside `db/host`.
+
+    Returns:
+        The settings, and a warning for each whose key was replaced.
+    """
+    originals = importing.exported_from(client, prefix, new)
+    named = {one.key for one in settings}
+    restored, warnings = [], []
+    for one in settings:
+        keys = [key for key in originals.get(one.key, ()) if key not in named]
+        name = shown(one.key.removeprefix(prefix))
+        advice = f"--exact-names creates {shown(one.key)}"
+        if len(keys) > 1:
+            cause = f"{name} could be the key {shown(keys[0])} or {shown(keys[1])}"
+            raise InvalidDocument(one.line, f"{cause}: use JSON or YAML; {advice}")
+        if keys:
+            warnings.append(
+                f"line {one.line}: {name} is taken as the existing key {shown(keys[0])}; {advice}"
+            )
+        restored.append(one._replace(key=keys[0]) if keys else one)
+    return restored, warnings
 
 
-def _put(client: "Client", pairs: Sequence[Pair]) -> None:
-    from kvstore.client import Put
+def _show_plan(client: "Client", changed: Sequence[Setting], new: set[bytes], source: str) -> None:
+    """Print the keys that would change, but not their values, which may be secrets."""
+    for one in changed:
+        write(f"{'+' if one.key in new else '~'} {visible(one.key)}")
+    sys.stdout.flush()
+    try:
+        importing.checked_batches(client, changed)
+    except (importing.KeyRefused, RpcError) as error:
+        # Not a failure: a user who may only read can compare a file with the store.
+        _warn([f"the import would fail: {error}"], f"{source}: ")
 
-    client.txn(success=[Put(key, value) for key, value in pairs])
+
+def _warn(warnings: Sequence[str], where: str = "") -> None:
+    for warning in warnings[:_WARNINGS_MAX]:
+        print_status(f"Warning: {where}{warning}")
+    if len(warnings) > _WARNINGS_MAX:
+        print_status(f"Warning: {where}and {len(warnings) - _WARNINGS_MAX} more")
+
+
+@contextlib.contextmanager
+def _deferred_interrupts() -> Iterator[Callable[[], bool]]:
+    """Yield a function that tells whether SIGINT or SIGTERM has arrived in the meantime."""
+    received: list[int] = []
+    before = {
+        number: signal.signal(number, lambda number, _: received.append(number))
+        for number in (signal.SIGINT, signal.SIGTERM)
+        if signal.getsignal(number) is not signal.SIG_IGN
+    }
+    try:
+        yield lambda: bool(received)
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
