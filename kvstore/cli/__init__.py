@@ -3,8 +3,8 @@
 - `server`: `kvstored`, one member, with etcd's flags (parsed by `kvstore.server.config.flags`).
 - `control`: `kvstorectl`, the etcdctl replacement. Its commands are in `kvstore.ctl`.
 - `umbrella`: `kvstore`, which imports its subcommands on demand. `chaos`, `check`, `proto`,
-  `shell`, `tls`, `top`, `ui` and `doctor` (with `doctor_findings`) are here; `kvstore local` is in
-  `kvstore.local`.
+  `tls`, `ui`, `shell` (with `shell_keys`), `top` (with `top_view`) and `doctor` (with
+  `doctor_findings`) are here; `kvstore local` is in `kvstore.local`.
 
 Heavy imports (grpc, rich, the server) are deferred until a command needs them, so that help and
 usage errors are fast. A test enforces this.

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from inspect import signature
 from itertools import islice
@@ -10,12 +11,13 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from kvstore.base.errors import KvstoreError, RpcError
+from kvstore.base.errors import KvstoreError, PermissionDenied, RpcError
+from kvstore.base.key_range import KeyRange
 from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.hints import hint_for
 from kvstore.ctl.output.terminal import print_status, unescaped, visible
-from kvstore.ctl.paths import as_folder, children, resolved
+from kvstore.ctl.paths import Child, as_folder, children, resolved
 from kvstore.ctl.session import text_of
 
 if TYPE_CHECKING:
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from prompt_toolkit.document import Document
 
     from kvstore.client import Client
+    from kvstore.client.settings import Settings
 
 _SHOWN_MAX = 1000
 _VALUE_SHOWN_MAX = 16 * 1024
@@ -31,6 +34,7 @@ _COMPLETION_S = 1.0
 _ARGUMENTS: Final = {
     "ls": "[FOLDER]",
     "cd": "[FOLDER]",
+    "pwd": "",
     "get": "KEY",
     "set": "KEY VALUE",
     "rm": "KEY",
@@ -45,8 +49,19 @@ _WITH_FLAGS: Final = {"get", "watch"}
 class Shell:
     """The current folder, and the built-in commands that resolve keys relative to it."""
 
-    def __init__(self, client: "Client", flags: Sequence[str]) -> None:
-        """`flags` are passed to every kvstorectl command."""
+    def __init__(
+        self, client: "Client", flags: Sequence[str], *, user: str = "", is_script: bool = False
+    ) -> None:
+        """Start at the root.
+
+        Args:
+            client: the client for the built-in commands.
+            flags: passed to every kvstorectl command.
+            user: the user that `client` authenticates as, if known.
+            is_script: whether nobody is there to correct an ambiguous command.
+        """
+        self._user = user
+        self._is_script = is_script
         self.client = client
         self.folder = b""
         self._flags = flags
@@ -63,9 +78,7 @@ class Shell:
             return
         command = self.commands.get(name)
         if command is None or (name in _WITH_FLAGS and any(word[:1] == "-" for word in words)):
-            from kvstore.ctl.commands import run
-
-            run([*self._flags, name, *words])
+            self._run_kvstorectl([name, *words])
             return
         try:
             signature(command).bind(*words)
@@ -83,9 +96,24 @@ class Shell:
         except KeyboardInterrupt:
             print_status("")
 
+    def _run_kvstorectl(self, words: Sequence[str]) -> None:
+        from kvstore.cli.shell_keys import in_folder
+        from kvstore.ctl.commands import run
+
+        line = in_folder(self.folder, words)
+        if line.is_unsafe and not self._is_script:
+            print_status(f"Error: {line.warning}")
+            return
+        if line.warning:
+            print_status(f"Warning: {line.warning}")
+        run([*self._flags, *line.words])
+
     def ls(self, path: str = "") -> None:
         """List the keys and folders in a folder."""
-        found = list(islice(children(self.client, self._folder(path)), _SHOWN_MAX + 1))
+        folder = self._folder(path)
+        found = self._children(self.client, folder, limit=_SHOWN_MAX + 1)
+        if path and not found:
+            print_status(f"no keys under {_shown(folder)}")
         for child in found[:_SHOWN_MAX]:
             click.secho(visible(child.name), fg="blue" if child.is_folder else None)
         if len(found) > _SHOWN_MAX:
@@ -94,14 +122,18 @@ class Shell:
     def cd(self, path: str = "") -> None:
         """Change to a folder, or to the root."""
         folder = self._folder(path) if path else b""
-        if folder and next(children(self.client, folder), None) is None:
-            print_status(f"no keys under {visible(folder)}")
+        if folder and not self._children(self.client, folder, limit=1):
+            print_status(f"no keys under {_shown(folder)}")
             return
         self.folder = folder
 
+    def pwd(self) -> None:
+        """Print the current folder."""
+        click.echo(_shown(self.folder))
+
     def get(self, key: str) -> None:
         """Print the value of a key."""
-        found = self.client.get(resolved(self.folder, key))
+        found = self.client.get(self._key_to_read(key))
         if found is None:
             print_status("no such key")
             return
@@ -114,18 +146,18 @@ class Shell:
 
     def set(self, key: str, value: str) -> None:
         """Set the value of a key."""
-        self.client.put(resolved(self.folder, key), os.fsencode(value))
+        self.client.put(self._key_to_write(key), os.fsencode(value))
 
     def rm(self, key: str) -> None:
         """Delete a key."""
-        if not self.client.delete(resolved(self.folder, key)).deleted:
+        if not self.client.delete(self._key_to_write(key)).deleted:
             print_status("no such key")
 
     def watch(self, path: str = "") -> None:
         """Print changes until Ctrl-C."""
         from kvstore.client import EVERYTHING, prefix
 
-        wanted = resolved(self.folder, path)
+        wanted = self._key_to_read(path)
         is_folder = not wanted or wanted.endswith(b"/")
         keys = wanted if not is_folder else prefix(wanted) if wanted else EVERYTHING
         print_status("press Ctrl-C to stop")
@@ -142,10 +174,69 @@ class Shell:
         for name, arguments in _ARGUMENTS.items():
             click.echo(f"  {name + ' ' + arguments:24}{self.commands[name].__doc__}")
         click.echo(f"  {'exit, or Ctrl-D':24}Exit the shell.")
-        click.echo("All kvstorectl commands work too, with absolute keys: `get app/ --prefix`.")
+        click.echo("All kvstorectl commands work too. They take full keys, as do `get` and `watch`")
+        click.echo("with a flag; ./NAME is a key in the current folder: `history ./size`.")
 
     def _folder(self, path: str) -> bytes:
-        return as_folder(resolved(self.folder, path))
+        return as_folder(self._located(self.client, path))
+
+    def _located(self, client: "Client", path: str) -> bytes:
+        """Resolve `path`. A leading slash is the root, unless stored keys start like `path`."""
+        key = resolved(self.folder, path)
+        if not path.startswith("/"):
+            return key
+        top = key[1:].partition(b"/")[0]
+        if self._has(client, b"/" + top) or (top and not self._has(client, top)):
+            return key
+        return key[1:]
+
+    def _has(self, client: "Client", name: bytes) -> bool:
+        """Whether the user can see a key or a folder with this full name."""
+        if self._children(client, as_folder(name), limit=1, may_be_denied=True):
+            return True
+        try:
+            return client.range(name, count_only=True).count > 0
+        except PermissionDenied:
+            return False
+
+    def _key_to_read(self, path: str) -> bytes:
+        key = self._located(self.client, path)
+        if key and key != resolved(self.folder, path):
+            print_status(f"({visible(key)}, without the leading slash)")
+        return key
+
+    def _key_to_write(self, path: str) -> bytes:
+        """Resolve `path` literally: which key is written must not depend on the other keys."""
+        key = resolved(self.folder, path)
+        if (other := self._located(self.client, path)) and other != key:
+            print_status(
+                f"Warning: the slash is part of the key {visible(key)}; for {visible(other)}, "
+                f"write {'../' * self.folder.count(b'/')}{visible(other)}"
+            )
+        return key
+
+    def _children(
+        self,
+        client: "Client",
+        folder: bytes,
+        begun: bytes = b"",
+        *,
+        limit: int,
+        may_be_denied: bool = False,
+    ) -> list[Child]:
+        """Return the first entries of a folder, or of the parts of it that the user may read.
+
+        Raises:
+            PermissionDenied: the user can see nothing in the folder, unless `may_be_denied`.
+        """
+        try:
+            return list(islice(children(client, folder, begun), limit))
+        except PermissionDenied:
+            allowed = _readable_ranges(client, self._user)
+            found = list(islice(children(client, folder, begun, allowed), limit))
+            if found or may_be_denied:
+                return found
+            raise
 
     def completions(self, text: str) -> Iterator[tuple[str, int]]:
         """Yield completions for the last word of `text`, each with the length that it replaces."""
@@ -159,10 +250,11 @@ class Shell:
         command = text.split(maxsplit=1)[0]
         is_ours = command in self.commands
         path, slash, name = begun.rpartition("/")
-        folder = resolved(self.folder if is_ours else b"", path + slash)
+        is_relative = is_ours or begun.startswith(("./", "../"))
         client = self.client.within(_COMPLETION_S)
         try:
-            for child in islice(children(client, folder, unescaped(name)), _COMPLETED_MAX):
+            folder = self._located(client, path + slash) if is_relative else unescaped(path + slash)
+            for child in self._children(client, folder, unescaped(name), limit=_COMPLETED_MAX):
                 shown = visible(child.name)
                 if command == "cd" and not child.is_folder:
                     continue
@@ -172,6 +264,41 @@ class Shell:
                     yield shlex.quote(path + slash + shown), len(text) - start
         except KvstoreError:
             return  # running the command will report the error
+
+
+def _shown(folder: bytes) -> str:
+    """Return a folder's name. The folder of the keys that start with a slash is not the root."""
+    return "'/'" if folder == b"/" else visible(folder) or "/"
+
+
+def _readable_ranges(client: "Client", user: str) -> list[KeyRange]:
+    """Return the key ranges that the roles of `user` may read."""
+    roles = client.user_get(user).roles if user else ()
+    return [
+        one.keys if isinstance(one.keys, KeyRange) else KeyRange.single(one.keys)
+        for role in roles
+        for one in client.role_get(role).permissions
+        if one.access != "write"
+    ]
+
+
+def _user_of(settings: "Settings") -> str:
+    """Return the name that the server knows the user by; empty if there is none."""
+    if settings.token:
+        import jwt
+
+        try:  # the server verifies the token; this name only selects whose roles to ask for
+            claims = jwt.decode(settings.token, options={"verify_signature": False})
+        except jwt.InvalidTokenError:
+            return ""  # an opaque token
+        return str(claims.get("username", ""))
+    if settings.user or not settings.certificate_file:
+        return settings.user
+    from cryptography import x509
+
+    certificate = x509.load_pem_x509_certificate(Path(settings.certificate_file).read_bytes())
+    names = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return str(names[-1].value) if names else ""
 
 
 def _last_word(text: str) -> tuple[int, str]:
@@ -208,7 +335,12 @@ def shell(**flags: str | None) -> None:
     try:
         with session.client() as client:
             client.status()  # fail early on a wrong address
-            place = Shell(client, [f"--{name}={text}" for name, text in given.items() if text])
+            place = Shell(
+                client,
+                [f"--{name}={text}" for name, text in given.items() if text],
+                user=_user_of(session.settings),
+                is_script=not sys.stdin.isatty(),
+            )
 
             class Keys(Completer):
                 def get_completions(
@@ -227,7 +359,7 @@ def shell(**flags: str | None) -> None:
             click.echo("`help` lists the commands; Tab completes commands and keys")
             while True:
                 try:
-                    line = prompt_session.prompt(f"{visible(place.folder) or '/'}> ").strip()
+                    line = prompt_session.prompt(f"{_shown(place.folder)}> ").strip()
                 except KeyboardInterrupt:
                     continue
                 except EOFError:

@@ -1,6 +1,6 @@
 """Treats slash-separated keys as a folder tree, for `kvstore shell`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
@@ -43,28 +43,35 @@ def as_folder(prefix: bytes) -> bytes:
     return prefix if not prefix or prefix.endswith(b"/") else prefix + b"/"
 
 
-def children(client: "Client", folder: bytes, begun: bytes = b"") -> Iterator[Child]:
+def children(
+    client: "Client",
+    folder: bytes,
+    begun: bytes = b"",
+    within: Iterable[KeyRange] = (KeyRange(b"", None),),
+) -> Iterator[Child]:
     """Yield the entries of a folder whose names start with `begun`, in order.
 
-    A subfolder is skipped in at most one request, however many keys it has.
+    Only keys in the ranges `within` are read, which may overlap. A subfolder is skipped in at most
+    one request, however many keys it has.
     """
     prefix = folder + begun
-    end = prefix_end(prefix) if prefix else ALL_KEYS_FROM
-    start = prefix or b"\x00"
-    while True:
-        keys = KeyRange(start, None if end == ALL_KEYS_FROM else end)
-        page = client.range(keys, limit=_PAGE_KEYS, keys_only=True)
-        last = b""
-        for kv in page.kvs:
-            name, slash, _ = kv.key[len(folder) :].partition(b"/")
-            child = name + slash
-            if child != last or not slash:
-                yield Child(child)
-            last = child
-        if not page.more:
-            return
-        start = page.kvs[-1].key + b"\x00"
-        if last.endswith(b"/"):
-            start = prefix_end(folder + last)
-            if end != ALL_KEYS_FROM and start >= end:
-                return
+    start, last = prefix or b"\x00", None
+    folder_end = _end_of(prefix)
+    for allowed in sorted(within, key=lambda keys: keys.start):
+        start = max(start, allowed.start)
+        end = min((end for end in (folder_end, allowed.end) if end is not None), default=None)
+        while end is None or start < end:
+            page = client.range(KeyRange(start, end), limit=_PAGE_KEYS, keys_only=True)
+            for kv in page.kvs:
+                name, slash, _ = kv.key[len(folder) :].partition(b"/")
+                if name + slash != last:
+                    last = name + slash
+                    yield Child(last)
+                start = prefix_end(folder + last) if slash else kv.key + b"\x00"
+            if not page.more:
+                break
+
+
+def _end_of(prefix: bytes) -> bytes | None:
+    end = prefix_end(prefix)
+    return None if end == ALL_KEYS_FROM else end

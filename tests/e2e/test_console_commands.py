@@ -1,5 +1,8 @@
 """`kvstore top` and `kvstore shell`, run in a terminal."""
 
+import contextlib
+import os
+import subprocess
 import sys
 import urllib.request
 from collections.abc import Iterator
@@ -7,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from kvstore.cli.shell import Shell
 from kvstore.client import Client
+from kvstore.ctl.commands import run
 from tests.support.cluster_process import KVSTORED, ClusterProcess
 from tests.support.commands import ctl
 from tests.support.terminal import Terminal
@@ -30,6 +35,11 @@ def test_top_shows_members_and_continues_when_one_leaves(cluster: ClusterProcess
         assert "PUT/s" in seen
         assert all(member.endpoint in seen for member in cluster.members)
         assert seen.count("leader") == 1
+        person.type("?")
+        person.wait_for("Sort by the next column")
+        person.type("?p")
+        person.wait_for("PAUSED")
+        person.type("p")
         cluster.members[2].kill()
         person.wait_for("away")
         person.type("q")
@@ -76,11 +86,102 @@ def test_the_shell_walks_through_keys(cluster: ClusterProcess, tmp_path: Path) -
         person.wait_for("+ app/db/port  5433")
         person.type("\x03")
         person.wait_for("app/>")
+        enter("put size 4", "Error: `put` takes full keys", "app/>")
+        enter("put ./size 5", "OK", "app/>")
+        enter("get size", "5", "app/>")
+        enter("history size", "Warning: `history` takes full keys", "app/>")
+        enter("cd /app/db", "app/db/>")
+        enter("pwd", "app/db/\n")
+        enter("cd /", "/>")
+        enter("cd app", "app/>")
         enter("rm size", "app/>")
         enter("get size", "no such key", "app/>")
         person.type("exit\r")
         assert person.ended() == 0
     assert "set size 'a b'" in (tmp_path / "kvstore" / "shell").read_text()
+
+
+@pytest.fixture(scope="module")
+def secured() -> Iterator[str]:
+    """A member where anna may read only some of the keys."""
+    with ClusterProcess(KVSTORED, flags=["--bcrypt-cost=4"]) as running:
+        for command in (
+            *(f"put {key} 1" for key in ("a/mine/x", "a/other/x", "b/x", "c/x", "d", "/d/x")),
+            "user add root:pw",
+            "user add anna:pw",
+            "role add app",
+            "role grant-permission app readwrite a/mine/ --prefix",
+            "role grant-permission app write b/ --prefix",
+            "role grant-permission app read c --prefix",
+            "role grant-permission app read d",
+            "user grant-role anna app",
+            "auth enable",
+        ):
+            assert run(["--endpoints", running.endpoints[0], *command.split()]) == 0
+        yield running.endpoints[0]
+
+
+def test_top_shows_a_member_that_starts_to_require_a_login_as_up(secured: str) -> None:
+    with (
+        Client(secured, user="root", password="pw") as root,
+        contextlib.ExitStack() as terminals,
+    ):
+        root.auth_disable()
+        try:
+            command = [*KVSTORE, "top", "--endpoints", secured, "--interval", "0.2"]
+            person = terminals.enter_context(Terminal(command, size=(24, 80)))
+            person.wait_for("press q to quit")
+        finally:
+            root.auth_enable()
+        seen = person.wait_for("login required for the full status: pass --user NAME")
+        person.type("q")
+        assert person.ended() == 0
+    assert " leader " in seen.rpartition("1 of 1 member up")[2]
+    assert "away" not in person.text
+    assert "…" not in person.text
+
+
+@pytest.mark.parametrize(
+    ("user", "script", "output", "warning"),
+    [
+        ("anna", "ls", "a/ c/ d", ""),
+        ("anna", "cd /a; ls; cd mine; ls; pwd", "mine/ x a/mine/", ""),
+        ("anna", "ls b", "", "Error: etcdserver: permission denied"),
+        ("root", "cd /d; pwd; cd /; pwd; cd; pwd", "/d/ '/' /", ""),
+        ("root", "get /c/x", "1", "(c/x, without the leading slash)"),
+        ("root", "rm /c/x; get c/x", "1", "the slash is part of the key /c/x; for c/x, write c/x"),
+        ("root", "ls nothing", "", "no keys under nothing/"),
+    ],
+)
+def test_the_shell_shows_what_the_user_may_read_and_means(  # noqa: PLR0913, PLR0917
+    secured: str,
+    capsys: pytest.CaptureFixture[str],
+    user: str,
+    script: str,
+    output: str,
+    warning: str,
+) -> None:
+    with Client(secured, user=user, password="pw") as client:
+        shell = Shell(client, [], user=user)
+        for line in script.split(";"):
+            shell.run(line)
+    printed = capsys.readouterr()
+    assert printed.out.split() == output.split()
+    assert warning in printed.err if warning else not printed.err
+
+
+def test_a_piped_script_still_writes_full_keys(secured: str, tmp_path: Path) -> None:
+    ended = subprocess.run(
+        [*KVSTORE, "shell", "--endpoints", secured, "--user", "root:pw"],
+        input="cd c\nput scripted 3\n",
+        env={**os.environ, "XDG_STATE_HOME": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert "Warning: `put` takes full keys" in ended.stderr
+    with Client(secured, user="root", password="pw") as client:
+        assert client.delete("scripted").deleted == 1
 
 
 @pytest.mark.parametrize("command", ["top", "shell"])
