@@ -3,7 +3,7 @@
     python tools/generate_sync_client.py           write the generated files
     python tools/generate_sync_client.py --check   exit 1, with a diff, if they are out of date
 
-Every `async_X.py` under kvstore/client is the source of a `sync_X.py`, except for those in
+Every `async_X.py` under kvstore is the source of a `sync_X.py`, except for the client's in
 `BY_HAND`. Lines from `# begin asyncio only` to `# end asyncio only` are left out.
 """
 
@@ -59,7 +59,7 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="only check that it is up to date")
     is_check = parser.parse_args().check
     is_stale = False
-    for source in sorted(CLIENT.rglob("async_*.py")):
+    for source in sorted(CLIENT.parent.rglob("async_*.py")):
         if source.parent == CLIENT and source.stem.removeprefix("async_") in BY_HAND:
             continue
         target = source.with_name(source.name.removeprefix("a"))

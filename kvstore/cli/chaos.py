@@ -9,7 +9,7 @@ import click
 
 from kvstore.check import Verdict
 from kvstore.testing import Cluster, FaultUnavailable, MemberDidNotStart
-from kvstore.testing.chaos import ChaosPlan, FaultKind, run_chaos
+from kvstore.testing.chaos import ChaosPlan, FaultKind, Workload, run_chaos
 from kvstore.testing.chaos.console import CommandRefused, Console
 from kvstore.testing.program import KVSTORED, Program, etcd
 
@@ -35,7 +35,8 @@ def chaos() -> None:
 
 @chaos.command(
     epilog="Exit codes: 0 consistent, 1 violation found, 2 usage error, 3 inconclusive. "
-    "Examples: `kvstore chaos run --minutes 10`, `kvstore chaos run --seed 7 --etcd`"
+    "Examples: `kvstore chaos run --minutes 10`, `kvstore chaos run --seed 7 --etcd`, "
+    "`kvstore chaos run --workload recipes`"
 )
 @click.option(
     "--minutes",
@@ -54,6 +55,13 @@ def chaos() -> None:
     multiple=True,
     type=click.Choice([kind.value for kind in FaultKind]),
     help="Inject only this kind of fault; repeatable (default: all that this machine supports).",
+)
+@click.option(
+    "--workload",
+    type=click.Choice([workload.value for workload in Workload]),
+    default=Workload.API.value,
+    show_default=True,
+    help="What the clients use: keys, leases and watches, or the Python client's recipes.",
 )
 @_etcd_option
 @click.option(
@@ -79,6 +87,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
     etcd_path: str | None,
     directory: Path | None,
     *,
+    workload: str,
     asks_progress: bool,
 ) -> None:
     """Start a temporary cluster, inject random faults, and check the recorded history."""
@@ -95,6 +104,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
         kinds=[FaultKind(name) for name in faults] or list(FaultKind),
         asks_progress=asks_progress,
         directory=directory,
+        workload=Workload(workload),
     )
     click.echo(f"chaos: seed {seed}, {members} members of {program.name}, {minutes:g} minutes")
     try:
@@ -112,6 +122,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
     else:
         options = [f"--seed {seed} --minutes {minutes:g} --members {members}"]
         options += [f"--fault {name}" for name in faults]
+        options += [f"--workload {workload}"] if workload != Workload.API else []
         options += ["--etcd"] if program is not KVSTORED else []
         again = f"kvstore chaos run {' '.join(options)}"
         click.echo(f"seed {seed}: {result.verdict.value}; to reproduce: {again}")

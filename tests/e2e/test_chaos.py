@@ -15,6 +15,7 @@ from kvstore.check import Verdict, check, read_history
 from kvstore.cli.umbrella import main
 from kvstore.testing import Cluster
 from kvstore.testing.chaos.console import CommandRefused, Console
+from kvstore.testing.chaos.recipes.checks import check_recipes
 from tests.support.readme import ROOT, blocks
 
 pytestmark = [pytest.mark.slow]
@@ -46,6 +47,15 @@ def test_three_members_survive_a_few_seconds_of_chaos(tmp_path: Path) -> None:
     assert "Verdict: holds" in page
     assert "<title>fault " in page
     assert "<title>term term " in page
+
+
+def test_every_recipe_survives_a_few_seconds_of_chaos(tmp_path: Path) -> None:
+    result = run(tmp_path, "--workload", "recipes", "--seed", "2", "--fault", "kill")
+    assert result.exit_code == 0, result.output
+    with (tmp_path / "history.jsonl").open(encoding="utf-8") as lines:
+        history = read_history(lines)
+    assert {band.name for band in history.bands if band.kind == "fault"} == {"kill", "stall"}
+    assert check_recipes(history).text in result.output
 
 
 @pytest.mark.etcd

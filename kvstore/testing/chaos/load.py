@@ -8,7 +8,17 @@ from pathlib import Path
 
 from kvstore.base.clock import SystemClock
 from kvstore.base.errors import RpcError
-from kvstore.check import Budget, Outcome, Recorder, Report, Verdict, check, timeline, write_history
+from kvstore.check import (
+    Budget,
+    History,
+    Outcome,
+    Recorder,
+    Report,
+    Verdict,
+    check,
+    timeline,
+    write_history,
+)
 from kvstore.check.recorder import OpenBand
 from kvstore.client import EVERYTHING, KeyspaceHash, Timing
 from kvstore.testing.chaos.clients import ChaosClient, KeyClient, LeaseClient, LockClient
@@ -50,7 +60,7 @@ class ChaosResult:
         return Verdict.VIOLATED if self.problems else self.report.verdict
 
 
-class _LeaderTracker:
+class LeaderTracker:
     """A thread that polls for the leader, and records each term as a band of the history."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder) -> None:
@@ -139,7 +149,7 @@ class Load:
         ]
         self._rng = random.Random(f"watches {seed}")
         self._moves = 0
-        self._leader_tracker = _LeaderTracker(cluster, self.recorder)
+        self._leader_tracker = LeaderTracker(cluster, self.recorder)
 
     @property
     def elapsed_s(self) -> float:
@@ -230,23 +240,40 @@ class Load:
         """Check the history, and write it and its timeline to `directory`."""
         history = self.recorder.history()
         budget = Budget(1 << 62, seconds=check_s, clock=SystemClock())
-        directory.mkdir(parents=True, exist_ok=True)
-        history_file = directory / HISTORY_FILE
-        # Written first, so that the history survives a crash of the checker.
-        history_file.write_text("".join(write_history(history)), encoding="utf-8")
-        report = check(history, budget=budget)
-        timeline_file = directory / TIMELINE_FILE
-        timeline_file.write_text(timeline(report), encoding="utf-8")
         done = sum(operation.outcome is Outcome.OK for operation in history.operations)
         if done < _OK_PER_SECOND_MIN * self._lasted_s:
             self.problems.append(f"only {done} operations succeeded in {self._lasted_s:g} s")
-        return ChaosResult(
-            report=report,
-            problems=tuple(self.problems),
+        return check_and_save(
+            history,
+            lambda recorded: check(recorded, budget=budget),
+            directory,
+            problems=self.problems,
             counts={**(counts or {}), "terms": self._leader_tracker.terms},
-            history_file=history_file,
-            timeline_file=timeline_file,
         )
+
+
+def check_and_save(
+    history: History,
+    checker: Callable[[History], Report],
+    directory: Path,
+    *,
+    problems: Sequence[str],
+    counts: Mapping[str, int],
+) -> ChaosResult:
+    """Check a history, and write it and its timeline to `directory`."""
+    directory.mkdir(parents=True, exist_ok=True)
+    history_file, timeline_file = directory / HISTORY_FILE, directory / TIMELINE_FILE
+    # Written first, so that the history survives a crash of the checker.
+    history_file.write_text("".join(write_history(history)), encoding="utf-8")
+    report = checker(history)
+    timeline_file.write_text(timeline(report), encoding="utf-8")
+    return ChaosResult(
+        report=report,
+        problems=tuple(problems),
+        counts=counts,
+        history_file=history_file,
+        timeline_file=timeline_file,
+    )
 
 
 def wait_for_read(client: RecordingClient) -> int:

@@ -3,11 +3,13 @@
 import threading
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
 
 from kvstore.check import Verdict
 from kvstore.testing.chaos.injection import describe, inject, missing_faults, target_of
 from kvstore.testing.chaos.load import HEAL_S, ChaosResult, Load
+from kvstore.testing.chaos.recipes.load import RecipeLoad
 from kvstore.testing.chaos.schedule import FaultKind, Step, schedule
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.program import KVSTORED, Program
@@ -15,6 +17,15 @@ from kvstore.testing.program import KVSTORED, Program
 _DISK_MIB = 512
 
 Say = Callable[[str], None]
+
+
+class Workload(StrEnum):
+    """What the clients of a run do."""
+
+    API = "api"
+    """Requests for keys, leases and watches, which test the server."""
+    RECIPES = "recipes"
+    """Locks, elections, queues, caches and the client's other recipes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +46,8 @@ class ChaosPlan:
     """The checker's time limit."""
     directory: Path = Path()
     """The directory for the history and the timeline."""
+    workload: Workload = Workload.API
+    """`key_clients`, `pause_s`, `asks_progress` and `check_s` apply only to the default."""
 
 
 def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
@@ -56,22 +69,31 @@ def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
     is_good = False
     try:
         cluster.start()
-        load = Load(
-            cluster,
-            seed=plan.seed,
-            key_clients=plan.key_clients,
-            pause_s=plan.pause_s,
-            asks_progress=plan.asks_progress,
-        )
+        load = _load(plan, cluster)
         injector = _Injector(plan, cluster, kinds, load, say)
         load.run(injector.run)
-        result = load.judged(plan.directory, check_s=plan.check_s, counts=injector.counts)
+        if isinstance(load, Load):
+            result = load.judged(plan.directory, check_s=plan.check_s, counts=injector.counts)
+        else:
+            result = load.judged(plan.directory, counts=injector.counts)
         is_good = result.verdict is Verdict.HOLDS
         return result
     finally:
         if not is_good:
             say(f"the members' logs are kept in {cluster.directory}")
         cluster.close(keep=not is_good)
+
+
+def _load(plan: ChaosPlan, cluster: Cluster) -> Load | RecipeLoad:
+    if plan.workload == Workload.RECIPES:
+        return RecipeLoad(cluster, seed=plan.seed)
+    return Load(
+        cluster,
+        seed=plan.seed,
+        key_clients=plan.key_clients,
+        pause_s=plan.pause_s,
+        asks_progress=plan.asks_progress,
+    )
 
 
 class _Injector:
@@ -82,7 +104,7 @@ class _Injector:
         plan: ChaosPlan,
         cluster: Cluster,
         kinds: Collection[FaultKind],
-        load: Load,
+        load: Load | RecipeLoad,
         say: Say,
     ) -> None:
         self._plan = plan
@@ -101,7 +123,8 @@ class _Injector:
             if load.elapsed_s > self._plan.duration_s:
                 break  # healing has used up the remaining time
             self._carry_out(step, resting)
-            load.move_a_watch()
+            if isinstance(load, Load):
+                load.move_a_watch()
         resting.wait(max(0.0, self._plan.duration_s - load.elapsed_s))
 
     def _steps(self) -> Collection[Step]:
