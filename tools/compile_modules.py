@@ -60,7 +60,7 @@ OPTIMIZATION = "1"
 DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
 """Without these flags, every call between C functions goes through the PLT."""
 
-ABOVE = ("check", "cli", "client", "console", "ctl", "local", "testing")
+ABOVE = ("check", "cli", "client", "console", "ctl", "local", "testing", "torchrun")
 """The packages that no compiled module imports."""
 
 

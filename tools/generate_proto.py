@@ -25,6 +25,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSe
 
 ROOT = Path(__file__).resolve().parent.parent
 PROTO = ROOT / "proto"
+CLIENT_API = ROOT / "kvstore" / "wire" / "proto"
 GENERATED = ROOT / "kvstore" / "wire" / "pb"
 ENVIRONMENT = ROOT / ".venv-proto"
 REQUIREMENTS = ("grpcio-tools==1.81.1", "mypy-protobuf==5.1.0")
@@ -64,8 +65,9 @@ def compiler() -> Path:
 
 def generated_files(python: Path) -> dict[str, str]:
     """Return the text of every generated file by its name."""
-    # proto/ has symlinks to the files of the client API.
-    sources = sorted({path.resolve() for path in PROTO.glob("*/*.proto")})
+    # proto/ also has symlinks to the files of the client API.
+    paths = (*CLIENT_API.glob("*.proto"), *PROTO.glob("*/*.proto"))
+    sources = sorted({path.resolve() for path in paths})
     with tempfile.TemporaryDirectory() as directory:
         output = Path(directory)
         descriptors = output / "descriptors"
