@@ -164,6 +164,7 @@ def test_a_context_is_added_used_and_seen(
     with Terminal([*CTL, "context", "add", "here", "--endpoints", endpoint]) as person:
         assert person.ended() == 0
     assert "select it with `kvstorectl context use here`" in person.text
+    assert ctl("get", "by/context", "--print-value-only", "--context", "here") == "found\n"
     ctl("context", "use", "here")
     assert ctl("get", "by/context", "--print-value-only") == "found\n"
     with Terminal([*CTL, "context", "ls"]) as person:

@@ -5,8 +5,13 @@ import json
 import sys
 from pathlib import Path
 
+import click
 import pytest
+from click.testing import CliRunner
 
+from kvstore.cli.shell import shell
+from kvstore.cli.top import top
+from kvstore.cli.ui import ui
 from kvstore.client.contexts import Contexts
 from kvstore.client.settings import PROFILE_DEFAULT
 from kvstore.ctl.commands import run
@@ -316,3 +321,14 @@ def test_verification_can_be_skipped_for_an_https_endpoint_without_tls_files() -
     tls = settings_from({"endpoints": "https://db:1", "insecure-skip-tls-verify": True}, {}).tls()
     assert tls is not None
     assert not tls.verifies
+
+
+@pytest.mark.usefixtures("contexts")
+@pytest.mark.parametrize("command", [top, shell, ui], ids=lambda command: command.name)
+@pytest.mark.parametrize(("name", "reason"), [("prd", "available: lab, prod"), ("", "is empty")])
+def test_the_other_commands_that_connect_take_a_context(
+    command: click.Command, name: str, reason: str
+) -> None:
+    result = CliRunner().invoke(command, ["--context", name])
+    assert result.exit_code != 0
+    assert reason in result.output
