@@ -147,7 +147,7 @@ class Keyspace:
         """Return a client that shares these connections but sees only the keys under `prefix`.
 
         It adds `prefix` to the keys that it sends, and removes it from those that it returns.
-        Namespaces nest. Revisions, leases, compaction and permissions remain the cluster's.
+        Namespaces nest. Revisions, leases, compaction, users and roles remain the cluster's.
         """
         other = copy.copy(self)
         other._key_prefix += encoded(prefix)  # noqa: SLF001  # the same class

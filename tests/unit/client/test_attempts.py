@@ -11,6 +11,7 @@ from kvstore.base.errors import (
     RpcError,
     Unavailable,
 )
+from kvstore.client import Unhealthy
 from kvstore.client.calls import Effect
 from kvstore.client.endpoints import Attempts, Endpoint, Rotation, split_endpoints
 from kvstore.client.errors import error_of
@@ -149,3 +150,7 @@ def test_a_malformed_endpoint_is_rejected(text: str) -> None:
 def test_blanks_in_a_list_of_endpoints_are_ignored() -> None:
     parsed = [Endpoint.parse(one, tls=False) for one in split_endpoints("a:1, b:2 ,, ")]
     assert [endpoint.target for endpoint in parsed] == ["a:1", "b:2"]
+
+
+def test_a_membership_change_that_an_unhealthy_cluster_rejects_had_no_effect() -> None:
+    assert type(error_of(Code.UNAVAILABLE, Unhealthy.message, is_write=True)) is Unhealthy
