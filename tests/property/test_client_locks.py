@@ -80,7 +80,7 @@ async def play(store: VirtualStore, plan: Faults, workers: Scripts, use: Use) ->
                 async with asyncio.timeout(turn.cancel_after_s):
                     await use(client, turn)
 
-    async with store.faults(plan), asyncio.TaskGroup() as group:
+    async with store.faults(plan), asyncio.timeout(300), asyncio.TaskGroup() as group:
         for script in workers:
             group.create_task(work(script))
     await asyncio.sleep(TTL + 1)  # for the leases whose revocation was lost
@@ -175,6 +175,7 @@ def test_a_semaphore_admits_its_limit_and_no_other_limit(
 def test_observers_see_true_leaders_in_order(plan: Faults, workers: Scripts, seed: int) -> None:
     async def scenario(store: VirtualStore) -> None:
         seen: list[KeyValue] = []
+        store.late_s = lambda: store.rng.uniform(0.05, 0.5)  # mostly within the same leadership
 
         async def observe(client: AsyncClient) -> None:
             while True:
@@ -187,7 +188,7 @@ def test_observers_see_true_leaders_in_order(plan: Faults, workers: Scripts, see
             async with client.election("q", ttl=TTL) as election:
                 await election.campaign("0", timeout=turn.timeout)
                 assert ahead_of(store, election.token) == []
-                for number in range(1, turn.kind + 1):
+                for number in range(1, turn.kind + 4):
                     await election.proclaim(str(number))
                 await asyncio.sleep(turn.hold_s)
 

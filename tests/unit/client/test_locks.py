@@ -450,6 +450,19 @@ async def test_an_observer_sees_each_leader_and_proclamation_once(
 
 
 @simulated
+async def test_a_delayed_proclamation_does_not_undo_a_later_one(
+    store: VirtualStore, client: AsyncClient
+) -> None:
+    store.late_s = lambda: 5.0
+    async with client.election("q") as election:
+        await election.campaign("a")
+        async with store.faults(Faults([Fate.APPLIED_LATE])):
+            await election.proclaim("b")
+            await election.proclaim("c")
+        assert store.contents() == {election.key: b"c"}
+
+
+@simulated
 async def test_a_gate_opens_when_its_last_holder_leaves_or_dies(
     store: VirtualStore, client: AsyncClient
 ) -> None:
