@@ -13,6 +13,7 @@ Only the sockets, the disk and the clock are fakes, and the seed determines the 
 import asyncio
 import contextlib
 import itertools
+import os
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
@@ -81,6 +82,8 @@ def fault_plans(*incidents: Incident) -> st.SearchStrategy[Faults]:
 
 
 seeds = st.integers(0, 2**32)
+EXAMPLES = 1000 if os.environ.get("KVSTORE_FULL") == "1" else 20
+"""How many plans a property tries. Each takes about a tenth of a second."""
 
 
 class VirtualStore:

@@ -12,6 +12,7 @@ from kvstore.client.operations import Comparison, LeaseId, Txn, lease_id_of
 from kvstore.client.recipes.async_commit import AsyncCommitter
 from kvstore.client.recipes.async_retries import TRANSIENT, AsyncRetries
 from kvstore.client.recipes.lock_errors import WaitTimeout
+from kvstore.client.recipes.markers import is_marker
 from kvstore.client.recipes.state_errors import ConditionFailed
 from kvstore.client.recipes.workspace import Workspace
 
@@ -81,7 +82,7 @@ class AsyncTransaction:
             raise
         workspace.revision = workspace.revision or result.header.revision
         if workspace.revision == (revision or result.header.revision):
-            workspace.record(keys, result.kvs)
+            workspace.record(keys, (kv for kv in result.kvs if not is_marker(kv.key)))
         else:  # a concurrent first read has chosen another revision
             await self._read(keys)
 

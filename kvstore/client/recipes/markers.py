@@ -24,6 +24,11 @@ LEASE_USE_S: Final = 60
 """The rest of the TTL is the longest outage after which every outcome can still be learned."""
 
 
+def is_marker(key: bytes) -> bool:
+    """Whether a key is under the default prefix, in any namespace. Recipes do not show it."""
+    return DEFAULT_PREFIX.encode() in key
+
+
 class Finding(Enum):
     """What a marker says about the latest commit."""
 

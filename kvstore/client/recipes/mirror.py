@@ -11,6 +11,7 @@ from typing import Final, TypeVar, overload
 from weakref import WeakSet
 
 from kvstore.client.keys import Text, encoded
+from kvstore.client.recipes.markers import is_marker
 from kvstore.client.recipes.queueing import shown
 from kvstore.client.recipes.state_errors import CacheFailed
 from kvstore.client.values import KeyValue, WatchBatch
@@ -236,11 +237,12 @@ class Mirror(PrefixMapping):
 
     def _apply(self, batch: WatchBatch) -> Iterable[CacheChange]:
         """Apply whole revisions atomically, and return their changes."""
+        events = [event for event in batch.events if not is_marker(event.kv.key)]
         steps = []
         with self._lock:
-            if batch.events and self._is_shared:
+            if events and self._is_shared:
                 self._records, self._is_shared = self._records.copy(), False
-            for event in batch.events:
+            for event in events:
                 key, new = event.kv.key, None if event.is_delete else record_of(event.kv)
                 steps.append((key, self._records.get(key), new, event.kv.mod_revision))
                 if new is None:
@@ -254,8 +256,9 @@ class Mirror(PrefixMapping):
 
     def _add_to_listing(self, listing: Records, kv: KeyValue) -> None:
         """Add a key to a listing, which shares the records that have not changed."""
-        record, old = record_of(kv), self._records.get(kv.key)
-        listing[kv.key] = old if old == record else record
+        if not is_marker(kv.key):
+            record, old = record_of(kv), self._records.get(kv.key)
+            listing[kv.key] = old if old == record else record
 
     def _replace(self, listing: Records, revision: int) -> Iterable[CacheChange]:
         """Switch to a complete listing atomically. Return the differences, computed on demand."""

@@ -10,6 +10,7 @@ from kvstore.base.key_range import KeyRange
 from kvstore.client.keys import Keys, Text, encoded
 from kvstore.client.operations import Comparison, LeaseId, Txn, lease_id_of
 from kvstore.client.recipes.lock_errors import WaitTimeout
+from kvstore.client.recipes.markers import is_marker
 from kvstore.client.recipes.state_errors import ConditionFailed
 from kvstore.client.recipes.sync_commit import Committer
 from kvstore.client.recipes.sync_retries import TRANSIENT, Retries
@@ -82,7 +83,7 @@ class Transaction:
             raise
         workspace.revision = workspace.revision or result.header.revision
         if workspace.revision == (revision or result.header.revision):
-            workspace.record(keys, result.kvs)
+            workspace.record(keys, (kv for kv in result.kvs if not is_marker(kv.key)))
         else:  # a concurrent first read has chosen another revision
             self._read(keys)
 

@@ -1,0 +1,231 @@
+"""The cache, under broken watches, outages, compactions and cancellation."""
+
+import asyncio
+import gc
+from collections.abc import Iterable
+
+import pytest
+from hypothesis import given, settings
+
+from kvstore.client import (
+    AsyncCache,
+    CacheChange,
+    CacheFailed,
+    ClientClosed,
+    Unavailable,
+    WaitTimeout,
+)
+from kvstore.wire.pb import rpc_pb2
+from tests.support.virtual_loop import cancel_at
+from tests.support.virtual_store import (
+    EXAMPLES,
+    Fate,
+    Faults,
+    VirtualStore,
+    fault_plans,
+    seeds,
+    simulate,
+    sweep,
+)
+
+
+async def write(store: VirtualStore, changes: dict[bytes, bytes | None]) -> int:
+    """Apply `changes` in one revision, where None deletes, and return the store's revision."""
+    operations = [
+        rpc_pb2.RequestOp(request_delete_range=rpc_pb2.DeleteRangeRequest(key=key))
+        if value is None
+        else rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value))
+        for key, value in changes.items()
+    ]
+    assert isinstance(await store.call("KV/Txn", rpc_pb2.TxnRequest(success=operations)), bytes)
+    return store.revision
+
+
+def replayed(changes: Iterable[CacheChange]) -> dict[bytes, bytes]:
+    """Return the state that `changes` build. Each must be real, and follow from the one before."""
+    state: dict[bytes, bytes] = {}
+    for change in changes:
+        assert change.previous == state.pop(change.key, None) != change.value
+        if change.value is not None:
+            state[change.key] = change.value
+    return state
+
+
+@settings(max_examples=EXAMPLES)
+@given(fault_plans(), seeds)
+def test_a_cache_is_always_the_store_at_one_revision_and_reports_every_difference(
+    plan: Faults, seed: int
+) -> None:
+    async def scenario(store: VirtualStore) -> None:
+        rng, keys = store.rng, [b"c/%02d" % number for number in range(40)]
+        called: list[CacheChange] = []
+        iterated: list[CacheChange] = []
+        await write(store, dict.fromkeys(keys, b"first"))  # more than one page
+        cache = store.client().cache("c/", on_change=called.append)
+
+        async def keep_writing() -> None:
+            for step in range(30):
+                chosen = rng.sample([*keys[:4], *keys[-4:], b"outside"], rng.randint(1, 3))
+                await write(store, {key: rng.choice([None, b"%d" % step]) for key in chosen})
+                if rng.random() < 0.1:
+                    store.reset_connections()
+                if rng.random() < 0.2:
+                    await store.compact()
+                await asyncio.sleep(rng.choice([0, 0, 0.01, 0.5]))
+
+        async def read_slowly() -> None:
+            async for change in cache.changes(initial=True):
+                iterated.append(change)
+                await asyncio.sleep(rng.choice([0, 0, 0.1]))
+
+        async with asyncio.TaskGroup() as group:
+            writer = group.create_task(keep_writing())
+            async with cache:
+                group.create_task(read_slowly())
+                snapshots = [cache.snapshot()]
+                async with store.faults(plan):
+                    while not writer.done():
+                        await asyncio.sleep(rng.choice([0.002, 0.1]))
+                        snapshots.append(cache.snapshot())
+                        assert replayed(called) == snapshots[-1]
+                await cache.catch_up(await write(store, {b"outside": b"last"}))
+                assert cache == store.contents(b"c/")
+                await asyncio.sleep(4.5)
+                assert cache.is_connected
+        assert replayed(called) == replayed(iterated) == store.contents(b"c/")
+        assert [each.revision for each in snapshots] == sorted(each.revision for each in snapshots)
+        expected = {at: store.contents(b"c/", at) for at in {each.revision for each in snapshots}}
+        assert all(each == expected[each.revision] for each in snapshots)
+
+    simulate(scenario, seed)
+
+
+def test_a_cache_canceled_anywhere_stops_and_refuses_reads() -> None:
+    async def scenario(store: VirtualStore, point: int) -> bool:
+        await write(store, {b"c/%d" % number: b"" for number in range(40)})
+        cache = store.client().cache("c/")
+
+        async def use() -> None:
+            async with cache:
+                changes = cache.changes()
+                await write(store, {b"c/new": b"v"})
+                await anext(changes)
+                await write(store, {b"outside": b""})
+                await cache.catch_up()
+
+        is_canceled = await cancel_at(point, use())
+        await store.settle()
+        assert asyncio.all_tasks() == {asyncio.current_task()}
+        with pytest.raises(CacheFailed, match="is closed"):
+            len(cache)
+        return is_canceled
+
+    assert sweep(scenario) > 10
+
+
+def test_after_a_compaction_exactly_the_differences_are_reported() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        changes: list[CacheChange] = []
+        await write(store, {b"c/same": b"1", b"c/changed": b"1", b"c/deleted": b"1"})
+        async with client.cache("c/", on_change=changes.append) as cache:
+            changes.clear()
+            store.cut_off(client)
+            written = await write(store, {b"c/changed": b"2", b"c/new": b"", b"c/brief": b"1"})
+            await write(store, {b"c/deleted": None, b"c/brief": None})
+            await write(store, {b"outside": b""})
+            await store.compact()
+            await asyncio.sleep(9)
+            assert (cache.is_connected, cache["c/changed"]) == (False, b"1")
+            with pytest.raises(WaitTimeout):
+                await cache.catch_up(written, timeout=1)
+            store.reconnect(client)
+            await cache.catch_up()
+            assert cache.entry("c/changed") == await client.get("c/changed")
+        assert changes == [
+            CacheChange(b"c/deleted", None, b"1", store.revision),
+            CacheChange(b"c/changed", b"2", b"1", written),
+            CacheChange(b"c/new", b"", None, written),
+        ]
+
+    simulate(scenario)
+
+
+def test_a_quiet_cache_keeps_ahead_of_compactions() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        async with store.client().cache("c/") as cache:
+            await write(store, {b"outside": b"1"})
+            await write(store, {b"outside": b"2"})
+            await asyncio.sleep(6)
+            assert cache.revision == store.revision
+
+    simulate(scenario)
+
+
+def test_unread_changes_merge_and_survive_a_timeout() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        async with store.client().cache("c/") as cache:
+            changes = cache.changes(timeout=1)
+            with pytest.raises(WaitTimeout):
+                await anext(changes)
+            for step in range(50):
+                await write(store, {b"c/hot": b"%d" % step, b"c/%d" % step: b""})
+                await write(store, {b"c/%d" % step: None})
+            await cache.catch_up()
+            assert [len(each.unread) for each in cache._subscriptions] == [1]
+            assert await anext(changes) == CacheChange(b"c/hot", b"49", None, store.revision - 1)
+            del changes
+            gc.collect()
+            assert not cache._subscriptions
+
+    simulate(scenario)
+
+
+def test_a_permanent_failure_is_raised_to_every_kind_of_reader() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        async with client.cache("c/") as cache:
+            changes = cache.changes()
+            await client.close()
+            with pytest.raises(CacheFailed) as raised:
+                await anext(changes)
+            assert isinstance(raised.value.__cause__, ClientClosed)
+            for read in (len, list, AsyncCache.items, lambda c: c.get("c/k"), lambda c: "c/" in c):
+                with pytest.raises(CacheFailed, match="no longer follows"):
+                    read(cache)
+            assert not cache.is_connected
+
+    simulate(scenario)
+
+
+def test_an_error_of_the_callback_is_raised_even_if_nobody_reads() -> None:
+    def fail(change: CacheChange) -> None:
+        raise Unavailable  # must not pass for an error of the cache's own requests
+
+    async def scenario(store: VirtualStore) -> None:
+        async with store.client().cache("c/", on_change=fail):
+            await write(store, {b"c/k": b""})
+            await asyncio.sleep(1)
+
+    with pytest.raises(CacheFailed, match="on_change raised"):
+        simulate(scenario)
+
+
+def test_misuse_is_explained() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        with pytest.raises(TypeError, match="plain function"):
+            client.cache("c/", on_change=scenario)  # type: ignore[arg-type]
+        cache = client.cache("c/")
+        with pytest.raises(CacheFailed, match="has not been loaded"):
+            cache.get("c/k")
+        async with cache:
+            with pytest.raises(ValueError, match="use the full key, such as 'c/k'"):
+                cache.get("k")
+            with pytest.raises(RuntimeError, match="only once"):
+                await cache.open()
+        store.fate_of = lambda method, request: Fate.REQUEST_LOST
+        with pytest.raises(Unavailable):
+            await client.cache("c/").open()
+
+    simulate(scenario)

@@ -1,0 +1,320 @@
+"""The work queue, under lost and late requests, outages, dying consumers and cancellation."""
+
+import asyncio
+import contextlib
+from collections import Counter
+
+import pytest
+from hypothesis import given, settings
+
+from kvstore.client import (
+    AsyncJob,
+    AsyncTransaction,
+    AsyncWorkQueue,
+    ClaimLost,
+    OutcomeUnknown,
+    Put,
+    Unavailable,
+    WaitTimeout,
+    prefix,
+)
+from kvstore.client.recipes import work_items
+from kvstore.wire.pb import rpc_pb2
+from tests.support.virtual_loop import cancel_at
+from tests.support.virtual_store import (
+    EXAMPLES,
+    Faults,
+    VirtualStore,
+    fault_plans,
+    seeds,
+    simulate,
+    sweep,
+)
+
+
+async def drain(queue: AsyncWorkQueue) -> list[bytes]:
+    values = []
+    with contextlib.suppress(WaitTimeout):
+        while True:
+            async with await queue.get(timeout=0) as job:
+                values.append(job.value)
+    return values
+
+
+def leftovers(store: VirtualStore) -> set[bytes]:
+    kinds = (b"items", b"claims", b"tries", b"waiters")
+    return {key for kind in kinds for key in store.contents(b"q/" + kind)}
+
+
+async def fill(store: VirtualStore, count: int) -> None:
+    queue = store.client().queue("q")
+    for number in range(count):
+        await queue.put(str(number))
+
+
+class Workers:
+    """Producers and consumers that record what the queue has told them."""
+
+    def __init__(self, store: VirtualStore) -> None:
+        self.store = store
+        self.rng = store.rng
+        self.allowed: dict[bytes, set[int]] = {}
+        """How often each value may have been stored."""
+        self.acknowledged: set[tuple[bytes, bytes]] = set()
+        self.refused: set[tuple[bytes, bytes]] = set()
+
+    async def produce(self, name: bytes) -> None:
+        queue = self.store.client().queue("q")
+        for value in (b"%s%d" % (name, number) for number in range(4)):
+            await asyncio.sleep(self.rng.choice([0, 0, 0.1]))
+            try:
+                await queue.put(value, timeout=self.rng.choice([0, 30, 30]))
+                self.allowed[value] = {1}
+            except (WaitTimeout, Unavailable, OutcomeUnknown) as error:
+                self.allowed[value] = {0, int(isinstance(error, OutcomeUnknown))}
+
+    async def consume(self) -> None:
+        queue = self.store.client().queue("q", ttl=3)
+        while True:
+            with contextlib.suppress(WaitTimeout, Unavailable, OutcomeUnknown, LookupError):
+                async with await queue.get(self.rng.choice([0.2, None, None])) as job:
+                    await self._process(job)
+
+    async def _process(self, job: AsyncJob) -> None:
+        await asyncio.sleep(self.rng.choice([0, 0, 0.5]))
+        if self.rng.random() < 0.2:
+            raise LookupError
+        key, receipt = b"done/" + job.value, b"%d" % job.deliveries
+
+        async def record(tx: AsyncTransaction) -> None:
+            tx.put(key, receipt)
+
+        try:
+            await (job.ack(Put(key, receipt)) if self.rng.random() < 0.5 else job.transact(record))
+            self.acknowledged.add((key, receipt))
+        except (ClaimLost, Unavailable):
+            self.refused.add((key, receipt))
+
+
+@settings(max_examples=EXAMPLES)
+@given(fault_plans(), seeds)
+def test_every_item_is_stored_once_and_acknowledged_once(plan: Faults, seed: int) -> None:
+    async def scenario(store: VirtualStore) -> None:
+        workers = Workers(store)
+        allowed = workers.allowed
+        async with asyncio.TaskGroup() as group:
+            consumers = [group.create_task(workers.consume()) for _ in range(3)]
+            async with store.faults(plan):
+                await asyncio.gather(workers.produce(b"a"), workers.produce(b"b"))
+                await asyncio.sleep(3)
+            async with asyncio.timeout(60):  # the consumers that wait must be woken
+                while store.contents(b"q/items/"):  # noqa: ASYNC110
+                    await asyncio.sleep(1)
+            for consumer in consumers:
+                consumer.cancel()
+
+        puts = [kv for _, writes in store.history() for kv in writes.values() if kv]
+        items = sorted((kv for kv in puts if kv.key.startswith(b"q/items/")), key=lambda kv: kv.key)
+        done = [(kv.key, kv.value) for kv in puts if kv.key.startswith(b"done/")]
+        stored = Counter(kv.value for kv in items)
+        assert all(stored[value] in counts for value, counts in allowed.items())
+        assert Counter(key.removeprefix(b"done/") for key, _ in done) == stored
+        assert workers.acknowledged <= set(done) - workers.refused
+        first_claims = [kv.key[-20:] for kv in puts if b"/tries/" in kv.key and kv.version == 1]
+        for name in (b"a", b"b"):
+            own = [kv for kv in items if kv.value.startswith(name) and allowed[kv.value] == {1}]
+            assert [kv.value for kv in own] == sorted(kv.value for kv in own)
+            numbers = [kv.key[-20:] for kv in own]
+            assert [number for number in first_claims if number in numbers] == numbers
+        assert not store.contents(b"q/tries/")
+
+    with pytest.MonkeyPatch.context() as patch:  # so that a few items reach the edges
+        patch.setattr(work_items, "_FLOOR_LAG", 0)
+        patch.setattr(work_items, "_LOOKAHEAD", 1)
+        simulate(scenario, seed)
+
+
+@pytest.mark.parametrize("arrives_s", [0, 0.5], ids=["backlog", "idle"])
+def test_a_consumer_canceled_anywhere_leaves_no_claim_and_loses_no_item(arrives_s: float) -> None:
+    async def scenario(store: VirtualStore, point: int) -> bool:
+        queue, processed = store.client().queue("q"), []
+
+        async def consume(after_s: float) -> None:
+            await asyncio.sleep(after_s)
+            async with await queue.get() as job:
+                await asyncio.sleep(0.001)
+                processed.append(job.value)
+
+        async def produce() -> None:
+            await asyncio.sleep(arrives_s)
+            await fill(store, 2)
+
+        # The second consumer stands in line behind the one that is canceled.
+        async with asyncio.timeout(2):
+            is_canceled, *_ = await asyncio.gather(
+                cancel_at(point, consume(0.1)), consume(0.2), produce()
+            )
+        await store.settle()
+        assert {*processed, *await drain(queue)} == {b"0", b"1"}
+        assert not leftovers(store)
+        return is_canceled
+
+    assert sweep(scenario) > 10
+
+
+def test_a_producer_canceled_anywhere_adds_its_item_at_most_once() -> None:
+    async def scenario(store: VirtualStore, point: int) -> bool:
+        queue = store.client().queue("q")
+        is_canceled = await cancel_at(point, queue.put("a"))
+        await queue.put("b")
+        assert await drain(queue) in ([[b"a", b"b"], [b"b"]] if is_canceled else [[b"a", b"b"]])
+        return is_canceled
+
+    assert sweep(scenario) > 8
+
+
+def test_the_item_of_a_dead_consumer_goes_to_the_next_and_the_old_claim_is_fenced() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        doomed, losses = store.client(), []
+        await fill(store, 1)
+        first = await doomed.queue("q", ttl=3).get()
+        first.on_lost(lambda: losses.append(first.is_lost))
+        store.cut_off(doomed)
+        async with await store.client().queue("q").get(timeout=5) as second:
+            assert (second.value, second.number, second.deliveries) == (b"0", first.number, 2)
+            assert losses == [True]
+            store.reconnect(doomed)
+            with pytest.raises(ClaimLost):
+                await first.ack(Put("result", "stale"))
+        assert not leftovers(store) | store.contents(b"result").keys()
+
+    simulate(scenario)
+
+
+def test_a_dead_consumer_at_the_front_of_the_line_delays_the_others_by_its_ttl() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        doomed = store.client()
+        async with asyncio.TaskGroup() as group:
+            front = group.create_task(doomed.queue("q", ttl=3).get())
+            await asyncio.sleep(0.5)
+            behind = group.create_task(store.client().queue("q").get())
+            await asyncio.sleep(0.5)
+            store.cut_off(doomed)
+            await fill(store, 1)
+            await (await asyncio.wait_for(behind, 4)).ack()
+            front.cancel()
+
+    simulate(scenario)
+
+
+def test_a_job_is_released_in_its_place_unless_its_block_succeeds() -> None:
+    async def fail(tx: AsyncTransaction) -> None:
+        raise LookupError
+
+    async def scenario(store: VirtualStore) -> None:
+        queue = store.client().queue("q")
+        await fill(store, 2)
+        with pytest.raises(LookupError):
+            async with await queue.get():
+                raise LookupError
+        async with await queue.get() as job:
+            with pytest.raises(LookupError):
+                await job.transact(fail)
+        with pytest.raises(RuntimeError, match="already"):
+            await job.ack()
+        assert (await queue.size(), await drain(queue), await queue.size()) == (2, [b"0", b"1"], 0)
+
+    simulate(scenario)
+
+
+def test_consumers_find_items_behind_gaps_and_in_a_queue_that_was_deleted() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        queue = client.queue("q")
+        await queue.put("first")
+        for _ in range(300):  # producers that died after drawing a number
+            await store.call("KV/Put", rpc_pb2.PutRequest(key=b"q/tail"))
+        await queue.put("second")
+        assert await drain(queue) == [b"first", b"second"]
+        await client.delete(prefix("q/"))
+        await queue.put("again")
+        assert await drain(queue) == [b"again"]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("delay_s", [0.002 * step for step in range(12)])
+def test_the_floor_never_passes_the_item_of_a_slow_producer(
+    delay_s: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The item arrives before, during or after the claim that would raise the floor over it."""
+    monkeypatch.setattr(work_items, "_FLOOR_LAG", 0)
+
+    async def scenario(store: VirtualStore) -> None:
+        client, layout = store.client(), work_items.Layout("q")
+        drawn = await client.txn(success=layout.draw_item_number().success)
+        await fill(store, 1)
+        late = layout.add(drawn, b"late")
+
+        async def add() -> bool:
+            await asyncio.sleep(delay_s)
+            return (await client.txn(late.compare, late.success)).succeeded
+
+        queue = store.client().queue("q")
+        is_added, values = await asyncio.gather(add(), drain(queue))
+        assert sorted(values + await drain(queue)) == [b"0", b"late"][: 1 + is_added]
+
+    simulate(scenario)
+
+
+def test_the_cost_of_an_item_grows_neither_with_the_backlog_nor_with_the_past() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        queue = store.client().queue("q")
+
+        async def cost() -> Counter[str]:
+            store.counts.clear()
+            await queue.put("x")
+            await (await queue.get()).ack()
+            return store.counts.copy()
+
+        await fill(store, 20)
+        await cost()
+        small = await cost()
+        await fill(store, 300)
+        large = await cost()
+        assert small["requests"] == large["requests"] == 7
+        assert large["keys scanned"] < 1.2 * small["keys scanned"]
+        for _ in range(280):
+            await (await queue.get()).ack()
+        assert (await cost())["index scanned"] < 2 * 128 + small["index scanned"]
+
+    simulate(scenario)
+
+
+def test_an_item_costs_the_same_with_many_idle_consumers_as_with_few() -> None:
+    async def scenario(store: VirtualStore, consumers: int) -> Counter[str]:
+        queue = store.client().queue("q", ttl=600)
+
+        async def consume() -> None:
+            while True:
+                await (await queue.get()).ack()
+
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(consume()) for _ in range(consumers)]
+            await asyncio.sleep(1)
+            assert store.counts["keys scanned"] < 25 * consumers
+            store.counts.clear()
+            await asyncio.sleep(20)
+            assert store.counts["requests"] == 0, "idle consumers poll"
+            for _ in range(10):
+                await queue.put("x")
+                await asyncio.sleep(0.2)
+            assert not store.contents(b"q/items/")
+            counts = store.counts.copy()
+            for task in tasks:
+                task.cancel()
+        return counts
+
+    few, many = (simulate(lambda store, n=n: scenario(store, n)) for n in (20, 200))  # type: ignore[misc]
+    for name in ("requests", "events", "keys scanned"):
+        assert many[name] <= 1.2 * few[name], name
