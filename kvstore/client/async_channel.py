@@ -9,7 +9,7 @@ from typing import cast
 
 from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
-from kvstore.client.errors import CLOSED, AttemptFailed, connect_failure
+from kvstore.client.errors import CANCELED, CLOSED, AttemptFailed, connect_failure
 from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls, request_fields
 from kvstore.client.liveness import Keepalive
 from kvstore.client.tls_context import tls_context
@@ -40,7 +40,7 @@ class AsyncChannel:
         fields = request_fields(path, self._endpoint, timeout_s, metadata)
         return AsyncStream(connection, fields)
 
-    def stream_if_connected(self, path: str, metadata: Metadata) -> "AsyncStream | None":
+    def stream_at_once(self, path: str, metadata: Metadata) -> "AsyncStream | None":
         """Start a call without a timeout, unless that would have to wait for a connection."""
         connection = self._usable()
         if connection is None:
@@ -108,6 +108,12 @@ class AsyncChannel:
         return connection
 
 
+def open_channel(endpoint: Endpoint, tls: Tls, timing: Timing, *, use_grpcio: bool) -> AsyncChannel:
+    """Return a channel. Unlike the blocking client, this one has only one transport."""
+    del use_grpcio
+    return AsyncChannel(endpoint, tls, timing)
+
+
 class AsyncStream:
     """A call in progress."""
 
@@ -162,7 +168,7 @@ class AsyncStream:
     def cancel(self) -> None:
         """Cancel the call if it is still in progress, and wake its reader."""
         if self.call.end is None:
-            self.call.cancel(Code.CANCELLED, "Locally cancelled by application!")
+            self.call.cancel(Code.CANCELLED, CANCELED)
             self._connection.flush_soon()
 
     def _is_ready(self, *, for_end: bool) -> bool:

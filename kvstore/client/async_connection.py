@@ -13,7 +13,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.errors import Code, RpcError
 from kvstore.client import calls
 from kvstore.client.async_base_connection import AsyncBaseConnection
-from kvstore.client.async_channel import AsyncChannel, AsyncStream
+from kvstore.client.async_channel import AsyncChannel, AsyncStream, open_channel
 from kvstore.client.async_runtime import AsyncBackground, AsyncMutex, AsyncSignal, monotonic
 from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD, Call, Effect
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tls
@@ -38,7 +38,7 @@ class _Probe:
 class AsyncConnection(AsyncBaseConnection):
     """Sends calls over one `AsyncChannel` per endpoint. Use it from one event loop only."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # keyword-only options
         self,
         endpoints: Sequence[str],
         *,
@@ -46,8 +46,10 @@ class AsyncConnection(AsyncBaseConnection):
         credentials: Credentials,
         timing: Timing,
         clock: Clock,
+        use_grpcio: bool = False,
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
+        self._use_grpcio = use_grpcio
         self._channels: dict[Endpoint, AsyncChannel] = {}
         self._probes: dict[Endpoint, _Probe] = {}
         """The probes that are pending or recent."""
@@ -90,7 +92,7 @@ class AsyncConnection(AsyncBaseConnection):
     ) -> AsyncStream:
         channel = self.channel(endpoint)
         stream = await channel.stream(call.method, timeout_s=timeout_s, metadata=metadata)
-        self.has_connected = True
+        stream.call.is_unary = not (call.is_stream or call.is_in_parts)
         stream.call.is_in_parts = call.is_in_parts
         stream.send(call.request.SerializeToString(), is_last=not call.is_stream)
         return stream
@@ -141,7 +143,7 @@ class AsyncConnection(AsyncBaseConnection):
             return False
         health = self._health(endpoint)
         if health is None:
-            stream = self.channel(endpoint).stream_if_connected(PROBE_METHOD, (REQUIRE_LEADER,))
+            stream = self.channel(endpoint).stream_at_once(PROBE_METHOD, (REQUIRE_LEADER,))
             if stream is not None:
                 stream.send(b"", is_last=True)
                 self._probes[endpoint] = _Probe(stream, monotonic())
@@ -222,7 +224,7 @@ class AsyncConnection(AsyncBaseConnection):
         """
         channel = self._channels.get(endpoint)
         if channel is None and not self.is_closed:
-            channel = AsyncChannel(endpoint, self._tls, self.timing)
+            channel = open_channel(endpoint, self._tls, self.timing, use_grpcio=self._use_grpcio)
             channel = self._channels.setdefault(endpoint, channel)
             if self.timing.member_list_interval_s is not None:
                 follower = AsyncBackground(self._follow_members, name="kvstore-members")

@@ -55,6 +55,7 @@ class AsyncKeyspace:
         token: str | None = None,
         timing: Timing | None = None,
         clock: Clock | None = None,
+        use_grpcio: bool = True,
     ) -> None:
         timing = timing or DEFAULT_TIMING
         self._connection = AsyncConnection(
@@ -63,6 +64,7 @@ class AsyncKeyspace:
             credentials=token if user is None else (user, password),
             timing=timing,
             clock=clock or SystemClock(),
+            use_grpcio=use_grpcio,
         )
         self._timeout_s = timing.timeout_s
         self._key_prefix = b""

@@ -241,7 +241,6 @@ class AsyncWatch:
         stream = self._stream = await connection.channel(endpoint).stream(
             WATCH_METHOD, metadata=(REQUIRE_LEADER, *reconnection.metadata)
         )
-        connection.has_connected = True
         stream.send(self._progress.create_request().SerializeToString())
         wait_s = patience_s(connection.timing)
         while not self._is_closed and not self._progress.is_created:
@@ -250,7 +249,7 @@ class AsyncWatch:
             elif monotonic() >= deadline or connection.is_stalled(endpoint, needs_leader=True):
                 raise AttemptFailed(Code.UNAVAILABLE, "timed out creating the watch")
             wait_s = CHECK_INTERVAL_S
-        self._was_opened = True
+        self._was_opened = connection.has_connected = True
         if self._is_closed:
             self._drop()
         elif self._wants_progress:

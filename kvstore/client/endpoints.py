@@ -55,7 +55,7 @@ class Tls:
     """TLS settings. Certificates and keys are PEM; `certificate` and `key` enable mTLS."""
 
     ca: bytes | None = None
-    """The CA bundle. None selects the system's CAs."""
+    """The CA bundle. None selects the system's CAs, or grpcio's bundled ones where it is used."""
     certificate: bytes | None = None
     key: bytes | None = None
     server_name: str | None = None

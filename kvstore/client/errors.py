@@ -21,6 +21,8 @@ from kvstore.base.errors import (
     Unavailable,
 )
 
+CANCELED = "Locally cancelled by application!"
+FORKED = "the connection belongs to the parent process"
 CLOSED = "the client was closed"
 DEADLINE_EXCEEDED = "Deadline Exceeded"
 LAST_ERROR = "last error: "

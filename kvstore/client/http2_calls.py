@@ -70,8 +70,36 @@ class Status(NamedTuple):
     text: str
 
 
-class Http2Call:
-    """One call: its unsent data, received messages and final status."""
+class Responses:
+    """What a call has received: its messages and its final status."""
+
+    __slots__ = ("end", "is_in_parts", "is_unary", "messages")
+
+    def __init__(self) -> None:
+        self.messages: deque[bytes] = deque()
+        self.end: Status | None = None
+        """None while the call is in progress."""
+        self.is_unary = False
+        """Whether the call has exactly one request and one response."""
+        self.is_in_parts = False
+        """Whether the messages are parts of one response, which is read when it is complete."""
+
+    def reply(self) -> bytes:
+        """Return the response of a unary call.
+
+        Raises:
+            AttemptFailed: the status is not OK, or there is no response.
+        """
+        if self.end is not None and self.end.code is not Code.OK:
+            raise AttemptFailed(*self.end)
+        if not self.messages:
+            raise AttemptFailed(Code.INTERNAL, "the stream ended without a reply")
+        # Concatenated protobuf messages decode as one merged message.
+        return b"".join(self.messages) if self.is_in_parts else self.messages[0]
+
+
+class Http2Call(Responses):
+    """One call, with its unsent data and its flow control."""
 
     __slots__ = (
         "_connection",
@@ -79,11 +107,8 @@ class Http2Call:
         "_needed",
         "_partial",
         "_uncredited",
-        "end",
         "fields",
         "has_sent_all",
-        "is_in_parts",
-        "messages",
         "number",
         "on_change",
         "unsent",
@@ -93,11 +118,7 @@ class Http2Call:
     def __init__(
         self, connection: "Http2Calls", fields: Fields, on_change: Callable[[], None]
     ) -> None:
-        self.messages: deque[bytes] = deque()
-        self.end: Status | None = None
-        """None while the call is in progress."""
-        self.is_in_parts = False
-        """Whether the messages are parts of one response, which is read when it is complete."""
+        super().__init__()
         self.fields = fields
         self.on_change = on_change
         self.number = 0
@@ -166,19 +187,6 @@ class Http2Call:
         message = self.messages.popleft()
         self._connection.give_credit(self)
         return message
-
-    def reply(self) -> bytes:
-        """Return the response of a unary call.
-
-        Raises:
-            AttemptFailed: the status is not OK, or there is no response.
-        """
-        if self.end is not None and self.end.code is not Code.OK:
-            raise AttemptFailed(*self.end)
-        if not self.messages:
-            raise AttemptFailed(Code.INTERNAL, "the stream ended without a reply")
-        # Concatenated protobuf messages decode as one merged message.
-        return b"".join(self.messages) if self.is_in_parts else self.messages[0]
 
     def cancel(self, code: Code, text: str) -> None:
         """End the call with the given status, and reset its stream."""

@@ -20,7 +20,7 @@ from kvstore.client.endpoints import (
     Timing,
     Tls,
 )
-from kvstore.client.errors import AttemptFailed, authentication_is_off
+from kvstore.client.errors import AttemptFailed, authentication_is_off, could_not_connect
 from kvstore.client.sync_runtime import Mutex
 
 Reply = TypeVar("Reply", bound=Message)
@@ -76,13 +76,17 @@ class BaseConnection(ConnectionState, ABC):
         )
         while True:
             try:
-                return self._attempt(call, attempts)
+                reply = self._attempt(call, attempts)
             except AttemptFailed as failure:
+                self.has_connected |= not could_not_connect(failure.text)
                 attempts.may_be_applied |= (
                     failure.was_sent_elsewhere and call.effect is not Effect.ONCE
                 )
                 limit_s = self.timeout_after(failure.text, timeout_s)
                 pause_s = attempts.failed(failure.code, failure.text, now=now(), timeout_s=limit_s)
+            else:
+                self.has_connected = True
+                return reply
             self.pause(pause_s)
 
     def _attempt(self, call: Call[Reply, Result], attempts: Attempts) -> Reply:

@@ -1,126 +1,44 @@
-"""The blocking transport for `http2_calls`: a reconnecting channel to one endpoint.
+"""The interface of the blocking client's two transports, and the choice between them.
 
-Each connection has a thread that connects and receives. Callers send from their own thread, but
-never wait for the connection's lock: they queue an action, which the lock's holder runs. So a
-signal handler or a finalizer can cancel a call without a deadlock.
+`grpcio_channel` is the default. `socket_channel` serves where grpcio cannot: in a forked child,
+for TLS without verification, for very many calls at once, and in commands that end sooner than
+grpcio is imported.
 """
 
-import contextlib
+import os
 import queue
-import select
-import socket
-import threading
-from collections import deque
-from collections.abc import Callable
-from functools import partial
+import sys
+from abc import ABC, abstractmethod
 
-from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
-from kvstore.client.errors import CLOSED, AttemptFailed, connect_failure
-from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls, request_fields
-from kvstore.client.liveness import Keepalive
-from kvstore.client.sync_runtime import Signal, bounded, monotonic
-from kvstore.wire.http2.header_encoder import Fields
-
-_CHUNK_BYTES = 1 << 18
-_POLL_S_MAX = 3600.0
-_CLOSING_S_MAX = 2.0
+from kvstore.client.errors import AttemptFailed
+from kvstore.client.http2_calls import Responses
+from kvstore.client.sync_runtime import bounded, monotonic
 
 
-class Channel:
-    """A channel to one endpoint. Connects on first use, and reconnects after a connection loss."""
-
-    def __init__(self, endpoint: Endpoint, tls: Tls, timing: Timing) -> None:
-        self._connections: list[_Connection] = []
-        """New calls use the last connection; the others are draining after a GOAWAY."""
-        self._endpoint = endpoint
-        self._timing = timing
-        self._dialer = _Dialer(endpoint, tls, timing.connect_timeout_s)
-        self._connecting = threading.Lock()
-        self._is_closed = False
-
-    def __del__(self) -> None:
-        """End the threads of a client that was never closed."""
-        for connection in self._connections:
-            connection.submit(partial(connection.lose, CLOSED, Code.CANCELLED))
-
-    def stream(
-        self, path: str, *, timeout_s: float | None = None, metadata: Metadata = ()
-    ) -> "Stream":
-        """Start a call. `timeout_s` is sent to the server as `grpc-timeout`.
-
-        Raises:
-            AttemptFailed: the endpoint is unreachable.
-        """
-        connection = self._usable() or self._ensure_connected(timeout_s)
-        return Stream(connection, request_fields(path, self._endpoint, timeout_s, metadata))
-
-    def stream_if_connected(self, path: str, metadata: Metadata) -> "Stream | None":
-        """Start a call without a timeout, unless that would have to wait for a connection."""
-        connection = self._usable()
-        if connection is None:
-            return None
-        return Stream(connection, request_fields(path, self._endpoint, None, metadata))
-
-    def fail_calls(self, path: str, text: str) -> None:
-        """Fail all calls of one method with UNAVAILABLE."""
-        for connection in self._connections:
-            connection.submit(partial(connection.calls.fail_method, path, text))
-
-    def close(self) -> None:
-        """Cancel all calls and close the connections."""
-        self._is_closed = True
-        for connection in self._connections:
-            connection.close()
-
-    def abandon(self) -> None:
-        """In a forked child, give up the parent's connections without sending anything."""
-        for connection in self._connections:
-            connection.abandon()
-
-    def _usable(self) -> "_Connection | None":
-        calls = self._connections[-1].calls if self._connections else None
-        return self._connections[-1] if calls and calls.is_open and not calls.is_closing else None
-
-    def _ensure_connected(self, timeout_s: float | None) -> "_Connection":
-        with self._connecting:
-            if not self._connections or self._connections[-1].calls.is_closing:
-                kept = [one for one in self._connections if not one.is_lost]
-                self._connections = [*kept, _Connection(self._dialer, self._timing)]
-            connection = self._connections[-1]
-        if self._is_closed:
-            connection.close()
-        connect_timeout_s = min(timeout_s or self._timing.timeout_s, self._timing.connect_timeout_s)
-        connection.has_opened.wait(connect_timeout_s)
-        if not connection.calls.is_open:
-            error = connection.error or TimeoutError()
-            raise connect_failure(self._endpoint.target, error) from error
-        return connection
-
-
-class Stream:
+class Stream(ABC):
     """A call in progress. One thread waits for it; any thread may send or cancel."""
 
-    def __init__(self, connection: "_Connection", fields: Fields) -> None:
-        self._connection = connection
-        self._changes: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self.call = Http2Call(connection.calls, fields, partial(_notify, self._changes))
-        self._is_started = False
+    def __init__(self, call: Responses, changes: "queue.SimpleQueue[None]") -> None:
+        self.call = call
+        self._changes = changes
 
     @property
+    @abstractmethod
     def silent_s(self) -> float:
-        """The time since the server last sent anything on this call's connection."""
-        return monotonic() - self._connection.keepalive.received_at
+        """The time since the server is known to have sent anything on this call's connection."""
 
+    @abstractmethod
     def send(self, message: bytes, *, is_last: bool = False) -> None:
         """Send a message, as soon as flow control allows. The first one starts the call."""
-        self._connection.submit(partial(self._send, message, is_last=is_last))
 
-    def _send(self, message: bytes, *, is_last: bool) -> None:
-        if not self._is_started:
-            self._is_started = True
-            self._connection.calls.start(self.call)
-        self.call.send(message, is_last=is_last)
+    @abstractmethod
+    def cancel(self) -> None:
+        """Cancel the call if it is still in progress, and wake its reader."""
+
+    @abstractmethod
+    def _make_room(self) -> None:
+        """Let more messages arrive, now that one has been read."""
 
     def read(self) -> bytes:
         """Return the next message.
@@ -133,8 +51,7 @@ class Stream:
             assert self.call.end is not None, "waited for a message or the end"
             raise AttemptFailed(*self.call.end)
         message = self.call.messages.popleft()
-        if self.call.is_credit_due:
-            self._connection.submit(partial(self._connection.calls.give_credit, self.call))
+        self._make_room()
         return message
 
     def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
@@ -148,207 +65,61 @@ class Stream:
                 return False
         return True
 
-    def cancel(self) -> None:
-        """Cancel the call if it is still in progress, and wake its reader."""
-        if self.call.end is None:
-            text = "Locally cancelled by application!"
-            self._connection.submit(partial(self.call.cancel, Code.CANCELLED, text))
+
+def notify(waiter: "queue.SimpleQueue[None]") -> None:
+    """Wake the thread that waits on a queue. Unlike an Event, this is safe in a signal handler."""
+    if waiter.empty():
+        waiter.put(None)
 
 
-def _notify(changes: "queue.SimpleQueue[None]") -> None:
-    if changes.empty():
-        changes.put(None)
+class Channel(ABC):
+    """A channel to one endpoint. Connects on first use, and reconnects after a connection loss."""
 
+    @abstractmethod
+    def stream(
+        self, path: str, *, timeout_s: float | None = None, metadata: Metadata = ()
+    ) -> Stream:
+        """Prepare a call. `timeout_s` is sent to the server as `grpc-timeout`.
 
-class _Dialer:
-    """Opens sockets to one endpoint."""
+        Raises:
+            AttemptFailed: the endpoint is unreachable. The call may also end with that status.
+        """
 
-    def __init__(self, endpoint: Endpoint, tls: Tls, timeout_s: float) -> None:
-        self.would_block: tuple[type[OSError], ...] = (BlockingIOError,)
-        """What these sockets raise if they are not ready."""
-        self._endpoint = endpoint
-        self._server_name = tls.server_name or endpoint.host
-        self._timeout_s = bounded(timeout_s)
-        self._tls = None
-        if endpoint.is_tls:
-            import ssl  # noqa: PLC0415 - slow to load
+    @abstractmethod
+    def stream_at_once(self, path: str, metadata: Metadata) -> Stream | None:
+        """Prepare a call without a timeout, unless that would have to wait for a connection."""
 
-            from kvstore.client.tls_context import tls_context  # noqa: PLC0415
+    @abstractmethod
+    def fail_calls(self, path: str, text: str) -> None:
+        """Fail all calls of a streaming method with UNAVAILABLE."""
 
-            self._tls = tls_context(tls)
-            self.would_block += (ssl.SSLWantReadError, ssl.SSLWantWriteError)
-
-    def dial(self) -> socket.socket:
-        """Return a connected, non-blocking socket, or raise OSError."""
-        with contextlib.ExitStack() as on_failure:
-            if self._endpoint.path is not None:
-                opened = on_failure.enter_context(socket.socket(socket.AF_UNIX))
-                opened.settimeout(self._timeout_s)
-                opened.connect(self._endpoint.path)
-            else:
-                address = (_encoded(self._endpoint.host), self._endpoint.port)
-                opened = socket.create_connection(address, self._timeout_s)  # type: ignore[arg-type]  # or bytes
-                on_failure.enter_context(opened)
-                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if self._tls is not None:
-                opened = self._tls.wrap_socket(opened, server_hostname=_encoded(self._server_name))
-            on_failure.pop_all()
-        opened.settimeout(0)
-        return opened
-
-
-def _encoded(host: str) -> bytes:
-    """Encode a host name, because a `str` makes `socket` import the slow IDNA codec."""
-    return host.encode("ascii" if host.isascii() else "idna")
-
-
-class _Connection:
-    """Moves bytes between a socket and an `Http2Calls` state machine, which the lock guards."""
-
-    def __init__(self, dialer: _Dialer, timing: Timing) -> None:
-        self.calls = Http2Calls(COMMON_HEADERS)
-        self.keepalive = Keepalive(self.calls, timing, now=monotonic())
-        self.has_opened = Signal()
-        """Set on the server's SETTINGS frame, or when the connection is lost."""
-        self.error: Exception | None = None
-        """Why the connection was lost."""
-        self._dialer = dialer
-        self._timing = timing
-        self._lock = threading.Lock()
-        self._actions: deque[Callable[[], None]] = deque()
-        self._unsent = bytearray()
-        self._socket: socket.socket | None = None
-        self._wakeup: tuple[socket.socket, ...] = ()
-        self._thread = threading.Thread(target=self._run, name="kvstore-connection", daemon=True)
-        self._thread.start()
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the connection has ended."""
-        return self.error is not None
-
-    def submit(self, action: Callable[[], None]) -> None:
-        """Run `action` under the lock and send its output, here or in the lock's holder."""
-        self._actions.append(action)
-        self._run_actions()
-
-    def lose(
-        self, text: str, code: Code = Code.UNAVAILABLE, *, error: Exception | None = None
-    ) -> None:
-        """Fail all calls and end the thread. The caller holds the lock."""
-        self.error = self.error or error or ConnectionError(text)
-        self.calls.fail(code, text)
-        self.has_opened.set()
-        self._wake()
-
+    @abstractmethod
     def close(self) -> None:
-        """Cancel all calls, and wait for the thread unless it is still connecting."""
-        self.submit(partial(self.lose, CLOSED, Code.CANCELLED))
-        if self._socket is not None and self._thread is not threading.current_thread():
-            self._thread.join(_CLOSING_S_MAX)
+        """Cancel all calls and close the connections."""
 
+    @abstractmethod
     def abandon(self) -> None:
-        """See `Channel.abandon`. The threads that may have held the locks do not exist here."""
-        self._lock, self.has_opened = threading.Lock(), Signal()
-        self._actions.clear()
-        self._close_sockets()
-        self.lose("the connection belongs to the parent process")
+        """In a forked child, give up the parent's connections without sending anything."""
 
-    def _run_actions(self) -> None:
-        # Whoever releases the lock checks again, so no action is left behind.
-        while self._actions and not self._lock.locked():
-            with self._lock:
-                try:
-                    while self._actions:
-                        self._actions.popleft()()
-                    if self._flush():
-                        self._wake()
-                except BaseException:  # such as Ctrl-C, which may have torn a frame
-                    self.lose("a thread was interrupted while it was sending")
-                    raise
 
-    def _flush(self) -> bool:
-        """Send what the socket accepts, and return whether anything is left."""
-        if self._socket is None or self.is_lost:
-            return False
-        self._unsent += self.calls.data_to_send()
-        try:
-            while self._unsent:
-                del self._unsent[: self._socket.send(self._unsent)]
-        except self._dialer.would_block:
-            return True
-        except OSError as error:
-            # The thread first receives what the server sent last, which may be the reason.
-            self._unsent.clear()
-            if not isinstance(error, BrokenPipeError | ConnectionResetError):
-                self.lose(str(error), error=error)
-        if self.calls.is_closing and self.calls.is_idle:
-            self.lose("the server closed the connection")
-        return False
+class _Process:
+    has_inherited_grpcio = False
+    """Whether grpcio was loaded before a fork. Its threads and locks may not have survived."""
 
-    def _wake(self) -> None:
-        if self._wakeup:
-            with contextlib.suppress(BlockingIOError):  # it has enough to wake up for
-                self._wakeup[1].send(b"\0")
 
-    def _run(self) -> None:
-        error: Exception = ConnectionError("the connection's thread failed")
-        try:
-            opened = self._dialer.dial()
-            with self._lock:
-                self._socket = opened
-                self._wakeup = socket.socketpair()
-                self._wakeup[1].settimeout(0)
-            self._serve(opened, self._wakeup[0])
-        except (OSError, UnicodeError, ProtocolError) as failure:
-            error = failure
-        finally:
-            with self._lock:
-                self._close_sockets()
-                self.lose(str(error), error=error)
-            self._run_actions()
+def _after_fork() -> None:
+    _Process.has_inherited_grpcio = "grpc" in sys.modules
 
-    def _serve(self, opened: socket.socket, wakeup: socket.socket) -> None:
-        open_by = monotonic() + self._timing.connect_timeout_s
-        poll = select.poll()  # unlike epoll, it shares no state with a forked child
-        poll.register(wakeup, select.POLLIN)
-        data = b""
-        while not self.is_lost:
-            with self._lock:
-                wait_s = self._step(data, open_by)
-                has_unsent = self._flush()
-            self._run_actions()
-            poll.register(opened, select.POLLIN | (select.POLLOUT if has_unsent else 0))
-            ready = dict(poll.poll(min(wait_s, _POLL_S_MAX) * 1000))
-            if wakeup.fileno() in ready:
-                wakeup.recv(_CHUNK_BYTES)
-            data = self._receive(opened) if opened.fileno() in ready else b""
 
-    def _receive(self, opened: socket.socket) -> bytes:
-        try:
-            with self._lock:  # a TLS socket cannot send and receive at once
-                data = opened.recv(_CHUNK_BYTES)
-        except self._dialer.would_block:
-            return b""
-        if not data:
-            raise ConnectionError("the server closed the connection")
-        return data
+os.register_at_fork(after_in_child=_after_fork)
 
-    def _step(self, data: bytes, open_by: float) -> float:
-        """Process received data and the timers. Return the seconds until the next timer."""
-        now = monotonic()
-        if data:
-            self.keepalive.received_at = now
-            self.calls.receive_data(data)
-        if self.calls.is_open:
-            if not self.has_opened.is_set():
-                self.has_opened.set()
-            return self.keepalive.check(now)
-        if now >= open_by:
-            raise TimeoutError
-        return open_by - now
 
-    def _close_sockets(self) -> None:
-        sockets, self._socket, self._wakeup = (self._socket, *self._wakeup), None, ()
-        for one in filter(None, sockets):
-            one.close()
+def open_channel(endpoint: Endpoint, tls: Tls, timing: Timing, *, use_grpcio: bool) -> Channel:
+    """Return a channel of the transport that suits the endpoint and the process."""
+    if use_grpcio and not _Process.has_inherited_grpcio and (tls.verifies or not endpoint.is_tls):
+        from kvstore.client.grpcio_channel import GrpcioChannel  # noqa: PLC0415 - slow to load
+
+        return GrpcioChannel(endpoint, tls, timing)
+    from kvstore.client.socket_channel import SocketChannel  # noqa: PLC0415 - it imports this module
+
+    return SocketChannel(endpoint, tls, timing)

@@ -46,6 +46,8 @@ class Client(Admin):
             renewed.
         timing: timeouts and keepalive intervals.
         clock: replaces the system clock, for tests.
+        use_grpcio: if false, blocking calls use kvstore's own HTTP/2 transport, as asyncio calls
+            always do. It starts faster, and needs no threads for a watch.
 
     Raises:
         ValueError: there is no endpoint, or one is malformed.

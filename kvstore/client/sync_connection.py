@@ -18,7 +18,7 @@ from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tl
 from kvstore.client.errors import DEADLINE_EXCEEDED, AttemptFailed, ClientClosed, error_of
 from kvstore.client.liveness import PROBE_METHOD, Health, health_of, patience_s
 from kvstore.client.sync_base_connection import BaseConnection
-from kvstore.client.sync_channel import Channel, Stream
+from kvstore.client.sync_channel import Channel, Stream, open_channel
 from kvstore.client.sync_runtime import Background, Mutex, Signal, monotonic
 from kvstore.wire.pb import rpc_pb2
 
@@ -39,7 +39,7 @@ class _Probe:
 class Connection(BaseConnection):
     """Sends calls over one `Channel` per endpoint. It is thread-safe."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # keyword-only options
         self,
         endpoints: Sequence[str],
         *,
@@ -47,8 +47,10 @@ class Connection(BaseConnection):
         credentials: Credentials,
         timing: Timing,
         clock: Clock,
+        use_grpcio: bool = False,
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
+        self._use_grpcio = use_grpcio
         self._channels: dict[Endpoint, Channel] = {}
         self._probes: dict[Endpoint, _Probe] = {}
         """The probes that are pending or recent."""
@@ -91,7 +93,7 @@ class Connection(BaseConnection):
     ) -> Stream:
         channel = self.channel(endpoint)
         stream = channel.stream(call.method, timeout_s=timeout_s, metadata=metadata)
-        self.has_connected = True
+        stream.call.is_unary = not (call.is_stream or call.is_in_parts)
         stream.call.is_in_parts = call.is_in_parts
         stream.send(call.request.SerializeToString(), is_last=not call.is_stream)
         return stream
@@ -142,7 +144,7 @@ class Connection(BaseConnection):
             return False
         health = self._health(endpoint)
         if health is None:
-            stream = self.channel(endpoint).stream_if_connected(PROBE_METHOD, (REQUIRE_LEADER,))
+            stream = self.channel(endpoint).stream_at_once(PROBE_METHOD, (REQUIRE_LEADER,))
             if stream is not None:
                 stream.send(b"", is_last=True)
                 self._probes[endpoint] = _Probe(stream, monotonic())
@@ -223,7 +225,7 @@ class Connection(BaseConnection):
         """
         channel = self._channels.get(endpoint)
         if channel is None and not self.is_closed:
-            channel = Channel(endpoint, self._tls, self.timing)
+            channel = open_channel(endpoint, self._tls, self.timing, use_grpcio=self._use_grpcio)
             channel = self._channels.setdefault(endpoint, channel)
             if self.timing.member_list_interval_s is not None:
                 follower = Background(self._follow_members, name="kvstore-members")

@@ -56,6 +56,7 @@ class Keyspace:
         token: str | None = None,
         timing: Timing | None = None,
         clock: Clock | None = None,
+        use_grpcio: bool = True,
     ) -> None:
         timing = timing or DEFAULT_TIMING
         self._connection = Connection(
@@ -64,6 +65,7 @@ class Keyspace:
             credentials=token if user is None else (user, password),
             timing=timing,
             clock=clock or SystemClock(),
+            use_grpcio=use_grpcio,
         )
         self._timeout_s = timing.timeout_s
         self._key_prefix = b""

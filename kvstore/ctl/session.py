@@ -67,7 +67,8 @@ class Session:
         """Yield a client for `endpoints` (default: all). Its errors abort the command."""
         from kvstore.client import Client
 
-        with Client(**self.client_arguments(*endpoints)) as client, _aborting_on_error():
+        given = self.client_arguments(*endpoints)
+        with Client(**given, use_grpcio=False) as client, _aborting_on_error():
             yield client
 
     @contextlib.contextmanager
@@ -75,7 +76,8 @@ class Session:
         """Like `client`, but the client has no recipes, and keeps its last response for `show`."""
         from kvstore.ctl.reporting_client import ReportingClient
 
-        with ReportingClient(**self.client_arguments(*endpoints)) as client, _aborting_on_error():
+        given = self.client_arguments(*endpoints)
+        with ReportingClient(**given, use_grpcio=False) as client, _aborting_on_error():
             yield client
 
     @contextlib.contextmanager

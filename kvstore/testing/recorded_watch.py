@@ -56,6 +56,7 @@ class RecordedWatch:
             credentials=user if user[0] else None,
             timing=Timing(),
             clock=SystemClock(),
+            use_grpcio=True,
         )
         self._identity: Metadata = ()
         self._number = 0

@@ -59,6 +59,9 @@ def write(client: Client, key: str) -> None:
     client.txn(success=[Put(key, "v")], idempotent=True)
 
 
+both_transports = pytest.mark.parametrize("use_grpcio", [True, False], ids=["grpcio", "socket"])
+
+
 @pytest.mark.parametrize("fault", ["pause", "partition"])
 async def test_reads_renewals_and_watches_leave_a_faulty_member(
     cluster: Cluster, fault: str
@@ -102,32 +105,41 @@ def test_one_client_holds_many_leases_and_watches(endpoint: str) -> None:
             assert [next(watch).kv.lease for watch in watches] == [one.lease_id for one in leases]
             list(pool.map(lambda lease: lease.__exit__(None, None, None), leases))
         assert not client.range(prefix("many/"), count_only=True)
-    assert set(threading.enumerate()) <= before
+    wait_until(
+        lambda: set(threading.enumerate()) <= before, what="its threads to end", timeout_s=60
+    )
 
 
-def test_a_response_larger_than_the_flow_control_window_arrives(endpoint: str) -> None:
-    value = os.urandom(1_000_000)
-    with Client(endpoint, timing=PATIENT) as client:
+@both_transports
+def test_a_response_larger_than_the_flow_control_window_arrives(
+    endpoint: str, use_grpcio: bool
+) -> None:
+    value = os.urandom(500_000)
+    with Client(endpoint, timing=PATIENT, use_grpcio=use_grpcio) as client:
         with client.watch(prefix("large/")) as watch:
-            for number in range(12):
+            for number in range(24):
                 client.put(f"large/{number}", value)
-            assert all(next(watch).kv.value == value for _ in range(12))
-        assert [kv.value == value for kv in client.scan(prefix("large/"))] == [True] * 12
+            assert all(next(watch).kv.value == value for _ in range(24))
+        assert [kv.value == value for kv in client.scan(prefix("large/"))] == [True] * 24
 
 
-def test_a_watch_is_closed_from_another_thread(endpoint: str) -> None:
+@both_transports
+def test_a_watch_is_closed_from_another_thread(endpoint: str, use_grpcio: bool) -> None:
     async def read() -> None:
         async with AsyncClient(endpoint, timing=PATIENT) as client, client.watch("quiet") as watch:
             threading.Timer(0.05, watch.close).start()
             assert await watch.next_batch() is None
 
     asyncio.run(read())
-    with Client(endpoint, timing=PATIENT) as client, client.watch("quiet") as watch:
+    with (
+        Client(endpoint, timing=PATIENT, use_grpcio=use_grpcio) as client,
+        client.watch("quiet") as watch,
+    ):
         threading.Timer(0.05, watch.close).start()
         assert list(watch) == []
 
 
-def test_a_client_stays_usable_whenever_it_is_interrupted(endpoint: str) -> None:
+def test_the_socket_transport_stays_usable_whenever_it_is_interrupted(endpoint: str) -> None:
     script = """
 import signal, sys
 from kvstore.client import Client, Timing
@@ -136,7 +148,7 @@ def interrupt(*_):
     raise KeyboardInterrupt
 
 signal.signal(signal.SIGALRM, interrupt)
-with Client(sys.argv[1], timing=Timing(timeout_s=60)) as client:
+with Client(sys.argv[1], timing=Timing(timeout_s=60), use_grpcio=False) as client:
     client.put("interrupted", "v")
     for step in range(1, 200):
         try:
@@ -150,15 +162,16 @@ print("usable")
     assert python(script, endpoint) == "usable\n"
 
 
+@both_transports
 def test_a_forked_child_has_its_own_connections_and_leaves_the_lease_alone(
-    endpoint: str,
+    endpoint: str, use_grpcio: bool
 ) -> None:
-    script = """
+    script = f"""
 import os, sys
 from kvstore.client import Client, Timing
 
 with (
-    Client(sys.argv[1], timing=Timing(timeout_s=60)) as client,
+    Client(sys.argv[1], timing=Timing(timeout_s=60), use_grpcio={use_grpcio}) as client,
     client.lease(600) as lease,
     client.watch("forked") as watch,
 ):

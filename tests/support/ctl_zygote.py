@@ -16,7 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-import kvstore.client.direct_connection
+import kvstore.client.socket_channel
 import kvstore.client.sync_client  # noqa: F401  # preloads the slow imports
 from kvstore.ctl.commands import run
 

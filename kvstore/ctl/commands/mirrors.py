@@ -90,7 +90,9 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
     session = get_session(context)
     with (
         session.waiting_client() as source,
-        Client(checked(words), tls=tls, user=user or None, password=password) as to,
+        Client(
+            checked(words), tls=tls, user=user or None, password=password, use_grpcio=False
+        ) as to,
     ):
         mirror = Mirror(
             source,

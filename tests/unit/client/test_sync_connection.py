@@ -3,8 +3,10 @@
 import contextlib
 import socket
 import threading
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 import pytest
 
 from kvstore.base.clock import SystemClock
@@ -66,14 +68,42 @@ def test_a_server_that_accepts_but_never_speaks_has_not_been_sent_the_write() ->
             connection(server.getsockname()[1]).exchange(put, 0.2)
 
 
-def test_a_server_that_falls_silent_fails_the_keepalive() -> None:
-    timing = Timing(timeout_s=200, keepalive_time_s=0.05, keepalive_timeout_s=0.05)
+@pytest.mark.parametrize("use_grpcio", [True, False])
+def test_a_server_that_falls_silent_fails_the_keepalive(use_grpcio: bool) -> None:
+    timing = Timing(timeout_s=50, keepalive_time_s=0.05, keepalive_timeout_s=0.05)
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
-        with Client(f"127.0.0.1:{server.getsockname()[1]}", timing=timing) as client:
+        with Client(
+            f"127.0.0.1:{server.getsockname()[1]}", timing=timing, use_grpcio=use_grpcio
+        ) as client:
             put = pool.submit(client.put, "k", "v")
             with server.accept()[0] as accepted:
                 accepted.sendall(frames.settings_frame({}))
-                with pytest.raises(OutcomeUnknown, match="keepalive"):
+                with pytest.raises(OutcomeUnknown, match=r"keepalive|ping timeout"):
                     put.result()
         with pytest.raises(ClientClosed):
             client.get("k")
+
+
+@pytest.fixture
+def stuck(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
+    """Make `close` hang on channels, as after a signal interrupts grpcio starting a call."""
+    ended = threading.Event()
+
+    class Channel:
+        def unary_unary(self, *_: object) -> object:
+            raise KeyboardInterrupt
+
+        def close(self) -> None:
+            ended.wait()
+
+    monkeypatch.setattr(grpc, "insecure_channel", lambda *_: Channel())
+    yield ended
+    ended.set()
+
+
+def test_a_client_closes_even_if_a_channel_hangs_after_an_interrupt(
+    stuck: threading.Event,
+) -> None:
+    with pytest.raises(KeyboardInterrupt), Client("127.0.0.1:1") as client:
+        client.get("key")
+    assert not stuck.is_set()

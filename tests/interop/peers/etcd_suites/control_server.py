@@ -20,7 +20,7 @@ from pathlib import Path
 
 import click
 
-import kvstore.client.direct_connection
+import kvstore.client.socket_channel
 import kvstore.client.sync_client  # noqa: F401  # preloads the slow imports
 from kvstore.ctl.commands import root, run
 
