@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from kvstore.client import Client
 from tests.conformance.etcdctl_script import SCRIPT, Step
 from tests.conformance.etcdctl_session import transcript
 from tests.interop.conftest import RealEtcd, Table
@@ -154,7 +155,11 @@ def test_administration_prints_the_same_bytes(real_etcd: RealEtcd, form: str) ->
             }
             for command in ([real_etcd.client], OURS)
         )
-    assert ours == theirs
+        assert ours == theirs
+        with Client(cluster.endpoints) as client:
+            words = ["move-leader", f"{client.status().leader:x}", "-w", form]
+        endpoint = cluster.endpoints[0]
+        assert printed(OURS, endpoint, words) == printed([real_etcd.client], endpoint, words)
 
 
 @pytest.mark.timeout(900)

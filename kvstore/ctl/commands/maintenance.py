@@ -63,7 +63,8 @@ def move_leader(context: click.Context, words: tuple[str, ...]) -> None:
             status = client.status()
             if status.header.member_id == status.leader:
                 client.move_leader(target)
-                write(f"Leadership transferred from {status.leader:x} to {target:x}")
+                done = f"Leadership transferred from {status.leader:x} to {target:x}"
+                session.show_lines(client.response, [done])
                 return
     listed = " ".join(session.settings.endpoints)
     raise Stop(Exit.BAD_ARGS, f"no leader endpoint given at [{listed}]")

@@ -12,6 +12,7 @@ _WITHOUT_FIELDS = (
     rpc_pb2.AuthUserGetResponse,
     rpc_pb2.AuthUserListResponse,
     rpc_pb2.AuthStatusResponse,
+    rpc_pb2.MoveLeaderResponse,
 )
 
 
