@@ -35,12 +35,14 @@ from kvstore.check.history import (
     write_history,
 )
 from kvstore.check.json_value import MalformedHistory
+from kvstore.check.model import ANY, Model, ModelError
 from kvstore.check.recorder import Recorder
 from kvstore.check.report import CHECKS, Report, check
 from kvstore.check.timeline import timeline
 from kvstore.check.verdict import Budget, Finding, Verdict
 
 __all__ = [
+    "ANY",
     "CHECKS",
     "FOREVER",
     "Band",
@@ -49,6 +51,8 @@ __all__ = [
     "Finding",
     "History",
     "MalformedHistory",
+    "Model",
+    "ModelError",
     "Operation",
     "Outcome",
     "Recorder",

@@ -20,6 +20,7 @@ from kvstore.check.json_value import (
     items,
     mapping,
     number,
+    plain,
     text,
 )
 
@@ -181,6 +182,13 @@ class History:
                 raise MalformedHistory(f"operation {index} returns before it is invoked")
 
     @property
+    def has_evidence(self) -> bool:
+        """Whether the store answered at all; if not, every store could have produced this."""
+        return any(o.outcome is Outcome.OK for o in self.operations) or any(
+            watch.responses for watch in self.watches
+        )
+
+    @property
     def end(self) -> float:
         """The latest timestamp in the history."""
         return max(self._instants(), default=0.0)
@@ -296,7 +304,7 @@ def write_history(history: History) -> Iterator[str]:
 
 
 def _line(record: Fields) -> str:
-    return json.dumps(record, separators=(",", ":"), allow_nan=False) + "\n"
+    return json.dumps(record, separators=(",", ":"), allow_nan=False, default=plain) + "\n"
 
 
 def _checked_header(record: Fields) -> Fields:

@@ -1,6 +1,8 @@
 """The type of JSON values, and typed field accessors whose errors name the field."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence, Set
+from dataclasses import fields as dataclass_fields
+from dataclasses import is_dataclass
 from math import isnan
 from typing import TypeAlias
 
@@ -61,13 +63,35 @@ def mapping(value: Json, what: str) -> Fields:
     return value
 
 
-def frozen(value: Json) -> object:
+def plain(value: object) -> Json:
+    """Return what a client recorded as JSON: bytes become text, as the history format has them."""
+    if value is None or isinstance(value, str | int | float):
+        return value
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value).decode("utf-8", "surrogateescape")
+    if isinstance(value, Mapping):
+        return {str(plain(name)): plain(item) for name, item in value.items()}
+    if isinstance(value, Set):
+        return sorted(map(plain, value), key=repr)
+    return [plain(item) for item in value] if isinstance(value, Sequence) else repr(value)
+
+
+def frozen(value: object) -> Hashable:
     """Return a hashable form of `value`: tuples for arrays, sorted pairs for objects.
 
-    True and 1 stay distinct, although they are equal in Python.
+    True and 1 stay distinct, although they are equal in Python. Bytes are equal to their text.
     """
+    if value is None or isinstance(value, str | int | float):
+        return ("bool", value) if isinstance(value, bool) else value
+    if isinstance(value, bytes | bytearray | memoryview | Set):
+        return frozen(plain(value))
     if isinstance(value, Mapping):
-        return ("object", tuple(sorted((name, frozen(item)) for name, item in value.items())))
-    if isinstance(value, Sequence) and not isinstance(value, str):
+        pairs = ((str(plain(name)), frozen(item)) for name, item in value.items())
+        return ("object", tuple(sorted(pairs, key=lambda pair: pair[0])))
+    if isinstance(value, Sequence):
         return tuple(frozen(item) for item in value)
-    return ("bool", value) if isinstance(value, bool) else value
+    if is_dataclass(value):
+        return frozen({one.name: getattr(value, one.name) for one in dataclass_fields(value)})
+    if not isinstance(value, Hashable):
+        raise MalformedHistory(f"{value!r} cannot be compared; record it as JSON")
+    return value

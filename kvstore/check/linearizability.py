@@ -5,7 +5,7 @@ linearizability", 2017) and Horn and Kroening's P-compositionality ("Faster line
 checking", 2015): a model partitions the history, and each part is searched separately.
 
 A configuration is the set of operations linearized ("placed") so far, and the resulting state. The
-next operation can be any that was invoked before the first unplaced one returned. Three rules prune
+next operation can be any that was invoked before the first unplaced one returned. These rules prune
 the search without losing an order:
 
 * A read-only operation whose result matches is placed immediately: any order that places it later
@@ -14,16 +14,17 @@ the search without losing an order:
 * Operations of unknown outcome are optional: as few as possible are placed before a known one.
 * A configuration is skipped if an earlier one had the same state, the same known operations and a
   subset of the unknown ones, because that one subsumes it.
+* Of several optional calls that do the same, only the earliest unplaced one is tried. An optional
+  call that overwrites the state is not tried after another optional call, which it would undo.
 """
 
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
 from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from kvstore.check.history import FOREVER, Operation, Outcome
-from kvstore.check.verdict import Budget, Finding, Verdict
+from kvstore.check.history import FOREVER, Operation
+from kvstore.check.verdict import Budget, Verdict
 
 State = TypeVar("State")
 
@@ -46,6 +47,12 @@ class Call(Generic[State]):
     """Describes an action of the store itself; empty for an operation."""
     is_read_only: bool = False
     """Whether the call leaves unchanged every state in which it can have had its result."""
+    overwrites: bool = False
+    """Whether the call is possible in every state, and always leads to the same one."""
+    signature: Hashable = None
+    """If not None, calls with equal signatures have the same step."""
+    expects: Callable[[State], str] | None = None
+    """Describes the result that the call would have had in a state, for the report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +64,7 @@ class Part(Generic[State]):
     calls: tuple[Call[State], ...]
 
 
-class Model(Protocol[State]):
+class SearchModel(Protocol[State]):
     """The sequential specification of a store. States are immutable and hashable."""
 
     name: str
@@ -88,6 +95,8 @@ class _Node(NamedTuple, Generic[State]):
 
 _Move: TypeAlias = tuple[tuple[Call[State], ...], _Node[State]]
 """The calls to place next, and the configuration they lead to."""
+_Path: TypeAlias = "tuple[_Path[State], tuple[Call[State], ...]] | None"
+"""The moves so far as a linked list, so that remembering the best one takes constant time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,11 +105,13 @@ class Placed(Generic[State]):
 
     verdict: Verdict
     order: tuple[Call[State], ...]
-    """A complete linearization, or else the longest partial one that was found."""
+    """A complete linearization, or else the partial one that gets furthest in time."""
     state: State
     """The state after `order`."""
     stuck: tuple[Call[State], ...]
     """One of these calls would have to come next, but none can."""
+    steps: int
+    """How much of the budget the search took."""
 
 
 class Search(Generic[State]):
@@ -109,7 +120,9 @@ class Search(Generic[State]):
     def __init__(self, part: Part[State], budget: Budget) -> None:
         calls = sorted(part.calls, key=lambda call: call.invoked)
         self._required = [call for call in calls if call.completed != FOREVER]
-        self._optional = [call for call in calls if call.completed == FOREVER]
+        optional = [call for call in calls if call.completed == FOREVER and not call.is_read_only]
+        self._every_optional = list(_with_twins(optional))
+        self._following_optional = [one for one in self._every_optional if not one[0].overwrites]
         self._invoked = [call.invoked for call in self._required]
         self._completed = [call.completed for call in self._required]
         self._initial = part.initial
@@ -119,37 +132,33 @@ class Search(Generic[State]):
 
     def run(self) -> Placed[State]:
         """Search until an order is found, all are ruled out, or the budget is spent."""
-        count = len(self._required)
+        count, steps = len(self._required), self._budget.steps_left
         node = _Node(0, 0, 0, self._initial)
-        path: list[tuple[Call[State], ...]] = []
-        best: tuple[int, tuple[Call[State], ...], _Node[State]] = (-1, (), node)
-        stack = [(node, self._moves(node))]
+        path: _Path[State] = None
+        furthest, best = (-FOREVER, -1), (node, path)
+        stack: list[tuple[_Node[State], _Path[State], Iterator[_Move[State]]]]
+        stack = [(node, path, self._moves(node))]
+        verdict = Verdict.VIOLATED
         while stack:
-            node, moves = stack[-1]
+            node, path, moves = stack[-1]
             if node.base == count:
-                return Placed(Verdict.HOLDS, tuple(chain.from_iterable(path)), node.state, ())
+                verdict, best = Verdict.HOLDS, (node, path)
+                break
             for calls, child in moves:
                 if self._is_new(child):
-                    path.append(calls)
-                    stack.append((child, self._moves(child)))
+                    stack.append((child, (path, calls), self._moves(child)))
                     break
             else:
-                depth = node.base + node.window.bit_count()
-                if depth > best[0]:
-                    best = (depth, tuple(chain.from_iterable(path)), node)
+                reach = (self._next_required(node)[1], node.base + node.window.bit_count())
+                if reach > furthest:
+                    furthest, best = reach, (node, path)
                 if self._budget.is_spent:
-                    return self._ended(Verdict.UNKNOWN, best)
+                    verdict = Verdict.UNKNOWN
+                    break
                 stack.pop()
-                if path:
-                    path.pop()
-        return self._ended(Verdict.VIOLATED, best)
-
-    def _ended(
-        self, verdict: Verdict, best: tuple[int, tuple[Call[State], ...], _Node[State]]
-    ) -> Placed[State]:
-        _, order, node = best
-        places, _ = self._next_required(node)
-        return Placed(verdict, order, node.state, tuple(self._required[i] for i in places))
+        node, path = best
+        stuck = tuple(self._required[place] for place in self._next_required(node)[0])
+        return Placed(verdict, _order(path), node.state, stuck, steps - self._budget.steps_left)
 
     def _moves(self, node: _Node[State]) -> Iterator[_Move[State]]:
         """Yield each possible next required call, preceded by zero, one, two ... optional calls.
@@ -181,11 +190,10 @@ class Search(Generic[State]):
     def _optional_moves(
         self, calls: tuple[Call[State], ...], node: _Node[State], bound: float
     ) -> Iterator[_Move[State]]:
-        for number, call in enumerate(self._optional):
-            bit = 1 << number
+        for call, bit, twin in self._following_optional if calls else self._every_optional:
             if call.invoked > bound or not self._budget.spend():
                 return
-            if node.taken & bit:
+            if node.taken & bit or (twin and not node.taken & twin):
                 continue
             after = call.step(node.state)
             if after is not None and after != node.state:
@@ -221,52 +229,19 @@ class Search(Generic[State]):
         return True
 
 
-def linearizable(
-    operations: Sequence[Operation], model: Model[State], budget: Budget
-) -> tuple[Finding, Part[State] | None]:
-    """Check the operations; for a violation, also return the failing part.
-
-    Raises:
-        MalformedHistory: the model does not support an operation.
-    """
-    guarantee = f"linearizable ({model.name})"
-    parts = model.parts([o for o in operations if o.outcome is not Outcome.REFUSED])
-    undecided = []
-    for part in parts:
-        placed = Search(part, budget).run()
-        if placed.verdict is Verdict.VIOLATED:
-            return _violation(guarantee, model, part, placed), part
-        if placed.verdict is Verdict.UNKNOWN:
-            undecided.append(part.name)
-    if undecided:
-        return Finding(
-            guarantee=guarantee,
-            verdict=Verdict.UNKNOWN,
-            summary=f"unknown: the budget was spent with {len(undecided)} of {len(parts)} parts "
-            f"undecided, the first being {undecided[0]}",
-        ), None
-    count = sum(len(part.calls) for part in parts)
-    return Finding(
-        guarantee=guarantee,
-        verdict=Verdict.HOLDS,
-        summary=f"an order was found for {count} operations in {len(parts)} independent parts",
-    ), None
+def _with_twins(optional: Sequence[Call[State]]) -> Iterator[tuple[Call[State], int, int]]:
+    """Yield each call with its bit, and the bit of the previous call that does the same, or 0."""
+    latest: dict[Hashable, int] = {}
+    for number, call in enumerate(optional):
+        bit = 1 << number
+        yield call, bit, latest.get(call.signature, 0)
+        if call.signature is not None:
+            latest[call.signature] = bit
 
 
-def _violation(
-    guarantee: str, model: Model[State], part: Part[State], placed: Placed[State]
-) -> Finding:
-    shown = placed.order[-3:]
-    indexes = [call.index for call in (*shown, *placed.stuck) if call.index is not None]
-    return Finding(
-        guarantee=guarantee,
-        verdict=Verdict.VIOLATED,
-        summary=f"no order of the operations on {part.name} explains their results",
-        operations=tuple(dict.fromkeys(indexes)),
-        steps=(
-            f"at best {len(placed.order)} of {len(part.calls)} operations linearize, "
-            f"and result in: {model.describe(placed.state)}",
-            "one of these would have to come next, but none can: "
-            + ", ".join(f"#{call.index}" for call in placed.stuck),
-        ),
-    )
+def _order(path: "_Path[State]") -> tuple[Call[State], ...]:
+    backward: list[Call[State]] = []
+    while path is not None:
+        path, calls = path
+        backward += reversed(calls)
+    return tuple(reversed(backward))

@@ -50,9 +50,20 @@ def _argument(operation: Operation, name: str) -> object:
 
 
 def _register_call(operation: Operation) -> Call[Boxed]:
-    step = _register_step(operation)
-    is_failed_cas = operation.kind == "cas" and operation.result is False
-    return _call(operation, step, is_read_only=operation.kind == "read" or is_failed_cas)
+    kind = operation.kind
+    return Call(
+        operation.index,
+        operation.invoked,
+        operation.completed,
+        _register_step(operation),
+        is_read_only=kind == "read" or (kind == "cas" and _is_denied(operation)),
+        overwrites=kind == "write",
+        signature=(kind, operation.outcome, frozen(operation.arguments), frozen(operation.result)),
+    )
+
+
+def _is_denied(operation: Operation) -> bool:
+    return operation.outcome is Outcome.OK and operation.result is False
 
 
 def _register_step(operation: Operation) -> Callable[[Boxed], Boxed | None]:

@@ -1,27 +1,28 @@
 """Checks a history: selects the checks, runs them, and formats their findings."""
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from kvstore.check.etcd_model import EtcdModel
-from kvstore.check.history import History, Operation, Outcome
+from kvstore.check.history import History, Outcome
 from kvstore.check.leases import check_leases
-from kvstore.check.linearizability import Model, linearizable
+from kvstore.check.linearizability import SearchModel
 from kvstore.check.locks import check_locks
+from kvstore.check.model import AdaptedModel, Model
 from kvstore.check.models import ListAppendModel, MutexModel, RegisterModel
 from kvstore.check.revisions import check_revisions
-from kvstore.check.shrink import shrunk
+from kvstore.check.search_report import linearizable
 from kvstore.check.store_evidence import REPLAYED
 from kvstore.check.transactions import check_transactions
 from kvstore.check.verdict import Budget, Finding, Verdict
 from kvstore.check.watches import check_watches
-from kvstore.check.wording import operation_text, printable
+from kvstore.check.wording import printable
 
 State = TypeVar("State")
 
-_SHOWN_MAX = 20
-"""The maximum number of operations that the report lists for a failing part."""
+_SHOWN_MAX = 10
+"""The maximum number of violations that the text lists."""
 _LEASE_KINDS = frozenset({"grant", "revoke", "keep_alive", "time_to_live"})
 
 
@@ -31,6 +32,8 @@ class Report:
 
     history: History
     findings: tuple[Finding, ...]
+    descriptions: Mapping[int, str] = field(default_factory=dict, compare=False)
+    """How the user's model describes its operations, by index."""
 
     @property
     def verdict(self) -> Verdict:
@@ -49,7 +52,7 @@ class Report:
 
     @property
     def text(self) -> str:
-        """The report as text: the findings, and the operations that show each violation."""
+        """The report as text: violations first, each with the operations that show it."""
         return printable("\n".join(self._lines()) + "\n")
 
     def _lines(self) -> Iterator[str]:
@@ -61,27 +64,50 @@ class Report:
             f"({', '.join(f'{count} {outcome}' for outcome, count in counts.items())}), "
             f"{len(self.history.watches)} watches"
         )
-        for finding in self.findings:
+        violations = [f for f in self.findings if f.verdict is Verdict.VIOLATED]
+        others = [f for f in self.findings if f.verdict is not Verdict.VIOLATED]
+        for finding in (*violations[:_SHOWN_MAX], *others):
             yield f"{finding.verdict.value:>8}  {finding.guarantee}: {finding.summary}"
             for step in finding.steps:
                 yield f"{'':>10}{step}"
+        if len(violations) > _SHOWN_MAX:
+            yield f"and {len(violations) - _SHOWN_MAX} more violations"
         yield f"verdict: {self.verdict.value}"
 
 
-def check(history: History, *, models: Sequence[str] = (), budget: Budget | None = None) -> Report:
+def check(
+    history: History,
+    *,
+    models: Sequence[str] = (),
+    model: Model[State] | None = None,
+    budget: Budget | None = None,
+) -> Report:
     """Check a history with the checks named in `models`, or with all that apply to it.
+
+    `model` is the user's own. It takes the operations of its `kinds` from the built-in checks.
 
     Raises:
         MalformedHistory: a check cannot interpret an operation.
+        ModelError: `model` raised an exception.
         KeyError: a name in `models` is unknown.
     """
     budget = budget or Budget()
     kinds = {operation.kind for operation in history.operations}
+    findings: list[Finding] = []
+    descriptions: dict[int, str] = {}
+    own: set[str] = set()
+    if model is not None:
+        adapted = AdaptedModel(model)
+        own = set(kinds if model.kinds is None else model.kinds)
+        operations = [o for o in history.operations if o.kind in own]
+        findings.append(linearizable(operations, adapted, budget, adapted.describe_operation))
+        if type(model).describe_operation is not Model.describe_operation:
+            descriptions = {o.index: adapted.describe_operation(o) for o in operations}
     chosen = [CHECKS[name] for name in models] or [
-        applicable for applicable in CHECKS.values() if applicable.applies(history, kinds)
+        one for one in CHECKS.values() if one.applies(history, kinds) and not one.kinds & own
     ]
-    findings = [finding for one in chosen for finding in one.run(history, budget)]
-    covered = frozenset().union(*(one.kinds for one in chosen))
+    findings += [finding for one in chosen for finding in one.run(history, budget)]
+    covered = own.union(*(one.kinds for one in chosen))
     if uncovered := sorted(kinds - covered):
         findings.append(
             Finding(
@@ -90,7 +116,7 @@ def check(history: History, *, models: Sequence[str] = (), budget: Budget | None
                 summary=f"no check covers operations of the kinds {', '.join(uncovered)}",
             )
         )
-    return Report(history, tuple(findings))
+    return Report(history, tuple(findings), descriptions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,34 +136,10 @@ class Check:
 
 
 def _searched(
-    history: History, model: Model[State], kinds: frozenset[str], budget: Budget
+    history: History, model: SearchModel[State], kinds: frozenset[str], budget: Budget
 ) -> list[Finding]:
     operations = [o for o in history.operations if o.kind in kinds]
-    return [_explained(history, operations, model, budget)]
-
-
-def _explained(
-    history: History, operations: Sequence[Operation], model: Model[State], budget: Budget
-) -> Finding:
-    """Search for a linearization, and minimize the failing part of a violation."""
-    finding, part = linearizable(operations, model, budget)
-    if part is None:
-        return finding
-    if budget.is_spent:
-        return finding
-    needed = shrunk(part, budget)
-    shown = [operation_text(history.operations[index]) for index in needed[:_SHOWN_MAX]]
-    more = len(needed) - len(shown)
-    return replace(
-        finding,
-        operations=needed,
-        steps=(
-            *finding.steps,
-            "these operations suffice to show it, whenever the others took effect:",
-            *shown,
-            *([f"and {more} more"] if more else []),
-        ),
-    )
+    return [linearizable(operations, model, budget)]
 
 
 def _etcd(history: History, budget: Budget) -> list[Finding]:
@@ -145,7 +147,7 @@ def _etcd(history: History, budget: Budget) -> list[Finding]:
     findings = [finding]
     if finding.verdict is Verdict.UNKNOWN and history.is_complete:
         operations = [o for o in history.operations if o.kind in REPLAYED]
-        findings = [_explained(history, operations, EtcdModel(history), budget)]
+        findings = [linearizable(operations, EtcdModel(history), budget)]
         if findings[0].verdict is Verdict.UNKNOWN:
             findings.insert(0, finding)
     known = None if finding.verdict is Verdict.VIOLATED else replay

@@ -1,87 +1,124 @@
 """Minimizes a failing history for the report.
 
-Irrelevant operations are not removed but *relaxed*: they may take effect at any time after their
-invocation, or never. Any linearization of the full history is also one of the relaxed history, so
-if the relaxed history has none, the violation is proved.
+The search has found the first return that no order explains: the *failed* call. The last point of
+its longest order at which that call would have fit is the *anchor*, and all calls up to there stay
+as recorded. The calls in between are not removed but *relaxed*: they may take effect at any time
+after their invocation, or never. Any linearization of the full history is also one of the relaxed
+history, so if that has none, the violation is proved.
+
+The failing part is the anchor and those later calls of which none can be relaxed.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from kvstore.check.history import FOREVER
-from kvstore.check.linearizability import Call, Part, Search
+from kvstore.check.linearizability import Call, Part, Placed, Search
 from kvstore.check.verdict import Budget, Verdict
 
 State = TypeVar("State")
 
 _STEPS_PER_TRY = 20_000
-_TRIES_MAX = 400
+_STEPS_PER_CALL = 10
+_WIDTHS = (0, 1, 2, 4, 8)
+"""How many calls after the anchor, and before the failed call, are tried as the failing part."""
+_RECENT = 8
 
 
-def shrunk(part: Part[State], budget: Budget) -> tuple[int, ...]:
-    """Return the indexes of the operations that the violation needs, in invocation order.
+class FailingPart(NamedTuple):
+    """The operations that show a violation."""
 
-    `part` must not be linearizable. This costs some dozens of searches, each with a step limit.
-    """
-
-    def fails(calls: Sequence[Call[State]]) -> bool:
-        attempt = budget.part(_STEPS_PER_TRY)
-        allowed = attempt.steps_left
-        placed = Search(Part(part.name, part.initial, tuple(calls)), attempt).run()
-        budget.steps_left -= allowed - max(attempt.steps_left, 0)
-        return placed.verdict is Verdict.VIOLATED
-
-    calls = _relax_irrelevant(_shortest_failing_prefix(part.calls, fails), fails)
-    needed = [call for call in calls if call.completed != FOREVER]
-    return tuple(c.index for c in sorted(needed, key=_invocation) if c.index is not None)
+    operations: tuple[int, ...]
+    """Their indexes, in the order of invocation."""
+    failed: int
+    """The one whose result cannot be explained."""
+    fixed: frozenset[int]
+    """The earlier operations that stay as recorded; all others may be relaxed."""
 
 
-def _invocation(call: Call[State]) -> float:
-    return call.invoked
+def shrunk(part: Part[State], placed: Placed[State], budget: Budget) -> FailingPart:
+    """Return the failing part of a violation. This costs a few searches, each with a step limit."""
+    failed = min(placed.stuck, key=_completion)
+    earlier = [call for call in placed.order if call.completed < failed.invoked]
+    fitting = {id(call) for call in placed.order[: _last_fit(part, placed, failed)]}
+    anchored = [call for call in earlier if id(call) in fitting]
+    trial = _Trial(part, failed.completed, placed.steps, budget)
+    fixed, needed = anchored, trial.needed(anchored)
+    if needed is None and len(earlier) - _RECENT > len(anchored):
+        # Too many relaxed calls make the search explode, so only the latest ones are relaxed.
+        fixed = earlier[:-_RECENT]
+        needed = trial.needed(fixed)
+    if needed is None:
+        fixed = [call for call in part.calls if call.completed < failed.completed]
+        needed = [call for call in part.calls if call.completed == failed.completed]
+    if not any(call is failed for call in needed):  # another call returned at the same instant
+        failed = needed[-1]
+    assert failed.index is not None, "actions of the store itself are optional"
+    shown = {call.index: call for call in (*anchored[-1:], *needed)}.values()
+    return FailingPart(
+        tuple(_indexes(sorted(shown, key=lambda call: call.invoked))),
+        failed.index,
+        frozenset(_indexes(fixed)),
+    )
 
 
-def _relaxed(call: Call[State]) -> Call[State]:
-    return replace(call, completed=FOREVER)
+def _completion(call: Call[State]) -> float:
+    return call.completed
 
 
-def _shortest_failing_prefix(
-    calls: Sequence[Call[State]], fails: Callable[[Sequence[Call[State]]], bool]
-) -> Sequence[Call[State]]:
-    """Return the shortest prefix of the history that is not linearizable."""
-
-    def until(instant: float) -> list[Call[State]]:
-        begun = [call for call in calls if call.invoked <= instant]
-        return [call if call.completed <= instant else _relaxed(call) for call in begun]
-
-    instants = sorted({call.completed for call in calls if call.completed != FOREVER})
-    low, high, best = 0, len(instants) - 1, calls
-    while low <= high:
-        middle = (low + high) // 2
-        attempt = until(instants[middle])
-        if fails(attempt):
-            best, high = attempt, middle - 1
-        else:
-            low = middle + 1
-    return best
+def _indexes(calls: Sequence[Call[State]]) -> Iterator[int]:
+    return (call.index for call in calls if call.index is not None)
 
 
-def _relax_irrelevant(
-    calls: Sequence[Call[State]], fails: Callable[[Sequence[Call[State]]], bool]
-) -> Sequence[Call[State]]:
-    """Relax all operations that the failure does not need: halves first, then smaller chunks."""
-    tries = _TRIES_MAX
-    size = max(len(calls) // 2, 1)
-    while True:
-        required = [place for place, call in enumerate(calls) if call.completed != FOREVER]
-        for start in range(0, len(required), size):
-            piece = frozenset(required[start : start + size])
-            attempt = [_relaxed(c) if place in piece else c for place, c in enumerate(calls)]
-            tries -= 1
-            if fails(attempt):
-                calls = attempt
-            if tries == 0:
-                return calls
-        if size == 1:
-            return calls
-        size //= 2
+def _last_fit(part: Part[State], placed: Placed[State], failed: Call[State]) -> int:
+    """Return the length of the longest prefix of the order that `failed` could follow, or 0."""
+    state, last = part.initial, 0
+    for length, call in enumerate(placed.order, start=1):
+        after = call.step(state)
+        assert after is not None, "steps are deterministic"
+        state = after
+        if failed.step(state) is not None:
+            last = length
+    return last
+
+
+class _Trial(Generic[State]):
+    """Searches the history up to the failure, with different calls relaxed."""
+
+    def __init__(self, part: Part[State], end: float, steps: int, budget: Budget) -> None:
+        self._part = part
+        self._calls = [(c, replace(c, completed=FOREVER)) for c in part.calls if c.invoked <= end]
+        self._returned = sorted((c for c in part.calls if c.completed <= end), key=_completion)
+        self._steps = _STEPS_PER_TRY + 2 * steps + _STEPS_PER_CALL * len(self._calls)
+        self._budget = budget
+
+    def needed(self, fixed: Sequence[Call[State]]) -> list[Call[State]] | None:
+        """Return a minimal set of calls that fails with `fixed`; None if no small one is found."""
+        known = set(map(id, fixed))
+        window = [call for call in self._returned if id(call) not in known]
+        for width in _WIDTHS:
+            if 2 * width + 1 >= len(window):
+                return self._minimal(fixed, window)
+            kept = [*window[:width], *window[-width - 1 :]]
+            verdict = self._verdict([*fixed, *kept])
+            if verdict is Verdict.VIOLATED:
+                return self._minimal(fixed, kept)
+            if verdict is Verdict.UNKNOWN:
+                break
+        return self._minimal(fixed, window) if len(window) <= 2 * _RECENT else None
+
+    def _minimal(self, fixed: Sequence[Call[State]], kept: list[Call[State]]) -> list[Call[State]]:
+        # Reads are relaxed first, since a write explains a violation better than a read of it.
+        for call in sorted(kept, key=lambda call: not call.is_read_only):
+            rest = [other for other in kept if other is not call]
+            if rest and self._verdict([*fixed, *rest]) is Verdict.VIOLATED:
+                kept = rest
+        return kept
+
+    def _verdict(self, required: Sequence[Call[State]]) -> Verdict:
+        known = set(map(id, required))
+        calls = tuple(call if id(call) in known else relaxed for call, relaxed in self._calls)
+        placed = Search(replace(self._part, calls=calls), self._budget.part(self._steps)).run()
+        self._budget.steps_left -= placed.steps
+        return placed.verdict

@@ -4,7 +4,7 @@ The chart is inline SVG and works without the script, which adds details and zoo
 content security policy forbids loading any other resource.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from html import escape
 from string import Template
@@ -12,7 +12,7 @@ from string import Template
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome, Watch
 from kvstore.check.report import Report
 from kvstore.check.verdict import Finding, Verdict
-from kvstore.check.wording import call_text, operation_text, outcome_text, printable
+from kvstore.check.wording import call_text, cut, operation_text, outcome_text, printable
 
 _ROW = 22
 _BAR = 16
@@ -40,7 +40,7 @@ def timeline(report: Report) -> str:
         for index in finding.operations
     )
     watches = frozenset(f.watch for f in report.findings if f.verdict is Verdict.VIOLATED)
-    picture = _Picture(history, failing, watches)
+    picture = _Picture(history, failing, watches, report.descriptions)
     page = _PAGE.substitute(
         verdict=report.verdict.value,
         findings="\n".join(_finding(finding) for finding in report.findings),
@@ -75,8 +75,13 @@ class _Row:
 
 class _Picture:
     def __init__(
-        self, history: History, failing: frozenset[int], failing_watches: frozenset[str]
+        self,
+        history: History,
+        failing: frozenset[int],
+        failing_watches: frozenset[str],
+        descriptions: Mapping[int, str],
     ) -> None:
+        self._descriptions = descriptions
         self._history = history
         self._failing = failing
         self._failing_watches = failing_watches
@@ -150,14 +155,14 @@ class _Picture:
         identity = f" id=o{operation.index}" if operation.index in self._failing else ""
         if identity:
             kind = f'"{kind} f"'
-        title = escape(_cut(operation_text(operation)), quote=False)
+        title = escape(_cut(_line(operation, self._descriptions)), quote=False)
         bar = (
             f"<rect class={kind}{identity} x={x} y={y} width={width} height={_BAR}>"
             f"<title>{title}</title></rect>"
         )
         if width < _LABELLED_MIN:
             return bar
-        text = _cut(call_text(operation), int(width / 6))
+        text = _cut(self._descriptions.get(operation.index) or call_text(operation), int(width / 6))
         style = "d" if operation.outcome is Outcome.UNKNOWN else "i"
         return f"{bar}<text x={x + 3} y={y + 12} class={style}>{escape(text, quote=False)}</text>"
 
@@ -246,7 +251,12 @@ def _band_text(band: Band) -> str:
 
 
 def _cut(text: str, length: int = _TITLE_MAX) -> str:
-    return text if len(text) <= length else f"{text[: max(length - 1, 0)]}…"
+    return cut(text, length)
+
+
+def _line(operation: Operation, descriptions: Mapping[int, str]) -> str:
+    is_described = operation.index in descriptions
+    return operation_text(operation, (lambda o: descriptions[o.index]) if is_described else None)
 
 
 # --- the failing part
@@ -267,13 +277,15 @@ def _failing_part(report: Report) -> str:
         y = 6 + 40 * number
         x = 120 + round(step * place_of[operation.invoked], 1)
         end = 120 + round(step * place_of.get(operation.returned, len(instants)), 1)
-        text = f"#{operation.index} {call_text(operation)} → {outcome_text(operation)}"
+        usual = f"{call_text(operation)} → {outcome_text(operation)}"
+        text = f"#{operation.index} {report.descriptions.get(operation.index, usual)}"
+        title = _line(operation, report.descriptions)
         color = clients.index(operation.client) % 2
         parts.append(
             f"<text x=4 y={y + 29} class=k{color}>{escape(operation.client)}</text>"
             f"<text x={x} y={y + 12}>{escape(_cut(text, 140))}</text>"
             f'<rect class="{_CLASSES[operation.outcome]} f" x={x} y={y + 17} '
-            f"width={max(end - x, 2)} height={_BAR}><title>{escape(operation_text(operation))}"
+            f"width={max(end - x, 2)} height={_BAR}><title>{escape(title)}"
             f"</title></rect>"
         )
     height = 10 + 40 * len(operations)
@@ -334,10 +346,11 @@ rect:target { stroke: #000; stroke-width: 4 }
 <rect width="6" height="6" fill="#f6dfb0"/><path d="M0 6L6 0" stroke="#c98a12"/></pattern>
 </defs></svg>
 <h1>Verdict: $verdict</h1>
+$failing
+<h2>Findings</h2>
 <ul class="findings">
 $findings
 </ul>
-$failing
 <h2>The history</h2>
 <p class="key"><span style="background:#2f7fb8;color:#fff">ok</span><span
  style="background:#aab2b8">refused</span><span style="background:#f6dfb0">unknown</span><span

@@ -1,17 +1,22 @@
 """Formats operations consistently for all reports."""
 
 import json
+from collections.abc import Callable
 
 from kvstore.check.history import FOREVER, Operation, Outcome
-from kvstore.check.json_value import Json
+from kvstore.check.json_value import plain
 
 _LENGTH_MAX = 120
 
 
-def short(value: Json) -> str:
+def short(value: object) -> str:
     """Return `value` as JSON, truncated to a readable length."""
-    text = json.dumps(value, default=dict, ensure_ascii=False)
-    return text if len(text) <= _LENGTH_MAX else text[: _LENGTH_MAX - 1] + "…"
+    return cut(json.dumps(plain(value), ensure_ascii=False), _LENGTH_MAX)
+
+
+def cut(text: str, length: int) -> str:
+    """Return `text`, truncated to `length` characters."""
+    return text if len(text) <= length else f"{text[: max(length - 1, 0)]}…"
 
 
 def printable(text: str) -> str:
@@ -35,10 +40,10 @@ def outcome_text(operation: Operation) -> str:
             return f"unknown {operation.error}".rstrip()
 
 
-def operation_text(operation: Operation) -> str:
-    """Format an operation as one line."""
+def operation_text(operation: Operation, describe: Callable[[Operation], str] | None = None) -> str:
+    """Format an operation as one line; `describe` replaces the request and the result."""
     end = "" if operation.returned == FOREVER else f"{operation.returned:.6f}"
-    return (
-        f"#{operation.index} [{operation.invoked:.6f} .. {end}] {operation.client}: "
-        f"{call_text(operation)} -> {outcome_text(operation)}"
+    what = (
+        describe(operation) if describe else f"{call_text(operation)} -> {outcome_text(operation)}"
     )
+    return f"#{operation.index} [{operation.invoked:.6f} .. {end}] {operation.client}: {what}"

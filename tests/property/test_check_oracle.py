@@ -11,11 +11,12 @@ from hypothesis import strategies as st
 from kvstore.check import FOREVER, Budget, History, Operation, Outcome, Verdict
 from kvstore.check.etcd_model import EtcdModel
 from kvstore.check.json_value import Fields, Json
-from kvstore.check.linearizability import Call, Model, Search, linearizable
+from kvstore.check.linearizability import Call
+from kvstore.check.linearizability import SearchModel as Model
 from kvstore.check.models import ListAppendModel, MutexModel, RegisterModel
 from kvstore.check.report import check
 from kvstore.check.revisions import check_revisions
-from kvstore.check.shrink import shrunk
+from kvstore.check.search_report import linearizable
 from tests.conftest import FULL
 from tests.unit.check.worlds import Shape, history, ok, simulate
 
@@ -176,7 +177,7 @@ seeds = given(seed=st.integers(min_value=0, max_value=2**32))
 
 
 def same_verdict(model: Model[object], tried: History) -> None:
-    finding, _ = linearizable(tried.operations, model, Budget())
+    finding = linearizable(tried.operations, model, Budget())
     expected = Verdict.HOLDS if has_an_order(model, tried) else Verdict.VIOLATED
     assert finding.verdict is expected, tried
 
@@ -229,7 +230,7 @@ def test_verdicts_on_repeated_values_match_brute_force(
 def test_revisions_never_contradict_the_search(seed: int) -> None:
     tried = random_store(Random(seed))
     quick, _ = check_revisions(tried)
-    thorough, _ = linearizable(tried.operations, EtcdModel(tried), Budget())
+    thorough = linearizable(tried.operations, EtcdModel(tried), Budget())
     assert quick.verdict in {thorough.verdict, Verdict.UNKNOWN}, (tried, quick, thorough)
 
 
@@ -238,25 +239,6 @@ def test_revisions_never_contradict_the_search(seed: int) -> None:
 def test_cycles_never_contradict_the_search(seed: int) -> None:
     tried = random_lists(Random(seed))
     cycles = check(tried, models=["transactions"])
-    thorough, _ = linearizable(tried.operations, ListAppendModel(), Budget())
+    thorough = linearizable(tried.operations, ListAppendModel(), Budget())
     if thorough.verdict is Verdict.HOLDS:
         assert cycles.verdict is Verdict.HOLDS, (tried, cycles.text)
-
-
-@many
-@seeds
-def test_a_shrunk_violation_is_still_a_violation(seed: int) -> None:
-    """The remaining operations fail even if all others may happen at any time, or never."""
-    tried = random_registers(Random(seed))
-    _, part = linearizable(tried.operations, RegisterModel(), Budget())
-    if part is None:
-        return
-    needed = shrunk(part, Budget())
-    assert needed
-    relaxed = tuple(
-        call if call.index in needed else call.__class__(call.index, call.invoked, 1e18, call.step)
-        for call in part.calls
-    )
-    assert Search(part.__class__(part.name, part.initial, relaxed), Budget()).run().verdict is (
-        Verdict.VIOLATED
-    )

@@ -5,8 +5,8 @@ import pytest
 from kvstore.base.clock import SystemClock
 from kvstore.check import FOREVER, Budget, History, Verdict, check
 from kvstore.check.json_value import Json
-from kvstore.check.linearizability import linearizable
 from kvstore.check.models import RegisterModel
+from kvstore.check.search_report import linearizable
 from tests.unit.check.worlds import history, ok, refused, unknown
 
 
@@ -161,7 +161,7 @@ def unsolvable(width: int) -> History:
 
 
 def test_a_search_over_its_budget_is_unknown() -> None:
-    finding, _ = linearizable(unsolvable(40).operations, RegisterModel(), Budget(10_000))
+    finding = linearizable(unsolvable(40).operations, RegisterModel(), Budget(10_000))
     assert finding.verdict is Verdict.UNKNOWN
     assert "budget was spent" in finding.summary
 

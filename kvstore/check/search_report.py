@@ -1,0 +1,77 @@
+"""Runs the linearizability search on each part of a history, and explains the result."""
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from kvstore.check.history import Operation, Outcome
+from kvstore.check.linearizability import Part, Placed, Search, SearchModel
+from kvstore.check.shrink import shrunk
+from kvstore.check.verdict import Budget, Finding, Verdict
+from kvstore.check.wording import cut, operation_text
+
+State = TypeVar("State")
+
+_STATE_LENGTH_MAX = 400
+
+
+def linearizable(
+    operations: Sequence[Operation],
+    model: SearchModel[State],
+    budget: Budget,
+    describe: Callable[[Operation], str] | None = None,
+) -> Finding:
+    """Check the operations; a violation comes with its minimal failing part.
+
+    Raises:
+        MalformedHistory: the model does not support an operation.
+    """
+    guarantee = f"linearizable ({model.name})"
+    parts = model.parts([o for o in operations if o.outcome is not Outcome.REFUSED])
+    undecided = []
+    for part in parts:
+        placed = Search(part, budget).run()
+        if placed.verdict is Verdict.VIOLATED:
+            failing = shrunk(part, placed, budget)
+            by_index = {operation.index: operation for operation in operations}
+            return Finding(
+                guarantee=guarantee,
+                verdict=Verdict.VIOLATED,
+                summary=f"no order of the operations on {part.name} explains the result of "
+                f"#{failing.failed}",
+                operations=failing.operations,
+                steps=(
+                    *(
+                        operation_text(by_index[index], describe)
+                        + ("  <- fails" if index == failing.failed else "")
+                        for index in failing.operations
+                    ),
+                    *_dead_end(model, part, placed),
+                ),
+            )
+        if placed.verdict is Verdict.UNKNOWN:
+            undecided.append(part.name)
+    if undecided:
+        return Finding(
+            guarantee=guarantee,
+            verdict=Verdict.UNKNOWN,
+            summary=f"the budget was spent with {len(undecided)} of {len(parts)} parts "
+            f"undecided, the first being {undecided[0]}",
+        )
+    count = sum(len(part.calls) for part in parts)
+    return Finding(
+        guarantee=guarantee,
+        verdict=Verdict.HOLDS,
+        summary=f"an order was found for {count} operations in {len(parts)} independent parts",
+    )
+
+
+def _dead_end(model: SearchModel[State], part: Part[State], placed: Placed[State]) -> list[str]:
+    state = cut(model.describe(placed.state), _STATE_LENGTH_MAX)
+    lines = [
+        f"at best {len(placed.order)} of {len(part.calls)} operations linearize, "
+        f"and result in: {state}"
+    ]
+    due = min(placed.stuck, key=lambda call: call.completed)
+    if due.expects is not None and (expected := due.expects(placed.state)):
+        lines.append(f"in that state, #{due.index} would have returned {expected}")
+    return lines
