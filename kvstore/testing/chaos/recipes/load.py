@@ -79,7 +79,7 @@ class RecipeLoad:
                 self._finish()
             except (MemberDidNotStart, TimeoutError, RpcError) as problem:
                 self.problems.append(f"the run did not finish: {problem}")
-            self.problems += [f"{one.name} exited" for one in self._processes if not one.is_running]
+            self.problems += [problem for one in self._processes for problem in one.problems]
 
     def judged(self, directory: Path, *, counts: Mapping[str, int]) -> ChaosResult:
         """Check the history, and write it and its timeline to `directory`."""

@@ -8,6 +8,7 @@ import asyncio
 import dataclasses
 import json
 import os
+import re
 import subprocess
 import sys
 import threading
@@ -27,6 +28,7 @@ _PAUSE_S = 0.6
 """A worker's mean pause between attempts."""
 _CANCEL_CHANCE = 0.3
 _PROGRAM = f"from {__name__} import main; main()"
+_COMPLAINT = re.compile(r".*(Traceback|Warning:|never retrieved|destroyed but).*")
 _OUTPUT_LOCK = threading.Lock()
 
 Running = TypeVar("Running")
@@ -47,9 +49,19 @@ class WorkerProcess:
         self.has_stopped = False
         """Whether all workers have stopped, and all of their operations are recorded."""
         self._record = record
+        self._log_file = log_file
         with log_file.open("wb") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-c", _PROGRAM, str(number), str(seed), *endpoints],
+                [
+                    sys.executable,
+                    "-P",
+                    "-Wdefault::ResourceWarning",
+                    "-c",
+                    _PROGRAM,
+                    str(number),
+                    str(seed),
+                    *endpoints,
+                ],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -59,9 +71,12 @@ class WorkerProcess:
         self._reader.start()
 
     @property
-    def is_running(self) -> bool:
-        """Whether the process exists, paused or not."""
-        return self._process.poll() is None
+    def problems(self) -> Iterator[str]:
+        """What went wrong outside the workers' operations, such as in a background task."""
+        if (code := self._process.poll()) is not None:
+            yield f"{self.name} exited with status {code}"
+        if complaint := _COMPLAINT.search(self._log_file.read_text("utf-8", "replace")):
+            yield f"{self.name} printed {complaint[0]!r}; see {self._log_file}"
 
     def pause(self) -> None:
         """Suspend the process with SIGSTOP."""
@@ -74,7 +89,7 @@ class WorkerProcess:
     def stop_workers(self) -> None:
         """Tell the workers to stop after their current attempts."""
         assert self._process.stdin is not None
-        if self.is_running:
+        if self._process.poll() is None:
             os.write(self._process.stdin.fileno(), b"\n")
 
     def close(self) -> None:
