@@ -54,7 +54,7 @@ def test_every_recipe_survives_a_few_seconds_of_chaos(tmp_path: Path) -> None:
     assert result.exit_code == 0, result.output
     with (tmp_path / "history.jsonl").open(encoding="utf-8") as lines:
         history = read_history(lines)
-    assert {band.name for band in history.bands if band.kind == "fault"} == {"kill", "stall"}
+    assert {band.name for band in history.bands if band.kind == "fault"} > {"kill", "stall"}
     assert check_recipes(history).text in result.output
 
 

@@ -182,12 +182,20 @@ class AsyncWorker:
         facts = self._facts
         facts.update(token=holder.token, key=holder.key.decode(), lease=holder.lease_id)
         facts["since"] = time.monotonic()
-        for is_last in (False, True):
+
+        def note_belief() -> None:
             # The clock is read first, so the holder believed it at that time even if it is paused.
             now = time.monotonic()
             if holder.is_held:
                 facts["until"] = now
-            if not await self._write_fenced(holder):
+
+        for is_last in (False, True):
+            note_belief()
+            try:
+                is_accepted = await self._write_fenced(holder)
+            finally:
+                note_belief()
+            if not is_accepted:
                 facts["was_fenced_off"] = True
                 is_lost = await holder.wait_lost(_ANNOUNCEMENT_S)
                 facts["was_told"] = is_lost and await announced.wait(_ANNOUNCEMENT_S)

@@ -13,14 +13,17 @@ from kvstore.check import Operation
 from kvstore.check.json_value import Fields
 from kvstore.client import EVERYTHING
 from kvstore.client.sync_runtime import Background
+from kvstore.testing.chaos.injection import cut_directions
 from kvstore.testing.chaos.load import HEAL_S, ChaosResult, LeaderTracker, check_and_save
 from kvstore.testing.chaos.recipes import plan
 from kvstore.testing.chaos.recipes.checks import check_recipes, stuck_workers
 from kvstore.testing.chaos.recipes.plan import Action, Control
 from kvstore.testing.chaos.recipes.process import TIMING, WorkerProcess
 from kvstore.testing.chaos.recipes.sync_worker import Worker
+from kvstore.testing.chaos.schedule import FaultKind
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.errors import MemberDidNotStart
+from kvstore.testing.peer_network import PeerNetwork
 from kvstore.testing.recorded_watch import RecordedWatch
 from kvstore.testing.recording import SharedRecorder
 from kvstore.testing.waiting import wait_until
@@ -29,6 +32,9 @@ _PROCESSES = range(1, plan.PARTIES + 2)
 """One more than a barrier needs, so that the groups vary."""
 _STALL_S = plan.TTL_S + 2.0
 _BETWEEN_STALLS_S = (1.0, 8.0)
+_CUT_S = (0.5, 5.0)
+_CUTS = (FaultKind.ISOLATE, FaultKind.DEAF, FaultKind.MUTE)
+_BETWEEN_CUTS_S = (2.0, 6.0)
 _BETWEEN_REVOCATIONS_S = (0.2, 2.0)
 _BETWEEN_COMPACTIONS_S = (0.1, 2.0)
 _POLL_S = 0.2
@@ -55,9 +61,15 @@ class RecipeLoad:
             RecordedWatch(order, self.recorder, f"watch{number}", start_revision=1)
             for number, order in enumerate((endpoints, endpoints[::-1]), start=1)
         ]
+        self._members = [member.name for member in cluster.members]
+        self._network = PeerNetwork(
+            [*self._members, *map(plan.process_name, _PROCESSES)],
+            lambda name: next((one.pid for one in self._processes if one.name == name), None),
+        )
+        """Between the workers and the members."""
         self._leader_tracker = LeaderTracker(cluster, self.recorder)
         self._calm = threading.Event()
-        self._counts = {"stalls": 0, "revocations": 0, "compactions": 0}
+        self._counts = {"stalls": 0, "client cuts": 0, "revocations": 0, "compactions": 0}
 
     @property
     def elapsed_s(self) -> float:
@@ -68,6 +80,7 @@ class RecipeLoad:
         """Run the workers during `happens`; then heal, let them recover, and stop them."""
         with contextlib.ExitStack() as stack:
             stack.enter_context(self._client)
+            stack.callback(self._network.close)
             self._leader_tracker.start()
             stack.callback(self._leader_tracker.stop)
             for watch in self._watches:
@@ -98,14 +111,17 @@ class RecipeLoad:
         return [*self.recorder.history().operations, *self._operations]
 
     def _start_processes(self, stack: contextlib.ExitStack) -> None:
-        endpoints = self._cluster.endpoints
+        self._network.start(
+            {one.name: int(one.endpoint.rpartition(":")[2]) for one in self._cluster.members}
+        )
+        endpoints = [f"127.0.0.1:{self._network.ports[name]}" for name in self._members]
         for number in _PROCESSES:
             first = number % len(endpoints)
             process = WorkerProcess(
                 number,
                 self._seed,
                 [*endpoints[first:], *endpoints[:first]],
-                self._cluster.directory / f"workers{number}.log",
+                self._cluster.directory / f"{plan.process_name(number)}.log",
                 self._operations.append,
             )
             stack.callback(process.close)
@@ -124,6 +140,7 @@ class RecipeLoad:
         with contextlib.ExitStack() as stack:
             for disturb, pauses_s in (
                 (self._stall, _BETWEEN_STALLS_S),
+                (self._cut_off, _BETWEEN_CUTS_S),
                 (self._revoke, _BETWEEN_REVOCATIONS_S),
                 (self._compact, _BETWEEN_COMPACTIONS_S),
             ):
@@ -152,6 +169,16 @@ class RecipeLoad:
         process.resume()
         self.recorder.end(band)
         self._counts["stalls"] += 1
+
+    def _cut_off(self, rng: random.Random) -> None:
+        """Hold back a process's requests, its responses or both, and deliver them late."""
+        name, kind = rng.choice(self._processes).name, rng.choice(_CUTS)
+        band = self.recorder.begin("fault", kind.value, name)
+        self._network.cut(cut_directions(kind, name, [name, *self._members]))
+        self._calm.wait(rng.uniform(*_CUT_S))
+        self._network.heal()
+        self.recorder.end(band)
+        self._counts["client cuts"] += 1
 
     def _revoke(self, rng: random.Random) -> None:
         if leases := self._client.leases():

@@ -63,6 +63,11 @@ def uses_asyncio(process: int) -> bool:
     return process % 2 == 1
 
 
+def process_name(process: int) -> str:
+    """Name a process of workers."""
+    return f"workers{process}"
+
+
 def worker_name(process: int, action: Action) -> str:
     """Name a worker after its action, its client and its process."""
     return f"{action} {'asyncio' if uses_asyncio(process) else 'blocking'} {process}"

@@ -20,7 +20,7 @@ from typing import TypeVar
 from kvstore.check import Operation, Outcome
 from kvstore.client import AsyncClient, Client, Timing
 from kvstore.testing.chaos.recipes.async_worker import AsyncWorker
-from kvstore.testing.chaos.recipes.plan import Action, uses_asyncio
+from kvstore.testing.chaos.recipes.plan import Action, process_name, uses_asyncio
 from kvstore.testing.chaos.recipes.sync_worker import Worker
 
 TIMING = Timing(timeout_s=3.0)
@@ -45,7 +45,7 @@ class WorkerProcess:
         log_file: Path,
         record: Callable[[Operation], None],
     ) -> None:
-        self.name = f"workers {number}"
+        self.name = process_name(number)
         self.has_stopped = False
         """Whether all workers have stopped, and all of their operations are recorded."""
         self._record = record
@@ -67,6 +67,7 @@ class WorkerProcess:
                 stderr=log,
                 start_new_session=True,
             )
+        self.pid = self._process.pid
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 

@@ -183,12 +183,20 @@ class Worker:
         facts = self._facts
         facts.update(token=holder.token, key=holder.key.decode(), lease=holder.lease_id)
         facts["since"] = time.monotonic()
-        for is_last in (False, True):
+
+        def note_belief() -> None:
             # The clock is read first, so the holder believed it at that time even if it is paused.
             now = time.monotonic()
             if holder.is_held:
                 facts["until"] = now
-            if not self._write_fenced(holder):
+
+        for is_last in (False, True):
+            note_belief()
+            try:
+                is_accepted = self._write_fenced(holder)
+            finally:
+                note_belief()
+            if not is_accepted:
                 facts["was_fenced_off"] = True
                 is_lost = holder.wait_lost(_ANNOUNCEMENT_S)
                 facts["was_told"] = is_lost and announced.wait(_ANNOUNCEMENT_S)
