@@ -12,6 +12,7 @@ from kvstore.client import (
     AsyncTransaction,
     AsyncWorkQueue,
     ClaimLost,
+    ClientClosed,
     OutcomeUnknown,
     Put,
     Unavailable,
@@ -73,17 +74,23 @@ class Workers:
             except (WaitTimeout, Unavailable, OutcomeUnknown) as error:
                 self.allowed[value] = {0, int(isinstance(error, OutcomeUnknown))}
 
-    async def consume(self) -> None:
+    async def consume(self, *, is_reliable: bool) -> None:
+        """An unreliable consumer may time out, or give up on an item and never come back."""
         queue = self.store.client().queue("q", ttl=3)
-        while True:
-            with contextlib.suppress(WaitTimeout, Unavailable, OutcomeUnknown, LookupError):
-                async with await queue.get(self.rng.choice([0.2, None, None])) as job:
-                    await self._process(job)
+        with contextlib.suppress(LookupError):
+            while True:
+                timeout = None if is_reliable else self.rng.choice([0.2, None])
+                with contextlib.suppress(WaitTimeout, Unavailable, OutcomeUnknown):
+                    async with await queue.get(timeout) as job:
+                        if not is_reliable and self.rng.random() < 0.3:
+                            await asyncio.sleep(self.rng.choice([0, 10]))
+                            raise LookupError
+                        await self._process(job)
 
     async def _process(self, job: AsyncJob) -> None:
+        if self.rng.random() < 0.15:
+            await self.store.revoke(job._lease.lease_id)
         await asyncio.sleep(self.rng.choice([0, 0, 0.5]))
-        if self.rng.random() < 0.2:
-            raise LookupError
         key, receipt = b"done/" + job.value, b"%d" % job.deliveries
 
         async def record(tx: AsyncTransaction) -> None:
@@ -103,7 +110,7 @@ def test_every_item_is_stored_once_and_acknowledged_once(plan: Faults, seed: int
         workers = Workers(store)
         allowed = workers.allowed
         async with asyncio.TaskGroup() as group:
-            consumers = [group.create_task(workers.consume()) for _ in range(3)]
+            consumers = [group.create_task(workers.consume(is_reliable=not n)) for n in range(3)]
             async with store.faults(plan):
                 await asyncio.gather(workers.produce(b"a"), workers.produce(b"b"))
                 await asyncio.sleep(3)
@@ -203,6 +210,19 @@ def test_a_dead_consumer_at_the_front_of_the_line_delays_the_others_by_its_ttl()
             await fill(store, 1)
             await (await asyncio.wait_for(behind, 4)).ack()
             front.cancel()
+
+    simulate(scenario)
+
+
+def test_closing_a_client_takes_its_idle_consumers_out_of_the_line() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        waiting = asyncio.gather(client.queue("q").get(), return_exceptions=True)
+        await asyncio.sleep(0.5)
+        assert leftovers(store)
+        await client.close()
+        assert not leftovers(store)
+        assert isinstance((await waiting)[0], ClientClosed)
 
     simulate(scenario)
 

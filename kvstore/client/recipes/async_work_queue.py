@@ -2,11 +2,12 @@
 
 import os
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
+from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar
 
-from kvstore.base.errors import Compacted, LeaseNotFound, OutcomeUnknown
+from kvstore.base.errors import Compacted, KvstoreError, LeaseNotFound, OutcomeUnknown
 from kvstore.client.async_lease import AsyncLease
 from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.keys import Text, encoded
@@ -209,17 +210,27 @@ class AsyncWorkQueue:
             raise empty
         async with AsyncExitStack() as cleanup:
             lease = await cleanup.enter_async_context(self._client.lease(self._ttl))
-            turn: int | None = None
-            while True:
-                front = await self._look()
-                claim, front = await self._claim(front, lease, turn)
-                if claim is not None:
-                    return AsyncJob(self._committer, claim, lease, cleanup.pop_all())
-                if deadline.has_passed:
-                    raise empty
-                turn = turn or await self._join_line(lease)
-                await self._wait(front, turn, lease, deadline)
-                lease.check()
+            with self._client._on_close(partial(self._withdraw, lease, os.getpid())):  # noqa: SLF001
+                claim = await self._wait_for_claim(lease, deadline)
+            if claim is None:
+                raise empty
+            return AsyncJob(self._committer, claim, lease, cleanup.pop_all())
+
+    async def _wait_for_claim(self, lease: AsyncLease, deadline: Deadline) -> Claim | None:
+        turn: int | None = None
+        while True:
+            claim, front = await self._claim(lease, turn)
+            if claim is not None or deadline.has_passed:
+                return claim
+            turn = turn or await self._join_line(lease)
+            await self._wait(front, turn, lease, deadline)
+            lease.check()
+
+    async def _withdraw(self, lease: AsyncLease, pid: int, timeout_s: float) -> None:
+        """Leave the line before the client closes, or those behind would wait for a whole TTL."""
+        if pid == os.getpid():
+            with suppress(KvstoreError):  # then the lease is gone already, or expires
+                await self._client.within(timeout_s).revoke(lease.lease_id)
 
     async def _look(self) -> Front:
         found: Front | Window = self._window
@@ -228,18 +239,15 @@ class AsyncWorkQueue:
         self._window = found.window
         return found
 
-    async def _claim(
-        self, front: Front, lease: AsyncLease, turn: int | None
-    ) -> tuple[Claim | None, Front]:
+    async def _claim(self, lease: AsyncLease, turn: int | None) -> tuple[Claim | None, Front]:
         """Compete for items until one is claimed or none is left. Also return the last look."""
         races = AsyncRetries(self._client.clock, None)
-        while front.unclaimed:
+        while (front := await self._look()).unclaimed:
             is_alone = len(front.items) == len(front.unclaimed) and not races.failures
             txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, turn)
             if (claim := self._layout.claimed(await self._committer.send(txn))) is not None:
                 return claim, front
             await races.pause()
-            front = await self._look()
         return None, front
 
     async def _join_line(self, lease: AsyncLease) -> int:

@@ -3,11 +3,12 @@
 
 import os
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar
 
-from kvstore.base.errors import Compacted, LeaseNotFound, OutcomeUnknown
+from kvstore.base.errors import Compacted, KvstoreError, LeaseNotFound, OutcomeUnknown
 from kvstore.client.keys import Text, encoded
 from kvstore.client.operations import Comparison, Delete, Operation, Txn, integer
 from kvstore.client.recipes.lock_errors import WaitTimeout
@@ -206,17 +207,27 @@ class WorkQueue:
             raise empty
         with ExitStack() as cleanup:
             lease = cleanup.enter_context(self._client.lease(self._ttl))
-            turn: int | None = None
-            while True:
-                front = self._look()
-                claim, front = self._claim(front, lease, turn)
-                if claim is not None:
-                    return Job(self._committer, claim, lease, cleanup.pop_all())
-                if deadline.has_passed:
-                    raise empty
-                turn = turn or self._join_line(lease)
-                self._wait(front, turn, lease, deadline)
-                lease.check()
+            with self._client._on_close(partial(self._withdraw, lease, os.getpid())):  # noqa: SLF001
+                claim = self._wait_for_claim(lease, deadline)
+            if claim is None:
+                raise empty
+            return Job(self._committer, claim, lease, cleanup.pop_all())
+
+    def _wait_for_claim(self, lease: Lease, deadline: Deadline) -> Claim | None:
+        turn: int | None = None
+        while True:
+            claim, front = self._claim(lease, turn)
+            if claim is not None or deadline.has_passed:
+                return claim
+            turn = turn or self._join_line(lease)
+            self._wait(front, turn, lease, deadline)
+            lease.check()
+
+    def _withdraw(self, lease: Lease, pid: int, timeout_s: float) -> None:
+        """Leave the line before the client closes, or those behind would wait for a whole TTL."""
+        if pid == os.getpid():
+            with suppress(KvstoreError):  # then the lease is gone already, or expires
+                self._client.within(timeout_s).revoke(lease.lease_id)
 
     def _look(self) -> Front:
         found: Front | Window = self._window
@@ -225,16 +236,15 @@ class WorkQueue:
         self._window = found.window
         return found
 
-    def _claim(self, front: Front, lease: Lease, turn: int | None) -> tuple[Claim | None, Front]:
+    def _claim(self, lease: Lease, turn: int | None) -> tuple[Claim | None, Front]:
         """Compete for items until one is claimed or none is left. Also return the last look."""
         races = Retries(self._client.clock, None)
-        while front.unclaimed:
+        while (front := self._look()).unclaimed:
             is_alone = len(front.items) == len(front.unclaimed) and not races.failures
             txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, turn)
             if (claim := self._layout.claimed(self._committer.send(txn))) is not None:
                 return claim, front
             races.pause()
-            front = self._look()
         return None, front
 
     def _join_line(self, lease: Lease) -> int:
