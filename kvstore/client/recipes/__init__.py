@@ -8,9 +8,10 @@ Locks, semaphores, elections, gates and barriers share one wait queue: `queueing
 `async_wait_queue` one participant's I/O. `async_lock`, `async_election` and `async_barrier` are the
 public classes, and `lock_errors` their errors.
 
-Users reach a recipe through a method of the client, such as `client.lock(name)`.
-
 Shared state: `async_commit` applies a transaction exactly once, by the rules in `markers`. On it
 are built `async_transaction` (with `workspace`), `async_counter` and `async_work_queue` (with
-`work_items`). `async_cache` keeps a `mirror` up to date. They back off with `async_retries`.
+`work_items`). `async_cache` keeps a `mirror` up to date. They back off with `async_retries`,
+survive a fork with `per_process`, and raise `state_errors`.
+
+Users reach a recipe through a method of the client, such as `client.lock(name)`.
 """

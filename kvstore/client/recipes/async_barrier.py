@@ -9,9 +9,9 @@ from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.async_runtime import finish, sleep
 from kvstore.client.keys import Text
 from kvstore.client.recipes.async_lock import AsyncHolder
+from kvstore.client.recipes.async_retries import TRANSIENT
 from kvstore.client.recipes.async_wait_queue import (
     RETRY_S,
-    TRANSIENT,
     VIEW_GROWTH,
     AsyncQueueEntry,
     next_event,

@@ -10,9 +10,7 @@ from kvstore.base.errors import (
     Compacted,
     KvstoreError,
     LeaseNotFound,
-    OutcomeUnknown,
     RpcError,
-    TooManyRequests,
     Unavailable,
 )
 from kvstore.client.async_keyspace import AsyncKeyspace
@@ -21,6 +19,7 @@ from kvstore.client.async_runtime import AsyncBackground, AsyncSignal
 from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.errors import ClientClosed
 from kvstore.client.operations import Get, ModRevision, Put, Txn
+from kvstore.client.recipes.async_retries import TRANSIENT
 from kvstore.client.recipes.lock_errors import LockLost, WaitCanceled, WaitTimeout
 from kvstore.client.recipes.queueing import (
     Deadline,
@@ -32,7 +31,6 @@ from kvstore.client.recipes.queueing import (
 )
 from kvstore.client.values import Event, KeyValue, OperationResult, RangeResult, TxnResult
 
-TRANSIENT: Final = (Unavailable, OutcomeUnknown, TooManyRequests)
 RETRY_S: Final = 0.1
 VIEW_GROWTH: Final = 16
 """Every query scans the whole queue, so a view that was too short grows by a large factor."""

@@ -18,9 +18,9 @@ from kvstore.client.recipes.queueing import (
     shown,
 )
 from kvstore.client.recipes.sync_lock import Holder
+from kvstore.client.recipes.sync_retries import TRANSIENT
 from kvstore.client.recipes.sync_wait_queue import (
     RETRY_S,
-    TRANSIENT,
     VIEW_GROWTH,
     QueueEntry,
     next_event,

@@ -11,9 +11,7 @@ from kvstore.base.errors import (
     Compacted,
     KvstoreError,
     LeaseNotFound,
-    OutcomeUnknown,
     RpcError,
-    TooManyRequests,
     Unavailable,
 )
 from kvstore.client.errors import ClientClosed
@@ -27,13 +25,13 @@ from kvstore.client.recipes.queueing import (
     Wait,
     shown,
 )
+from kvstore.client.recipes.sync_retries import TRANSIENT
 from kvstore.client.sync_keyspace import Keyspace
 from kvstore.client.sync_lease import Lease
 from kvstore.client.sync_runtime import Background, Signal
 from kvstore.client.sync_watch import Watch
 from kvstore.client.values import Event, KeyValue, OperationResult, RangeResult, TxnResult
 
-TRANSIENT: Final = (Unavailable, OutcomeUnknown, TooManyRequests)
 RETRY_S: Final = 0.1
 VIEW_GROWTH: Final = 16
 """Every query scans the whole queue, so a view that was too short grows by a large factor."""
