@@ -1,1 +1,40 @@
-"""Deterministic simulation."""
+"""Deterministic simulation: your asyncio code, the real client and real members in one thread.
+
+    @simulated(members=3)
+    async def test_no_job_runs_twice(world):
+        done = []
+        await world.run(worker(world.client(), done), worker(world.client(), done))
+        assert len(done) == len(set(done))
+
+Only the clock, the RNGs, the sockets and the disks are fakes. A `Plan`, which is a seed and a few
+faults, determines a run completely. Hypothesis draws plans, and shrinks one that fails.
+
+From the top down:
+- `search` has the decorator, and reports failures. `faults` has the plans.
+- `world` runs a test once. `isolation` keeps real clocks and I/O out of the run.
+- `injector` records the requests of `workers` in the `timeline`, and begins faults.
+- `cluster` connects clients to members. Each runs on a `machine`, and an `oracle` checks that they
+  agree. kvstore's own simulation tests use these two directly, with harsher faults.
+- `fakes` has the simulator, and what replaces the operating system.
+"""
+
+from kvstore.simulation.errors import NotSimulated, SimulationFailed, TimeLimitExceeded
+from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.search import plans, simulated
+from kvstore.simulation.workers import Worker
+from kvstore.simulation.world import Run, World, simulate
+
+__all__ = [
+    "Fault",
+    "NotSimulated",
+    "Plan",
+    "PlannedFault",
+    "Run",
+    "SimulationFailed",
+    "TimeLimitExceeded",
+    "Worker",
+    "World",
+    "plans",
+    "simulate",
+    "simulated",
+]

@@ -44,6 +44,10 @@ class Simulator:
         """Advance to the next event, and run all events of that instant."""
         self.run(self._heap[0][0])
 
+    def clear(self) -> None:
+        """Drop all events."""
+        self._heap.clear()
+
     def log(self, *words: object) -> None:
         """Add a line to the trace, if tracing is enabled."""
         if self.trace is not None:

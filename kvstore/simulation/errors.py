@@ -1,0 +1,13 @@
+"""The ways in which a simulated test fails."""
+
+
+class NotSimulated(Exception):
+    """Code in a simulation used real I/O, a thread or a real clock, so its runs could differ."""
+
+
+class TimeLimitExceeded(AssertionError):
+    """The test did not finish within its limit of virtual time."""
+
+
+class SimulationFailed(AssertionError):
+    """A simulated test failed. The message has the faults, the timeline and how to replay it."""

@@ -1,0 +1,307 @@
+"""An asyncio event loop on virtual time, whose callbacks belong to simulated processes.
+
+A callback belongs to the process in whose context it was scheduled, and a task inherits the process
+of its creator. That is what allows one worker to be paused or killed while the others continue.
+
+The loop has no selector and never sleeps: when no callback is ready, the simulator runs its next
+event.
+"""
+
+import asyncio
+import contextvars
+import itertools
+import sys
+from collections.abc import Callable, Coroutine
+from random import Random
+from typing import Any, NoReturn, TypeVar
+
+from kvstore.simulation.errors import NotSimulated
+from kvstore.simulation.fakes.simulator import Simulator
+
+Result = TypeVar("Result")
+
+_ITERATION_S = 1e-6
+_SPINS_MAX = 1000
+_SPINNING_ITERATION_S = 1e-3
+"""After `_SPINS_MAX` iterations without waiting, time passes faster, so that polling loops end."""
+_UNWIND_ROUNDS_MAX = 100
+"""How often the tasks of a dead process are canceled. One that swallows them all is abandoned."""
+_EXECUTOR_S = (0.0001, 0.002)
+
+_PROCESS: contextvars.ContextVar["Process"] = contextvars.ContextVar("process")
+
+
+class Process:
+    """A group of tasks, timers and sockets that is paused and killed as a whole."""
+
+    def __init__(self, name: str, rng: Random, *, is_user_code: bool) -> None:
+        self.name = name
+        self.rng = rng
+        """Draws this process's delays, so that they do not depend on what the others do."""
+        self.is_user_code = is_user_code
+        self.is_alive = True
+        self.is_paused = False
+        self.is_disconnected = False
+        self.tasks: list[asyncio.Task[Any]] = []
+        self.held: list[asyncio.Handle] = []
+        """The callbacks that became ready during a pause."""
+        self.context = contextvars.copy_context()
+        self.context.run(_PROCESS.set, self)
+
+
+# Tasks and futures are hashed by their address by default. asyncio keeps them in sets, so the order
+# in which a TaskGroup cancels its tasks, for example, would differ between runs.
+class _Future(asyncio.Future[Any]):
+    number = 0
+
+    def __hash__(self) -> int:
+        return self.number
+
+
+class _Task(asyncio.Task[Any]):
+    def __init__(self, number: int, coroutine: Coroutine[Any, Any, Any], **options: Any) -> None:
+        self.number = number
+        super().__init__(coroutine, **options)
+
+    def __hash__(self) -> int:
+        return self.number
+
+
+class VirtualLoop(asyncio.AbstractEventLoop):
+    """Tasks, timers and executors. `sockets.NetworkLoop` adds connections."""
+
+    def __init__(self, sim: Simulator, failed: Callable[[BaseException], None]) -> None:
+        """`failed` receives the exceptions of callbacks, and every attempt at real I/O."""
+        self.sim = sim
+        self.kernel = Process("kernel", Random(0), is_user_code=False)
+        """Owns the callbacks of the simulation itself."""
+        self.profiler: Callable[[Any, str, Any], object] | None = None
+        """A function for `sys.setprofile`, active while user code runs."""
+        self.failed = failed
+        self._ready: list[tuple[asyncio.Handle, Process]] = []
+        self._numbers = itertools.count(1)
+        self._exception_handler: Any = None
+        self._is_closed = False
+
+    # --- running
+
+    def run_until(self, is_done: Callable[[], bool]) -> None:
+        """Run callbacks and the simulator's events until `is_done()`."""
+        sim, spins = self.sim, 0
+        asyncio.events._set_running_loop(self)  # noqa: SLF001  # exported for other loops
+        try:
+            while not is_done():
+                if not self._ready:
+                    spins = 0
+                    sim.step()
+                    continue
+                ready, self._ready = self._ready, []
+                for handle, process in ready:
+                    self._run(handle, process)
+                spins += 1
+                sim.run(sim.now + (_ITERATION_S if spins < _SPINS_MAX else _SPINNING_ITERATION_S))
+        finally:
+            asyncio.events._set_running_loop(None)  # noqa: SLF001
+
+    def _run(self, handle: asyncio.Handle, process: Process) -> None:
+        if handle.cancelled():
+            return
+        if process.is_paused:
+            process.held.append(handle)
+        elif self.profiler is not None and process.is_user_code:
+            before = sys.getprofile()
+            sys.setprofile(self.profiler)
+            try:
+                handle._run()  # noqa: SLF001  # the only way to run a Handle
+            finally:
+                sys.setprofile(before)
+        else:
+            handle._run()  # noqa: SLF001
+
+    # --- processes
+
+    @property
+    def current_process(self) -> Process:
+        """The process of the code that is running."""
+        return _PROCESS.get(self.kernel)
+
+    def resume(self, process: Process) -> None:
+        """End a pause, and run the callbacks that it held up."""
+        process.is_paused = False
+        self._ready.extend((handle, process) for handle in process.held)
+        process.held.clear()
+
+    def kill(self, process: Process) -> None:
+        """End a process: drop its timers, and unwind its tasks without letting time pass.
+
+        A real process would not run its `finally` blocks, but Python runs them anyway when it
+        collects a coroutine, at a time that differs between runs.
+        """
+        process.is_alive = False
+        self.resume(process)
+        self._unwind(process, _UNWIND_ROUNDS_MAX)
+
+    def _unwind(self, process: Process, rounds: int) -> None:
+        for task in process.tasks:
+            if task.done() and not task.cancelled():
+                task.exception()  # marks it as retrieved
+        process.tasks = [task for task in process.tasks if task.cancel()]
+        if process.tasks and rounds:
+            self.call_soon(self._unwind, process, rounds - 1, context=self.kernel.context)
+        else:
+            process.tasks = []
+
+    def _process_of(self, context: contextvars.Context | None) -> Process:
+        return _PROCESS.get(self.kernel) if context is None else context.get(_PROCESS, self.kernel)
+
+    # --- callbacks and timers
+
+    def time(self) -> float:
+        return self.sim.now
+
+    def call_soon(  # type: ignore[override]
+        self,
+        callback: Callable[..., object],
+        *args: Any,
+        context: contextvars.Context | None = None,
+    ) -> asyncio.Handle:
+        handle = asyncio.Handle(callback, args, self, context)
+        self._ready.append((handle, self._process_of(context)))
+        return handle
+
+    call_soon_threadsafe = call_soon  # type: ignore[assignment]
+
+    def call_later(  # type: ignore[override]
+        self,
+        delay: float,
+        callback: Callable[..., object],
+        *args: Any,
+        context: contextvars.Context | None = None,
+    ) -> asyncio.TimerHandle:
+        return self.call_at(self.sim.now + delay, callback, *args, context=context)
+
+    def call_at(  # type: ignore[override]
+        self,
+        when: float,
+        callback: Callable[..., object],
+        *args: Any,
+        context: contextvars.Context | None = None,
+    ) -> asyncio.TimerHandle:
+        handle = asyncio.TimerHandle(when, callback, args, self, context)
+        self.sim.at(when, self._fire, handle, self._process_of(context))
+        return handle
+
+    def _fire(self, handle: asyncio.TimerHandle, process: Process) -> None:
+        if process.is_alive and not handle.cancelled():
+            self._ready.append((handle, process))
+
+    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
+        """Do nothing: a canceled timer is dropped when it is due."""
+
+    # --- tasks and futures
+
+    def create_future(self) -> asyncio.Future[Any]:
+        future = _Future(loop=self)
+        future.number = next(self._numbers)
+        return future
+
+    def create_task(  # type: ignore[override]
+        self,
+        coro: Coroutine[Any, Any, Result],
+        *,
+        name: str | None = None,
+        context: contextvars.Context | None = None,
+        **options: Any,
+    ) -> asyncio.Task[Result]:
+        if context is not None and _PROCESS not in context:
+            context.run(_PROCESS.set, self.current_process)
+        number = next(self._numbers)
+        if options.get("eager_start") is None:
+            options.pop("eager_start", None)
+        name = name or f"Task-{number}"
+        task = _Task(number, coro, loop=self, name=name, context=context, **options)
+        self._process_of(context).tasks.append(task)
+        return task
+
+    def run_in_executor(  # type: ignore[override]
+        self, executor: object, func: Callable[..., Result], *args: Any
+    ) -> asyncio.Future[Result]:
+        """Call `func` on the loop after a short delay, in place of a thread."""
+        future = self.create_future()
+
+        def call() -> None:
+            if future.cancelled():
+                return
+            try:
+                future.set_result(func(*args))
+            except Exception as error:  # raised where the future is awaited
+                future.set_exception(error)
+
+        self.call_later(self.current_process.rng.uniform(*_EXECUTOR_S), call)
+        return future
+
+    # --- errors
+
+    def refuse(self, what: str) -> NoReturn:
+        """Fail the run, even if the caller catches the exception.
+
+        Raises:
+            NotSimulated: always.
+        """
+        error = NotSimulated(what)
+        self.failed(error)
+        raise error
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        if self._is_closed or not self.current_process.is_alive:
+            return
+        if self._exception_handler is not None:
+            self._exception_handler(self, context)
+        else:
+            self.default_exception_handler(context)
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        # The other reports come from finalizers, such as that of an unclosed HTTP session.
+        if "handle" in context:
+            self.failed(context["exception"])
+
+    def get_exception_handler(self) -> Any:
+        return self._exception_handler
+
+    def set_exception_handler(self, handler: Any) -> None:
+        self._exception_handler = handler
+
+    # --- the rest of the interface
+
+    def get_debug(self) -> bool:
+        return False
+
+    def get_task_factory(self) -> None:
+        return None
+
+    def is_running(self) -> bool:
+        return not self._is_closed
+
+    def is_closed(self) -> bool:
+        return self._is_closed
+
+    def close(self) -> None:
+        self._is_closed = True
+
+    def add_signal_handler(self, sig: int, callback: Callable[..., object], *args: Any) -> None:  # type: ignore[override]
+        """Do nothing: a simulated process receives no signals."""
+
+    def remove_signal_handler(self, sig: int) -> bool:
+        return False
+
+
+def _refusal(method: str) -> Callable[..., NoReturn]:
+    def refuse(loop: VirtualLoop, *args: object, **options: object) -> NoReturn:
+        loop.refuse(f"loop.{method}() is not simulated. Replace the code that calls it with a fake")
+
+    return refuse
+
+
+for _method in vars(asyncio.AbstractEventLoop):
+    if not _method.startswith("_") and _method not in vars(VirtualLoop):
+        setattr(VirtualLoop, _method, _refusal(_method))

@@ -1,0 +1,281 @@
+"""TCP and Unix stream sockets in memory, between the processes of a `VirtualLoop`.
+
+Each direction of a connection delivers its writes in order, after a random latency. Buffers are
+unbounded, and TLS settings are ignored.
+"""
+
+import asyncio
+import errno
+import socket
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from kvstore.simulation.fakes.loop import Process, VirtualLoop
+from kvstore.simulation.fakes.simulator import Simulator
+
+Address = tuple[str, int] | str
+"""A host and a port, or the path of a Unix socket."""
+Acceptor = Callable[[Process], tuple[Callable[[], asyncio.BaseProtocol], Process] | None]
+"""Takes the connecting process. Returns the server's protocol factory and process, if it is up."""
+
+_LOCAL_HOSTS = frozenset({None, "", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104
+_FIRST_EPHEMERAL_PORT = 49152
+
+
+class NetworkLoop(VirtualLoop):
+    """A `VirtualLoop` on which code can listen and connect. No real address is reachable."""
+
+    def __init__(
+        self,
+        sim: Simulator,
+        failed: Callable[[BaseException], None],
+        latency_s: tuple[float, float],
+    ) -> None:
+        super().__init__(sim, failed)
+        self.latency_s = latency_s
+        self.acceptors: dict[Address, Acceptor] = {}
+        self._sockets: dict[Process, dict[_Socket, None]] = {}
+
+    # --- faults
+
+    def kill(self, process: Process) -> None:
+        """End a process, and reset its connections."""
+        self.reset_connections(process)
+        super().kill(process)
+
+    def reset_connections(self, process: Process) -> None:
+        """Close the connections of `process` on both sides."""
+        for each in list(self._sockets.get(process, ())):
+            each.lose(ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"))
+
+    # --- clients
+
+    async def create_connection(  # type: ignore[override]
+        self, protocol_factory: Callable[[], Any], host: str = "", port: int = 0, **options: Any
+    ) -> tuple[asyncio.Transport, Any]:
+        return await self._connect(protocol_factory, _address(host, port))
+
+    async def create_unix_connection(  # type: ignore[override]
+        self, protocol_factory: Callable[[], Any], path: str = "", **options: Any
+    ) -> tuple[asyncio.Transport, Any]:
+        return await self._connect(protocol_factory, str(path))
+
+    async def _connect(
+        self, factory: Callable[[], Any], address: Address
+    ) -> tuple[asyncio.Transport, Any]:
+        process = self.current_process
+        if address not in self.acceptors:
+            where = address if isinstance(address, str) else f"{address[0]}:{address[1]}"
+            self.refuse(
+                f"a connection to {where}, where nothing in the simulation listens. Reach the store"
+                " through world.client() or world.endpoints, and replace other servers with fakes"
+            )
+        await asyncio.sleep(2 * process.rng.uniform(*self.latency_s))
+        accepted = self.acceptors[address](process)
+        if accepted is None or not accepted[1].is_alive:
+            raise ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
+        accept, server = accepted
+        if process.is_disconnected or server.is_disconnected:
+            raise OSError(errno.EHOSTUNREACH, "No route to host")
+        near, far = _Socket(self, process, address), _Socket(self, server, address)
+        near.peer, far.peer = far, near
+        self.call_soon(far.open, accept, context=server.context.copy())
+        near.open(factory)
+        return near, near.get_protocol()
+
+    # --- servers
+
+    async def create_server(  # type: ignore[override]
+        self,
+        protocol_factory: Callable[[], Any],
+        host: str | None = None,
+        port: int | None = None,
+        **options: Any,
+    ) -> asyncio.AbstractServer:
+        port = port or _FIRST_EPHEMERAL_PORT + len(self.acceptors)
+        return _Server(self, _address(host, port), protocol_factory)
+
+    async def create_unix_server(  # type: ignore[override]
+        self, protocol_factory: Callable[[], Any], path: str = "", **options: Any
+    ) -> asyncio.AbstractServer:
+        return _Server(self, str(path), protocol_factory)
+
+    def sockets_of(self, process: Process) -> dict["_Socket", None]:
+        """Return the open sockets of a process, as an ordered set."""
+        return self._sockets.setdefault(process, {})
+
+
+def _address(host: str | None, port: int) -> Address:
+    return ("127.0.0.1" if host is None or host in _LOCAL_HOSTS else host, int(port))
+
+
+class _Server(asyncio.AbstractServer):
+    """A listening socket. It doubles as the only item of `sockets`."""
+
+    def __init__(self, loop: NetworkLoop, address: Address, factory: Callable[[], Any]) -> None:
+        process = loop.current_process
+        taken = loop.acceptors[address](process) if address in loop.acceptors else None
+        if taken is not None and taken[1].is_alive:
+            raise OSError(errno.EADDRINUSE, f"Address already in use: {address}")
+        self.family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET
+        self.sockets = (self,)
+        self._loop = loop
+        self._address = address
+        self._closed = asyncio.Event()
+        loop.acceptors[address] = lambda _: (factory, process) if self.is_serving() else None
+
+    def getsockname(self) -> Address:
+        return self._address
+
+    def get_loop(self) -> asyncio.AbstractEventLoop:
+        return self._loop
+
+    def is_serving(self) -> bool:
+        return not self._closed.is_set()
+
+    async def start_serving(self) -> None:
+        """Do nothing: it serves from the start."""
+
+    async def serve_forever(self) -> None:
+        await self._closed.wait()
+
+    def close(self) -> None:
+        self._closed.set()
+
+    async def wait_closed(self) -> None:
+        """Return immediately: connections stay open until their own side closes them."""
+
+    def close_clients(self) -> None:
+        self._loop.refuse("Server.close_clients() is not simulated. Close each connection")
+
+    abort_clients = close_clients
+
+
+class _Socket(asyncio.Transport):
+    """One end of a connection."""
+
+    peer: "_Socket"
+
+    def __init__(self, loop: NetworkLoop, process: Process, address: Address) -> None:
+        super().__init__({"peername": address, "sockname": address})
+        self._loop = loop
+        self.process = process
+        self._context = process.context.copy()
+        self._protocol: Any = None
+        self._is_closed = False
+        self._is_reading = True
+        self._unread: list[bytes] = []
+        """Received chunks. An empty one is the end of the stream."""
+        self._last_arrival = 0.0
+        self._has_lost_data = False
+        loop.sockets_of(process)[self] = None
+
+    def open(self, factory: Callable[[], Any]) -> None:
+        """Create the protocol, unless the connection has been reset meanwhile."""
+        if not self._is_closed:
+            self._protocol = factory()
+            self._protocol.connection_made(self)
+
+    # --- sending
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if data:
+            self._send(bytes(data))
+
+    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
+        self.write(b"".join(list_of_data))
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        self._send(b"")
+
+    def close(self) -> None:
+        self.lose(None)
+
+    abort = close
+
+    def lose(self, error: Exception | None) -> None:
+        """Close this end. The peer reads what was sent before, and then sees `error`."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        del self._loop.sockets_of(self.process)[self]
+        self._after_latency(self.peer.peer_closed, error)
+        if self._protocol is not None:
+            self._loop.call_soon(self._protocol.connection_lost, error, context=self._context)
+
+    def _send(self, data: bytes) -> None:
+        if not self._is_closed:
+            self._after_latency(self.peer.arrive, data)
+
+    def _after_latency(self, action: Callable[..., None], argument: object) -> None:
+        # The client's RNG draws both directions, so a member's delays do not couple its clients.
+        process = self.process if self.process.is_user_code else self.peer.process
+        sim = self._loop.sim
+        arrival = sim.now + process.rng.uniform(*self._loop.latency_s)
+        self._last_arrival = max(self._last_arrival, arrival)
+        sim.at(self._last_arrival, action, argument)
+
+    # --- receiving
+
+    @property
+    def _is_cut(self) -> bool:
+        """Whether this end receives nothing. After a gap in the stream, that is permanent."""
+        if self.process.is_disconnected or self.peer.process.is_disconnected:
+            self._has_lost_data = True
+        return self._has_lost_data
+
+    def arrive(self, data: bytes) -> None:
+        if not self._is_closed and not self._is_cut:
+            self._unread.append(data)
+            self._loop.call_soon(self._read, context=self._context)
+
+    def peer_closed(self, error: Exception | None) -> None:
+        if not (self.process.is_disconnected or self.peer.process.is_disconnected):
+            self._loop.call_soon(self._read_to_end, error, context=self._context)
+
+    def _read(self) -> None:
+        while self._unread and self._is_reading and not self._is_closed:
+            if data := self._unread.pop(0):
+                self._protocol.data_received(data)
+            elif not self._protocol.eof_received():
+                self.close()
+
+    def _read_to_end(self, error: Exception | None) -> None:
+        if error is None and not self._has_lost_data and not self._is_closed:
+            self._unread.append(b"")
+            self._read()
+        else:
+            self.lose(error or ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"))
+
+    def is_reading(self) -> bool:
+        return self._is_reading
+
+    def pause_reading(self) -> None:
+        self._is_reading = False
+
+    def resume_reading(self) -> None:
+        self._is_reading = True
+        self._loop.call_soon(self._read, context=self._context)
+
+    # --- the rest of the interface
+
+    def is_closing(self) -> bool:
+        return self._is_closed
+
+    def get_protocol(self) -> Any:
+        return self._protocol
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def get_write_buffer_limits(self) -> tuple[int, int]:
+        return (0, 0)
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Do nothing: writes never block."""

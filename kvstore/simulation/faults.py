@@ -1,0 +1,127 @@
+"""The kinds of faults, and the plan of one run: a seed, and which fault happens when.
+
+A fault is triggered by a request, not by the time: "when worker 2 sends its 5th request". So faults
+land where the code under test is active, whether it runs for milliseconds or for an hour.
+"""
+
+import re
+from dataclasses import dataclass
+from enum import Flag, auto
+from typing import Self
+
+
+class Fault(Flag):
+    """A kind of fault, or a set of them: `Fault.ALL & ~Fault.KILL_WORKER`."""
+
+    LOSE_RESPONSE = auto()
+    """The request takes effect, but the worker gets a timeout."""
+    LOSE_REQUEST = auto()
+    """The request has no effect, and the worker gets a timeout."""
+    DELAY_REQUEST = auto()
+    """The worker gets a timeout, and the request takes effect later."""
+    PAUSE_WORKER = auto()
+    """None of the worker's tasks runs, as during a VM migration. Its leases are not renewed."""
+    DISCONNECT_WORKER = auto()
+    """The worker's traffic is dropped. At the end its connections are reset."""
+    KILL_WORKER = auto()
+    """The worker dies. One that was given as a function is restarted."""
+    EXPIRE_LEASE = auto()
+    """The leases that the worker has granted end without its knowledge."""
+    COMPACT = auto()
+    """All history is compacted, repeatedly."""
+    KILL_MEMBER = auto()
+    """A member is killed, and restarted."""
+    PARTITION = auto()
+    """A member is cut off from its peers. Clients still reach it."""
+    PAUSE_MEMBER = auto()
+    """A member's process is suspended."""
+    SLOW_DISK = auto()
+    """A member's syncs block."""
+    POWER_CUT = auto()
+    """All members lose power and their unsynced writes, and restart."""
+
+    NONE = 0
+    REQUESTS = LOSE_RESPONSE | LOSE_REQUEST | DELAY_REQUEST
+    WORKERS = PAUSE_WORKER | DISCONNECT_WORKER | KILL_WORKER | EXPIRE_LEASE
+    MEMBERS = KILL_MEMBER | PARTITION | PAUSE_MEMBER | SLOW_DISK
+    CLUSTER = MEMBERS | POWER_CUT | COMPACT
+    ALL = REQUESTS | WORKERS | CLUSTER
+
+
+_NUMBER = r"\d+(?:\.\d+)?(?:e-?\d+)?"
+_FAULT = re.compile(
+    rf"(?P<kind>[a-z_]+)(?P<leader>:leader)?@(?P<worker>\d+)\.(?P<request>\d+)"
+    rf"(?:\+(?P<delay>{_NUMBER}))?(?:/(?P<duration>{_NUMBER}))?"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedFault:
+    """A fault that begins `delay_s` after a worker's request arrives. Both count from 1."""
+
+    kind: Fault
+    worker: int
+    request: int
+    delay_s: float = 0.0
+    duration_s: float = 0.0
+    hits_leader: bool = False
+    """Whether a member fault hits the leader, instead of the member that got the request."""
+
+    def __str__(self) -> str:
+        """Return `kind[:leader]@worker.request[+delay][/duration]`."""
+        return (
+            f"{str(self.kind.name).lower()}{':leader' if self.hits_leader else ''}"
+            f"@{self.worker}.{self.request}"
+            f"{f'+{self.delay_s:g}' if self.delay_s else ''}"
+            f"{f'/{self.duration_s:g}' if self.duration_s else ''}"
+        )
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read the result of `str`.
+
+        Raises:
+            ValueError: `text` is malformed.
+        """
+        found = _FAULT.fullmatch(text)
+        kind = Fault.__members__.get(found["kind"].upper()) if found else None
+        if found is None or kind is None or len(kind) != 1:
+            names = ", ".join(str(each.name).lower() for each in Fault)
+            raise ValueError(
+                f"not a fault: {text!r}. Write kind[:leader]@worker.request[+delay][/duration],"
+                f" such as pause_worker@1.3/15. The kinds are {names}"
+            )
+        return cls(
+            kind,
+            int(found["worker"]),
+            int(found["request"]),
+            float(found["delay"] or 0),
+            float(found["duration"] or 0),
+            hits_leader=bool(found["leader"]),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """Everything that determines a run. The seed decides the latencies, and so the schedule."""
+
+    seed: int
+    faults: tuple[PlannedFault, ...] = ()
+
+    def __str__(self) -> str:
+        """Return the seed and the faults, separated by spaces."""
+        return " ".join(map(str, (self.seed, *self.faults)))
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read the result of `str`.
+
+        Raises:
+            ValueError: `text` is malformed.
+        """
+        seed, *faults = text.split() or [""]
+        if not seed.isdecimal():
+            raise ValueError(
+                f"not a plan: {text!r}. Write a seed and its faults, such as '7 lose_response@1.3'"
+            )
+        return cls(int(seed), tuple(map(PlannedFault.parse, faults)))

@@ -1,0 +1,284 @@
+"""Observes the workers' requests, and begins the planned faults that they trigger."""
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kvstore.base.errors import Code
+from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
+from kvstore.simulation.cluster import Cluster, DetachedCall, Undo
+from kvstore.simulation.fakes.loop import Process
+from kvstore.simulation.fakes.simulator import START
+from kvstore.simulation.fakes.sockets import NetworkLoop
+from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.machine import Machine
+from kvstore.simulation.timeline import Entry
+from kvstore.simulation.workers import Worker
+from kvstore.wire.pb import rpc_pb2
+
+_TIMED_OUT = (Code.UNAVAILABLE, "etcdserver: request timed out")
+_COMPACTION_INTERVAL_S = 0.5
+_READS = frozenset({"Range", "Watch", "LeaseTimeToLive", "LeaseLeases", "MemberList", "Status"})
+_FATES = {
+    Fault.LOSE_RESPONSE: "the response is lost",
+    Fault.LOSE_REQUEST: "the request is lost",
+    Fault.DELAY_REQUEST: "the request is delayed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Trigger:
+    """A request that can trigger a fault."""
+
+    worker: int
+    request: int
+    is_write: bool
+
+
+class Injector:
+    """Owns the cluster, the timeline and the faults in progress."""
+
+    def __init__(self, loop: NetworkLoop, members: int, plan: Plan) -> None:
+        self.timeline: list[Entry] = []
+        self.workers: list[Worker[Any]] = []
+        self.triggers: list[Trigger] = []
+        """Every request at which a fault could have begun."""
+        self.fired: list[PlannedFault] = []
+        self.lease_ttls_s: set[int] = set()
+        self.cluster = Cluster(loop, members, self.log, self._intercept)
+        self._loop = loop
+        self._planned: dict[tuple[int, int], list[PlannedFault]] = {}
+        for fault in plan.faults:
+            self._planned.setdefault((fault.worker, fault.request), []).append(fault)
+        self._requests: Counter[int] = Counter()
+        self._leases: dict[Worker[Any], dict[int, None]] = {}
+        self._in_progress: dict[object, Undo] = {}
+        self._healed_workers = 0
+        """The workers up to this number trigger no more faults."""
+
+    def log(self, actor: str, text: str, *, is_fault: bool = False) -> Entry:
+        """Add an entry to the timeline."""
+        entry = Entry(self._loop.time() - START, actor, text, is_fault=is_fault)
+        self.timeline.append(entry)
+        return entry
+
+    def heal(self) -> None:
+        """End the faults in progress. The workers that have been started trigger no more."""
+        self._healed_workers = len(self.workers)
+        while self._in_progress:
+            self._end(next(iter(self._in_progress)))
+
+    # --- triggers
+
+    def request_arrived(
+        self, sender: Process, text: str, *, is_write: bool, member: Machine | None = None
+    ) -> tuple[Entry, PlannedFault | None]:
+        """Count a request. Return its entry, and the fault that the request itself suffers."""
+        number = next(
+            (n for n, worker in enumerate(self.workers, 1) if sender in worker.incarnations), 0
+        )
+        if number <= self._healed_workers:
+            return self.log(sender.name, text), None
+        self._requests[number] += 1
+        request = self._requests[number]
+        self.triggers.append(Trigger(number, request, is_write))
+        entry, fate = self.log(f"{sender.name}.{request}", text), None
+        for fault in self._planned.get((number, request), ()):
+            if fault.kind not in Fault.REQUESTS:
+                self._loop.sim.after(fault.delay_s, self._fire, fault, member)
+            elif fate is None:
+                fate = fault
+                self.fired.append(fault)
+                late = f" by {fault.duration_s:g} s" if fault.kind is Fault.DELAY_REQUEST else ""
+                self.log(entry.actor, _FATES[fault.kind] + late, is_fault=True)
+        return entry, fate
+
+    def _fire(self, fault: PlannedFault, member: Machine | None) -> None:
+        if fault.worker > self._healed_workers:
+            self.fired.append(fault)
+            worker = self.workers[fault.worker - 1]
+            self.begin(fault.kind, fault.duration_s, worker, None if fault.hits_leader else member)
+
+    # --- faults
+
+    def begin(
+        self, kind: Fault, duration_s: float, worker: Worker[Any] | None, member: Machine | None
+    ) -> None:
+        """Begin a fault of a worker or of the cluster. Without `member`, it hits the leader."""
+        if kind in Fault.WORKERS:
+            assert worker is not None
+            actor = worker.name
+            text, undo = self._hit_worker(kind, worker)
+        elif kind in Fault.MEMBERS:
+            member = member or self.cluster.leader or self.cluster.machines[0]
+            actor = f"m{member.id}"
+            text, undo = self._hit_member(kind, member, duration_s)
+        elif kind is Fault.POWER_CUT:
+            actor, text, undo = "cluster", "loses power", self.cluster.cut_power()
+        else:
+            actor, text, undo = "cluster", "compacts its history", self._compact_repeatedly()
+        if undo is not None:
+            self.after(duration_s, undo)
+            text += f" for {duration_s:g} s" if duration_s else ""
+        self.log(actor, text, is_fault=True)
+
+    def after(self, delay_s: float, undo: Undo) -> None:
+        """Call `undo` after `delay_s`, or earlier if all faults are healed."""
+        key = object()
+        self._in_progress[key] = undo
+        self._loop.sim.after(delay_s, self._end, key)
+
+    def _end(self, key: object) -> None:
+        if (undo := self._in_progress.pop(key, None)) is not None:
+            undo()
+
+    def _hit_worker(self, kind: Fault, worker: Worker[Any]) -> tuple[str, Undo | None]:
+        if kind is Fault.PAUSE_WORKER:
+            return "is paused", worker.pause()
+        if kind is Fault.DISCONNECT_WORKER:
+            return "is disconnected", worker.disconnect()
+        if kind is Fault.KILL_WORKER:
+            restart = worker.kill()
+            return ("is killed", None) if worker.is_done else ("is killed, and down", restart)
+        leases = self._leases.pop(worker, {})
+        for lease in leases:
+            self.cluster.administer("Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=lease))
+        return f"loses its leases: {', '.join(f'{each:x}' for each in leases) or 'none'}", None
+
+    def _hit_member(self, kind: Fault, member: Machine, duration_s: float) -> tuple[str, Undo]:
+        if kind is Fault.KILL_MEMBER:
+            return "is killed, and down", self.cluster.kill(member)
+        if kind is Fault.PARTITION:
+            return "is cut off from its peers", self.cluster.partition(member)
+        if kind is Fault.PAUSE_MEMBER:
+            return "is paused", self.cluster.pause(member, duration_s)
+        return "cannot sync its disk", self.cluster.hold_disk(member, duration_s)
+
+    def _compact_repeatedly(self) -> Undo:
+        compacted, is_over = 0, False
+
+        def compact() -> None:
+            nonlocal compacted
+            if is_over:
+                return
+            if (revision := self.cluster.oracle.last_revision) > compacted:
+                compacted = revision
+                self.cluster.administer("KV/Compact", rpc_pb2.CompactionRequest(revision=revision))
+            self._loop.sim.after(_COMPACTION_INTERVAL_S, compact)
+
+        def stop() -> None:
+            nonlocal is_over
+            is_over = True
+
+        compact()
+        return stop
+
+    # --- the members' methods
+
+    def _intercept(self, sender: Process, member: Machine) -> Mapping[str, Method]:
+        methods: dict[str, Method] = {}
+        for path, method in member.methods.items():
+            if isinstance(method, UnaryMethod):
+                methods[path] = UnaryMethod(partial(self._handle, sender, member, path, method))
+            elif path.endswith("/Watch"):
+                methods[path] = StreamMethod(partial(self._open_watch, sender, member, method))
+            else:
+                methods[path] = method
+        return methods
+
+    def _handle(  # noqa: PLR0913, PLR0917
+        self,
+        sender: Process,
+        member: Machine,
+        path: str,
+        method: UnaryMethod,
+        call: UnaryCall,
+        request: bytes,
+    ) -> None:
+        name = path.rpartition("/")[2]
+        entry, fate = self.request_arrived(sender, name, is_write=name not in _READS, member=member)
+        entry.request = request
+
+        def done(result: bytes | tuple[int, str]) -> None:
+            entry.result = result if isinstance(result, bytes) else result[1]
+            if isinstance(result, bytes):
+                self._track_leases(sender, name, request, result)
+            if fate is None:
+                call.reply(result) if isinstance(result, bytes) else call.fail(*result)
+
+        observed = DetachedCall(done, dict(call.metadata))
+        if fate is None or fate.kind is Fault.LOSE_RESPONSE:
+            method.handle(observed if fate else _Following(call, done), request)
+        if fate is None:
+            return
+        if fate.kind is Fault.DELAY_REQUEST:
+            call.fail(*_TIMED_OUT)
+            self.after(fate.duration_s, partial(self.cluster.send, path, request, observed))
+        else:
+            self.after(fate.duration_s, partial(member.post, 0.0, call.fail, *_TIMED_OUT))
+
+    def _track_leases(self, sender: Process, method: str, request: bytes, response: bytes) -> None:
+        if method == "LeaseGrant":
+            granted = rpc_pb2.LeaseGrantResponse.FromString(response)
+            self.lease_ttls_s.add(granted.TTL)
+            for worker in self.workers:
+                if sender is worker.process:
+                    self._leases.setdefault(worker, {})[granted.ID] = None
+        elif method == "LeaseRevoke":
+            for leases in self._leases.values():
+                leases.pop(rpc_pb2.LeaseRevokeRequest.FromString(request).ID, None)
+
+    def _open_watch(
+        self, sender: Process, member: Machine, method: StreamMethod, call: StreamCall
+    ) -> StreamHandler:
+        def admits(request: bytes) -> bool:
+            if not rpc_pb2.WatchRequest.FromString(request).HasField("create_request"):
+                return True
+            entry, fate = self.request_arrived(sender, "Watch", is_write=False, member=member)
+            entry.request = request
+            if fate is not None:
+                self.after(fate.duration_s, partial(member.post, 0.0, end))
+            return fate is None
+
+        def end() -> None:
+            if call.is_open:
+                call.finish(*_TIMED_OUT)
+                handler.closed()
+
+        handler = method.open(call)
+        return _Filtered(handler, admits)
+
+
+class _Following(DetachedCall):
+    """A call that is open as long as the client's is, so that a queued lock request can end."""
+
+    def __init__(self, call: UnaryCall, done: Callable[[bytes | tuple[int, str]], None]) -> None:
+        super().__init__(done, call.metadata)
+        self._call = call
+
+    @property
+    def is_open(self) -> bool:  # type: ignore[override]
+        return self._call.is_open
+
+
+class _Filtered:
+    """A stream's handler that gets only the admitted messages."""
+
+    def __init__(self, handler: StreamHandler, admits: Callable[[bytes], bool]) -> None:
+        self._handler = handler
+        self._admits = admits
+
+    def message_received(self, message: bytes) -> None:
+        if self._admits(message):
+            self._handler.message_received(message)
+
+    def half_closed(self) -> None:
+        self._handler.half_closed()
+
+    def drained(self) -> None:
+        self._handler.drained()
+
+    def closed(self) -> None:
+        self._handler.closed()

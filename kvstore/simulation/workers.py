@@ -1,0 +1,132 @@
+"""A worker: one instance of the user's program, as a simulated process."""
+
+import asyncio
+import contextvars
+import inspect
+from collections.abc import Callable, Coroutine, Generator
+from random import Random
+from typing import Any, Generic, TypeVar
+
+from kvstore.simulation.fakes.loop import Process
+from kvstore.simulation.fakes.sockets import NetworkLoop
+
+Result = TypeVar("Result")
+Job = Coroutine[Any, Any, Result] | Callable[[], Coroutine[Any, Any, Result]]
+"""A coroutine, or an async function without arguments. Only a function can be restarted."""
+
+_START_S_MAX = 0.005
+
+
+class Worker(Generic[Result]):
+    """A running job. Await it for the job's result, or None if it was killed or stopped."""
+
+    def __init__(
+        self,
+        loop: NetworkLoop,
+        job: Job[Result],
+        *,
+        name: str,
+        rng: Random,
+        log: Callable[[str, str], object],
+    ) -> None:
+        self.name = name
+        self.incarnations: list[Process] = []
+        self._loop = loop
+        self._job = job
+        self._rng = rng
+        self._log = log
+        self._result: asyncio.Future[Result | None] = loop.create_future()
+        self._context = contextvars.copy_context()
+        self._start()
+
+    def __await__(self) -> Generator[Any, None, Result | None]:
+        """Wait until the job has ended."""
+        return asyncio.shield(self._result).__await__()
+
+    def __repr__(self) -> str:
+        return f"<Worker {self.name}>"
+
+    @property
+    def process(self) -> Process:
+        """The current or the last incarnation."""
+        return self.incarnations[-1]
+
+    @property
+    def is_done(self) -> bool:
+        """Whether the job has returned, or was stopped or killed for good."""
+        return self._result.done()
+
+    def stop(self) -> None:
+        """End the worker as a kill does, without a restart."""
+        self._end(None)
+
+    # --- faults; each returns a function that ends it
+
+    def kill(self) -> Callable[[], None]:
+        if inspect.iscoroutine(self._job):
+            self._end(None)
+        else:
+            self._loop.kill(self.process)
+        return self._restart
+
+    def pause(self) -> Callable[[], None]:
+        process = self.process
+        process.is_paused = process.is_alive
+        return lambda: self._loop.resume(process)
+
+    def disconnect(self) -> Callable[[], None]:
+        process = self.process
+        process.is_disconnected = True
+
+        def reconnect() -> None:
+            process.is_disconnected = False
+            self._loop.reset_connections(process)
+
+        return reconnect
+
+    # --- internals
+
+    def _restart(self) -> None:
+        if not self.is_done and not self.process.is_alive:
+            self._start()
+
+    def _start(self) -> None:
+        process = self._context.run(Process, self.name, self._rng, is_user_code=True)
+        self.incarnations.append(process)
+        # Otherwise the first worker would always be ahead of the second.
+        self._loop.sim.after(self._rng.uniform(0.0, _START_S_MAX), self.pause())
+        job = self._job
+        coroutine = job if inspect.iscoroutine(job) else _call(job)
+        task = self._loop.create_task(coroutine, name=self.name, context=process.context.copy())
+        task.add_done_callback(
+            lambda task: self._returned(process, task), context=self._loop.kernel.context
+        )
+
+    def _returned(self, process: Process, task: asyncio.Task[Result]) -> None:
+        if not process.is_alive:
+            return
+        try:
+            result = task.result()
+            raise_unretrieved(process)
+        except BaseException as error:  # fails the run
+            self._log(self.name, f"raises {type(error).__name__}")
+            self._loop.failed(error)
+        else:
+            self._log(self.name, "returns")
+            self._end(result)
+
+    def _end(self, result: Result | None) -> None:
+        if not self.is_done:
+            self._result.set_result(result)
+            self._loop.kill(self.process)
+
+
+async def _call(function: Any) -> Any:
+    return await function()
+
+
+def raise_unretrieved(process: Process) -> None:
+    """Raise the exception of a task that failed without anyone awaiting it, if there is one."""
+    for task in process.tasks:
+        if task._log_traceback:  # noqa: SLF001  # what asyncio's own warning depends on
+            task.result()

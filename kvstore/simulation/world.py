@@ -1,0 +1,311 @@
+"""The world that a simulated test gets, and one run of a test in it."""
+
+import asyncio
+import inspect
+import itertools
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
+from random import Random
+from typing import Any, TypeVar
+
+from kvstore.client import AsyncClient, Event, Text, decoding
+from kvstore.client.async_connection import AsyncConnection
+from kvstore.client.keys import encoded
+from kvstore.simulation import timeline
+from kvstore.simulation.errors import TimeLimitExceeded
+from kvstore.simulation.fakes.loop import Process
+from kvstore.simulation.fakes.simulator import START, Simulator
+from kvstore.simulation.fakes.sockets import NetworkLoop
+from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.injector import Injector, Trigger
+from kvstore.simulation.isolation import clock_detector, isolated
+from kvstore.simulation.workers import Job, Worker, raise_unretrieved
+from kvstore.wire.pb import kv_pb2
+
+Result = TypeVar("Result")
+
+TIME_LIMIT_S = 600.0
+_LATENCIES_S = ((0.0001, 0.002), (0.0005, 0.01), (0.001, 0.04))
+_LANDING_S = 0.2
+"""Long enough for a request that was delayed until the end of the faults to be applied."""
+
+
+class World:
+    """A cluster, the workers that use it, and virtual time."""
+
+    def __init__(self, loop: NetworkLoop, injector: Injector, seed: int) -> None:
+        self.random = Random(f"{seed}/test")
+        """An RNG for the test's own choices."""
+        self.loop = loop
+        self.injector = injector
+        self._seed = seed
+        self._clients = itertools.count()
+
+    @property
+    def now(self) -> float:
+        """The virtual seconds since the run began, as in the timeline."""
+        return self.loop.time() - START
+
+    def log(self, text: str) -> None:
+        """Add a line to the timeline."""
+        self.injector.log(self.loop.current_process.name, text)
+
+    # --- clients
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        """The members' client addresses, for code that creates its own `AsyncClient`."""
+        return self.injector.cluster.endpoints
+
+    def client(self, **options: Any) -> AsyncClient:
+        """Return a client of all members; `options` are those of `AsyncClient`.
+
+        Successive clients prefer different members. A client need not be closed. Each worker that
+        uses it gets connections of its own, as after a fork.
+        """
+        first = next(self._clients) % len(self.endpoints)
+        endpoints = self.endpoints[first:] + self.endpoints[:first]
+        return _ForkingClient(self.loop, **{"endpoints": endpoints, **options})
+
+    # --- workers
+
+    def start(self, job: Job[Result], *, name: str | None = None) -> Worker[Result]:
+        """Start a worker in the background. An exception in it fails the test.
+
+        Args:
+            job: a coroutine, or an async function without arguments. After `Fault.KILL_WORKER`, a
+                function is called again.
+            name: its name in the timeline; by default w1, w2, ...
+        """
+        if not (inspect.iscoroutine(job) or callable(job)):
+            raise TypeError(f"a job is a coroutine or an async function, not {type(job).__name__}")
+        number = len(self.injector.workers) + 1
+        worker = Worker(
+            self.loop,
+            job,
+            name=name or f"w{number}",
+            rng=Random(f"{self._seed}/{number}"),
+            log=self.injector.log,
+        )
+        self.injector.workers.append(worker)
+        return worker
+
+    async def run(self, *jobs: Job[Result]) -> list[Result | None]:
+        """Start a worker for each job, wait for all of them, and `heal`.
+
+        Returns:
+            The jobs' results; None for a coroutine that was killed.
+        """
+        workers = [self.start(job) for job in jobs]
+        results = [await worker for worker in workers]
+        await self.heal()
+        return results
+
+    # --- faults
+
+    async def heal(self) -> None:
+        """End all faults, and wait until the cluster has recovered.
+
+        Workers that are still running trigger no more faults; workers started later do.
+        """
+        self.injector.heal()
+        await self.injector.cluster.settle()
+        await asyncio.sleep(_LANDING_S)
+
+    def inject(
+        self,
+        fault: Fault,
+        *,
+        duration: float = 0.0,
+        worker: Worker[Any] | None = None,
+        member: int | None = None,
+    ) -> None:
+        """Begin a fault now, in addition to the planned ones.
+
+        Args:
+            fault: one of `Fault.WORKERS` or `Fault.CLUSTER`.
+            duration: the virtual seconds until it ends.
+            worker: the worker that one of `Fault.WORKERS` hits.
+            member: the member that one of `Fault.MEMBERS` hits, from 1; by default the leader.
+        """
+        machines = self.injector.cluster.machines
+        if len(fault) != 1 or fault in Fault.REQUESTS:
+            raise ValueError(f"inject one of Fault.WORKERS or Fault.CLUSTER, not {fault}")
+        if fault in Fault.WORKERS and worker is None:
+            raise ValueError(f"{fault} needs worker=, a result of world.start()")
+        if member is not None and not 1 <= member <= len(machines):
+            raise ValueError(f"member is a number from 1 to {len(machines)}, not {member}")
+        self.injector.begin(fault, duration, worker, machines[member - 1] if member else None)
+
+    # --- the ground truth
+
+    @property
+    def revision(self) -> int:
+        """The latest revision that any member has applied."""
+        return self.injector.cluster.oracle.last_revision
+
+    def history(self, prefix: Text = "") -> Iterator[Event]:
+        """Yield every change of the keys under `prefix` in order, compacted or not."""
+        start = encoded(prefix)
+        for revision in list(self.injector.cluster.oracle.history.values()):
+            for event in revision.events:
+                if event.key.startswith(start):
+                    kv = decoding.key_value(kv_pb2.KeyValue.FromString(event.key_value))
+                    before = event.previous and kv_pb2.KeyValue.FromString(event.previous)
+                    yield Event(event.is_delete, kv, decoding.key_value(before) if before else None)
+
+    def contents(self, prefix: Text = "", *, revision: int | None = None) -> dict[bytes, bytes]:
+        """Return the keys under `prefix` with their values, now or at `revision`."""
+        values: dict[bytes, bytes] = {}
+        for event in self.history(prefix):
+            if revision is not None and event.kv.mod_revision > revision:
+                break
+            if event.is_delete:
+                del values[event.kv.key]
+            else:
+                values[event.kv.key] = event.kv.value
+        return dict(sorted(values.items()))
+
+
+class _ForkingClient(AsyncClient):
+    """A client with one set of connections per process, so that a fault hits one worker only."""
+
+    def __init__(self, loop: NetworkLoop, **options: Any) -> None:
+        self._loop = loop
+        self._options = options
+        self._connections: dict[Process, AsyncConnection] = {}
+        super().__init__(**options)
+
+    @property
+    def _connection(self) -> AsyncConnection:
+        process = self._loop.current_process
+        if process not in self._connections:
+            self._connections[process] = AsyncClient(**self._options)._connection  # noqa: SLF001
+        return self._connections[process]
+
+    @_connection.setter
+    def _connection(self, connection: AsyncConnection) -> None:
+        self._connections[self._loop.current_process] = connection
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """What happened in one run of a test."""
+
+    plan: Plan
+    """The seed, and those of the planned faults that occurred."""
+    error: BaseException | None
+    """Why the test failed; None if it passed."""
+    timeline: list[timeline.Entry]
+    virtual_s: float
+    triggers: list[Trigger]
+    lease_ttls_s: set[int]
+
+    @property
+    def digest(self) -> str:
+        """A hash of the timeline. A replay has the same one."""
+        return timeline.digest(self.timeline)
+
+
+def simulate(
+    test: Callable[[World], Awaitable[object]],
+    plan: Plan | str | int = 0,
+    *,
+    members: int = 3,
+    time_limit: float = TIME_LIMIT_S,
+    detect_real_clocks: bool = False,
+) -> Run:
+    """Run `test` once in a new world, and return what happened. A failure is in `Run.error`.
+
+    Args:
+        test: an async function that takes the world.
+        plan: a plan, its text, or a seed for a run without faults.
+        members: the size of the cluster.
+        time_limit: the virtual seconds after which the test fails.
+        detect_real_clocks: report calls such as `datetime.now()`, which makes the run slower.
+    """
+    if members < 1:
+        raise ValueError(f"a cluster has at least one member, not {members}")
+    if asyncio.events._get_running_loop() is not None:  # noqa: SLF001  # exported for other loops
+        raise RuntimeError("a simulation has its own event loop: start it from a plain function")
+    plan = plan if isinstance(plan, Plan) else Plan.parse(str(plan))
+    errors: list[BaseException] = []
+    sim = Simulator(plan.seed)
+    latency_s = _LATENCIES_S[plan.seed % len(_LATENCIES_S)]
+    loop = NetworkLoop(sim, errors.append, latency_s)  # type: ignore[abstract]  # see `_refusal`
+    if detect_real_clocks:
+        loop.profiler = clock_detector(errors.append)
+    main = Process("test", Random(f"{plan.seed}/0"), is_user_code=True)
+    injector = Injector(loop, members, plan)
+
+    async def run_test() -> None:
+        await injector.cluster.settle()
+        await test(World(loop, injector, plan.seed))
+        for process in processes():
+            raise_unretrieved(process)
+
+    def processes() -> list[Process]:
+        return [main, *(worker.process for worker in injector.workers)]
+
+    with isolated(loop, plan.seed):
+        task = loop.create_task(run_test(), name="test", context=main.context.copy())
+        sim.after(time_limit, lambda: errors.append(_time_limit_exceeded(time_limit, processes())))
+        try:
+            loop.run_until(lambda: bool(errors) or task.done())
+            if not errors:
+                task.result()
+        except (KeyboardInterrupt, SystemExit):
+            raise
+        except BaseException as error:  # the result of the run; pytest.fail raises no Exception
+            errors.append(error)
+        finally:
+            run = _result(plan, errors, injector, sim.now - START)
+            _tear_down(loop, injector, [*processes(), loop.kernel])
+    return run
+
+
+def _result(plan: Plan, errors: list[BaseException], injector: Injector, virtual_s: float) -> Run:
+    fired: list[PlannedFault] = [fault for fault in plan.faults if fault in injector.fired]
+    entries, injector.timeline = injector.timeline, []
+    return Run(
+        Plan(plan.seed, tuple(fired)),
+        errors[0] if errors else None,
+        entries,
+        virtual_s,
+        list(injector.triggers),
+        injector.lease_ttls_s,
+    )
+
+
+def _tear_down(loop: NetworkLoop, injector: Injector, processes: list[Process]) -> None:
+    """Unwind all tasks now, so that no `finally` block runs during a later test."""
+    loop.sim.clear()
+    loop.profiler = None
+    for worker in injector.workers:
+        worker.stop()
+    for process in processes:
+        loop.kill(process)
+    loop.run_until(lambda: not any(process.tasks for process in processes))
+    loop.close()
+
+
+def _time_limit_exceeded(limit_s: float, processes: list[Process]) -> TimeLimitExceeded:
+    lines = [
+        f"  {process.name} waits at {_where(process.tasks[0].get_coro())}"
+        for process in processes
+        if process.tasks
+    ]
+    return TimeLimitExceeded(
+        f"the test did not finish in {limit_s:g} virtual seconds. It is stuck, or needs a greater"
+        " time_limit.\n" + "\n".join(lines)
+    )
+
+
+def _where(coroutine: Any) -> str:
+    """Return the innermost line at which a coroutine waits, outside of asyncio and this package."""
+    where = "its start"
+    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
+        if not frame.f_globals.get("__name__", "").startswith(("asyncio.", "kvstore.")):
+            where = f"{frame.f_code.co_filename}:{frame.f_lineno}, in {frame.f_code.co_name}"
+        coroutine = coroutine.cr_await
+    return where
