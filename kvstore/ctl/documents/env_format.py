@@ -34,10 +34,12 @@ _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_]")
 _SINGLE_QUOTES_DIFFER: Final = re.compile(r"'|\\\\|\\\Z")
 _SHELL_EXPANDS: Final = re.compile(r"[$`]")
 _SHELL_LINE: Final = re.compile(
-    r"""[ \t]*+(?:(?:export[ \t]+)?(?P<name>[A-Za-z_][A-Za-z0-9_]*+)=
-    (?P<word>(?:'[^']*+'|"(?:\\.|[^"\\])*+"|\\.|[^\s'"\\])*+)[ \t]*+)?(?:\#[^\n]*+)?(?:\n|\Z)""",
+    r"""[ \t]*(?:(?:export[ \t]+)?(?P<name>[A-Za-z_][A-Za-z0-9_]*)=
+    (?P<word>(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])*)[ \t]*)?(?:\#[^\n]*)?(?:\n|\Z)""",
     re.ASCII | re.DOTALL | re.VERBOSE,
 )
+_SHELL_QUOTED: Final = re.compile(r"""'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)""", re.DOTALL)
+_SHELL_ESCAPE: Final = re.compile(r'\\(["\\])')
 _MANGLED_PATH: Final = re.compile(r"[A-Za-z]:(?:\\.*)?[\a\b\f\n\r\t\v]")
 _REFERENCE: Final = re.compile(r"\$\{[A-Za-z_]\w*(?::-[^{}]*)?\}")
 
@@ -218,9 +220,15 @@ def _shell_entries(text: str) -> Iterator[Entry]:
         if found is None:
             raise InvalidDocument(line, "expected NAME=VALUE, quoted as for the shell")
         if found["name"]:
-            value = "".join(shlex.split(found["word"]))
+            value = _SHELL_QUOTED.sub(_unquoted, found["word"])
             yield Entry(found["name"], _field(value, found[0].partition("=")[2], line), line)
         position, line = found.end(), line + found[0].count("\n")
+
+
+def _unquoted(part: re.Match[str]) -> str:
+    """Remove the quotes as `shlex` would, which takes quadratic time on a long value."""
+    single, double, escaped = part.groups("")
+    return single or escaped or _SHELL_ESCAPE.sub(r"\1", double)
 
 
 def _field(value: str, source: str, line: int) -> Field:

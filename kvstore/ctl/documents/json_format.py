@@ -27,7 +27,7 @@ from kvstore.ctl.documents.entries import (
 
 _BINARY: Final = '"base64\\u003a'
 _TEXT: Final = '"\\u0062ase64:'
-_STRING: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"')
+_STRING: Final = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False)
 
 

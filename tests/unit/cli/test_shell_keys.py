@@ -1,10 +1,15 @@
 """How the keys of kvstorectl's commands relate to the shell's current folder."""
 
 import shlex
+from pathlib import Path
 
+import jwt
 import pytest
 
+from kvstore.cli.shell import _user_of
 from kvstore.cli.shell_keys import CommandLine, in_folder
+from kvstore.ctl.settings import settings_from
+from tests.support.tls_files import TlsFiles
 
 
 @pytest.mark.parametrize(
@@ -56,3 +61,14 @@ def test_a_command_without_a_prefix_says_that_it_ignores_the_folder(line: str) -
 
 def test_at_the_root_a_command_line_is_left_alone() -> None:
     assert in_folder(b"", ["put", "./size", "3"]) == CommandLine(["put", "./size", "3"])
+
+
+def test_the_user_is_known_from_a_certificate_or_a_jwt(tmp_path: Path) -> None:
+    files = TlsFiles(tmp_path)
+    certificate, key = files.pair("wrong-name")
+    flags = {"endpoints": "db:2379", "cert": certificate, "key": key}
+    token = jwt.encode({"username": "anna"}, "k" * 32)
+    assert _user_of(settings_from(flags, {})) == "somebody"
+    assert _user_of(settings_from(flags | {"user": "bob:pw"}, {})) == "bob"
+    assert _user_of(settings_from(flags | {"auth-jwt-token": token}, {})) == "anna"
+    assert _user_of(settings_from(flags | {"auth-jwt-token": "opaque.7"}, {})) == ""

@@ -22,6 +22,7 @@ def values(text: str, format_: str, **options: Any) -> dict[str, str]:
         ("A=base64:AAEC", "env", {"A": "base64:AAEC"}),
         (f"APP_KEY={APP_KEY}\n", "env", {"APP_KEY": APP_KEY}),
         ("DIR=C:\\Users\\ann\nRE=^\\d+$", "env", {"DIR": "C:\\Users\\ann", "RE": "^\\d+$"}),
+        ("A=\\\\'", "env", {"A": "\\\\'"}),
         ('J={"a":"b"}', "env", {"J": '{"a":"b"}'}),
         ("A=it's\nB=it's", "env", {"A": "it's", "B": "it's"}),
         ('A="x\\ny"', "env", {"A": "x\ny"}),
