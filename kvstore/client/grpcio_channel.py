@@ -1,15 +1,16 @@
 """The blocking transport over grpcio.
 
-grpcio's streams cannot be read with a timeout, so each has a thread that receives for it. Every
-thread that waits in grpcio polls, and a few hundred of them starve the process. So only a limited
-number of calls use grpcio at a time, and the rest go over a `SocketChannel`.
+One cannot wait in grpcio for less than a call's deadline, so a worker thread receives for the call.
+Every thread that waits in grpcio polls, and a few hundred of them starve the process. So only a
+limited number of calls use grpcio at a time, and the rest go over a `SocketChannel`.
 """
 
+import contextlib
 import ctypes
 import math
 import queue
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
@@ -25,6 +26,7 @@ from kvstore.client.sync_runtime import monotonic
 
 _CALLS_MAX = 32
 _CLOSING_S_MAX = 2.0
+_IDLE_S_MAX = 1.0
 _TIMEOUT_S_MAX = 1e9
 """grpcio treats a much larger timeout as expired."""
 _UNREAD_MESSAGES_MAX = 16
@@ -114,7 +116,7 @@ class _Stream(Stream):
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._room: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._is_started = False
-        self._rpc: grpc.RpcContext | grpc.Future[bytes] | None = None
+        self._rpc: grpc.RpcContext | None = None
 
     @property
     def silent_s(self) -> float:
@@ -154,30 +156,26 @@ class _Stream(Stream):
         self._is_started = True
         if self.call.end is not None:
             return
-        channel: Any = self._channel  # its stubs have no types for calls of raw bytes
         left_s = math.inf if self._deadline is None else max(self._deadline - monotonic(), 0.001)
         timeout_s = None if left_s > _TIMEOUT_S_MAX else left_s
-        options: dict[str, Any] = {"timeout": timeout_s, "metadata": self._metadata}
-        try:
-            if not self.call.is_unary:
-                requests = iter(self._requests.get, None)
-                self._rpc = responses = channel.stream_stream(self.path)(requests, **options)
-                receive = partial(self._receive, responses)
-                threading.Thread(target=receive, name="kvstore-stream", daemon=True).start()
-            elif wait_s is None or wait_s >= left_s - _SAME_DEADLINE_S:
-                # The caller waits to the end, which saves the thread that a future needs.
-                reply = channel.unary_unary(self.path)(self._requests.get(), **options)
-                self._receive(iter([reply]))
-            else:
-                method = channel.unary_unary(self.path)
-                self._rpc = future = method.future(self._requests.get(), **options)
-                future.add_done_callback(lambda done: self._receive(_result_of(done)))
-        except grpc.RpcError as failure:
-            self._end(_status_of(failure))
-        except ValueError as failure:  # the channel is closed, or the metadata is invalid
-            self._end(Status(Code.CANCELLED, str(failure)))
-        if self.call.end is not None and self._rpc is not None:
-            self._rpc.cancel()  # `abort` came too early to do it
+        receive = partial(self._receive, self._responses(timeout_s))
+        if self.call.is_unary and (wait_s is None or wait_s >= left_s - _SAME_DEADLINE_S):
+            receive()  # the caller has nothing else to do until the deadline
+        else:
+            _in_worker(receive)
+
+    def _responses(self, timeout_s: float | None) -> Iterator[bytes]:
+        channel: Any = self._channel  # its stubs have no types for calls of raw bytes
+        options = {"timeout": timeout_s, "metadata": self._metadata}
+        if self.call.is_unary:
+            # This cannot be canceled. A future can, but grpcio would start a thread for each.
+            yield channel.unary_unary(self.path)(self._requests.get(), **options)
+            return
+        rpc = channel.stream_stream(self.path)(iter(self._requests.get, None), **options)
+        self._rpc = rpc
+        if self.call.end is not None:
+            rpc.cancel()  # `abort` came too early to do it
+        yield from rpc
 
     def _receive(self, responses: Iterator[bytes]) -> None:
         call = self.call
@@ -191,6 +189,8 @@ class _Stream(Stream):
                     self._room.get()
         except grpc.RpcError as failure:
             self._end(_status_of(failure))
+        except ValueError as failure:  # the channel is closed, or the metadata is invalid
+            self._end(Status(Code.CANCELLED, str(failure)))
         else:
             self._end(Status(Code.OK, ""))
 
@@ -202,9 +202,30 @@ class _Stream(Stream):
         notify(self._changes)
 
 
-def _result_of(future: "grpc.Future[bytes]") -> Iterator[bytes]:
-    if not future.cancelled():
-        yield future.result()
+_Inbox = queue.SimpleQueue[Callable[[], None]]
+_idle_workers: list[_Inbox] = []
+
+
+def _in_worker(job: Callable[[], None]) -> None:
+    """Run `job` in an idle thread, or a new one. A ThreadPoolExecutor would delay the exit."""
+    try:
+        inbox = _idle_workers.pop()
+    except IndexError:
+        inbox = _Inbox()
+        threading.Thread(target=_work, args=[inbox], name="kvstore-grpcio", daemon=True).start()
+    inbox.put(job)
+
+
+def _work(inbox: _Inbox) -> None:
+    while True:
+        try:
+            inbox.get(timeout=_IDLE_S_MAX)()
+        except queue.Empty:
+            with contextlib.suppress(ValueError):  # a job is on its way
+                _idle_workers.remove(inbox)
+                return
+        else:
+            _idle_workers.append(inbox)
 
 
 def _status_of(failure: grpc.RpcError) -> Status:
