@@ -4,6 +4,7 @@
 """
 
 import os
+import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -31,6 +32,8 @@ CONCURRENCY = 5
 DISK_MIB = 1024
 VALUE = bytes(range(256)) * 1024
 """256 KiB."""
+WAITS_FOR_SPACE = re.compile("make space on the disk|the member starts once there is space")
+"""XFS may also have no space for a new inode, and then the start is delayed at an earlier step."""
 FULL = "etcdserver: mvcc: database space exceeded"
 PAST_A_CHECKPOINT_S = 7.0
 
@@ -133,7 +136,7 @@ def test_a_disk_that_others_fill_refuses_writes_and_nothing_else(
                 member.kill()
                 if is_shared:  # even overwriting the first page then needs a new block
                     member.start()
-                    member.wait_for_log("make space on the disk")
+                    wait_until(lambda: WAITS_FOR_SPACE.search(member.log()), 90, "no log of it")
                     time.sleep(PAST_A_CHECKPOINT_S)
                     assert member.is_running, member.log()[-3000:]
                     break
