@@ -27,7 +27,7 @@ def create_store(
     """Return a `torch.distributed.Store`. Stores with the same name and prefix share their keys.
 
     Keep a reference to it while it is in use: PyTorch's wrappers do not. The keys expire `ttl`
-    seconds after the last of these stores has been garbage collected.
+    seconds after the last of these stores has been garbage collected, or its client closed.
     """
     from kvstore.torchrun import adapters  # noqa: PLC0415
 

@@ -16,6 +16,7 @@ from urllib.parse import quote
 from kvstore.base.errors import Compacted, KvstoreError, LeaseExists, LeaseNotFound
 from kvstore.client import Client, Get, KeyValue, ModRevision, Put, RangeResult, calls
 from kvstore.client import prefix as with_prefix
+from kvstore.client.errors import ClientClosed
 from kvstore.client.keys import Text, encoded
 from kvstore.client.recipes.sync_transaction import Transaction
 from kvstore.client.sync_runtime import Background
@@ -59,7 +60,7 @@ class Job:
     # --- the lease
 
     def join(self, *, after_leaving: Callable[[], None] | None = None) -> None:
-        """Keep the job's keys alive until `leave`. Writes fail while no node does."""
+        """Keep the job's keys alive until `leave`, or until the client is closed."""
         grant = calls.idempotent(calls.grant(self._ttl_s, lease_id=self.lease_id))
         ttl_s = 0
         while not ttl_s:  # an existing lease may expire between the two requests
@@ -81,6 +82,8 @@ class Job:
             try:
                 if not self._client.within(interval_s).keep_alive_once(self.lease_id):
                     raise LeaseNotFound
+            except ClientClosed:
+                break
             except KvstoreError as error:
                 logger.warning("cannot renew the keys under %s: %s", self.prefix, error)
         if after_leaving is not None:

@@ -17,6 +17,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
 import kvstore.wire.pb.reflection_v1alpha_pb2  # noqa: F401  # the same names, in the same process
 from kvstore.testing import Cluster
 from tests.support.any_rpc import METHODS
+from tests.support.cluster_process import KVSTORED, ClusterProcess
 
 pytestmark = pytest.mark.slow
 
@@ -117,3 +118,14 @@ def test_it_needs_no_quorum_and_does_not_delay_a_shutdown() -> None:
     finally:
         requests.put(None)
         cluster.close()
+
+
+def test_a_learner_serves_it() -> None:
+    with ClusterProcess(KVSTORED) as cluster:
+        learner = cluster.newcomer("learner")
+        with grpc.insecure_channel(cluster.endpoints[0]) as channel:
+            urls = [f"http://127.0.0.1:{learner.peer_port}"]
+            call(channel, "etcdserverpb.Cluster/MemberAdd", peerURLs=urls, isLearner=True)
+        cluster.join(learner)
+        with grpc.insecure_channel(learner.endpoint) as channel:
+            assert call(channel, "etcdserverpb.Maintenance/Status").isLearner

@@ -20,9 +20,14 @@ Join = Callable[..., Job]
 
 
 @pytest.fixture(scope="module", params=["kvstore", pytest.param("etcd", marks=pytest.mark.etcd)])
-def client(request: pytest.FixtureRequest) -> Iterator[Client]:
-    program = etcd() if request.param == "etcd" else KVSTORED
-    with Cluster(1, program=program) as cluster, cluster.client() as connected:
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    with Cluster(1, program=etcd() if request.param == "etcd" else KVSTORED) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def client(cluster: Cluster) -> Iterator[Client]:
+    with cluster.client() as connected:
         yield connected.within(60)
 
 
@@ -164,3 +169,14 @@ def test_the_keys_outlive_their_writer_and_expire_after_the_last_node(
     with pytest.raises(LeaseNotFound):
         writer.set([("k", "v")])
     assert join().add("n", 1) == 1
+
+
+def test_closing_the_client_ends_the_renewals(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    renew = Client.keep_alive_once
+    monkeypatch.setattr(Client, "keep_alive_once", lambda *given: min(renew(*given), 1))
+    has_left = threading.Event()
+    with cluster.client() as client:
+        Job(client, "closed", prefix="/", ttl_s=300).join(after_leaving=has_left.set)
+    assert has_left.wait(60)
