@@ -194,10 +194,12 @@ async def _connected(*address: Any, **options: Any) -> AsyncIterator[_Streams]:
 def _socket_inode(port: int) -> str | None:
     """Return the inode of the established socket with the local `port` on loopback."""
     local = f"0100007F:{port:04X}"
-    for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
-        columns = line.split()
-        if columns[1] == local and columns[9] != "0":
-            return columns[9]
+    # grpcio connects to an IPv4 address through an IPv6 socket.
+    for table in filter(Path.exists, (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))):
+        for line in table.read_text().splitlines()[1:]:
+            columns = line.split()
+            if columns[1].endswith(local) and columns[9] != "0":
+                return columns[9]
     return None
 
 

@@ -128,7 +128,7 @@ class RecipeLoad:
             self._processes.append(process)
         first_workers = {plan.worker_name(number, Action.CHANGE) for number in _PROCESSES}
         wait_until(
-            lambda: first_workers <= {operation.client for operation in self._operations},
+            lambda: first_workers <= {one.client for one in self._operations if not one.error},
             timeout_s=HEAL_S,
             what="the workers to start",
         )
