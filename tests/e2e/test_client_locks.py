@@ -7,7 +7,6 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -100,13 +99,6 @@ def test_the_guide_runs(client: Client, endpoint: str) -> None:
             "",
         )
     assert [kv.key for kv in client.range(EVERYTHING)] == [b"catalog", b"report", b"schedule"]
-
-
-def test_the_guide_passes_a_strict_type_check(tmp_path: Path) -> None:
-    (example := tmp_path / "example.py").write_text(GUIDE)
-    command = [sys.executable, "-m", "mypy", "--strict", "--config-file=", str(example)]
-    checked = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
 @on_both

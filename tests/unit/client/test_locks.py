@@ -381,12 +381,12 @@ async def test_readers_share_and_do_not_overtake_a_writer(
     shared = client.read_write_lock("q")
     locks = [shared.read(), shared.read(), shared.write(), shared.read(), shared.read()]
     locks.append(client.lock("q"))
-    for lock in locks:
-        await started(lock.acquire())
+    waits = [await started(lock.acquire()) for lock in locks]
     for released, holders in [(1, [0, 1]), (0, [0]), (2, [2]), (3, [3, 4]), (4, [4]), (5, [5])]:
         assert [at for at, lock in enumerate(locks) if lock.is_held] == holders
         await locks[released].release()
         await asyncio.sleep(SOON_S)
+    await asyncio.gather(*waits)
 
 
 @simulated
@@ -407,8 +407,7 @@ async def test_any_released_permit_goes_to_the_first_waiter(
     store: VirtualStore, client: AsyncClient
 ) -> None:
     permits = [client.semaphore("q", 3) for _ in range(6)]
-    for permit in permits:
-        await started(permit.acquire())
+    waits = [await started(permit.acquire()) for permit in permits]
     for other in (2, 4):
         with pytest.raises(RecipeConflict, match="semaphore:3:held"):
             await client.semaphore("q", other).acquire()
@@ -416,6 +415,7 @@ async def test_any_released_permit_goes_to_the_first_waiter(
         assert [at for at, permit in enumerate(permits) if permit.is_held] == holders
         await asyncio.gather(*(permits[at].release() for at in released))
         await asyncio.sleep(SOON_S)
+    await asyncio.gather(*waits)
     async with client.semaphore("q", 10**30, timeout=0):
         pass
 
