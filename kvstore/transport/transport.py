@@ -116,12 +116,14 @@ class PeerTransport:
                 await listen(address, sockets_at, self._tls, self._accepted, servers)
             async with asyncio.TaskGroup() as tasks:
                 self._tasks = tasks
-                tasks.create_task(self._tick())
-                self.set_peers(self._addresses)
-                if ready is not None:
-                    ready.set()
+                try:
+                    self.set_peers(self._addresses)
+                    if ready is not None:
+                        ready.set()
+                    await self._tick()
+                finally:
+                    self._tasks = None  # peers can still connect while the group shuts down
         finally:
-            self._tasks = None
             for server in servers:
                 server.close()
             for link in self._links.values():

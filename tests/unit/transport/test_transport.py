@@ -435,3 +435,16 @@ async def test_an_outage_is_logged_once_and_its_end_once(caplog: pytest.LogCaptu
         ("WARNING", "lost connection to peer", two.url),
         ("INFO", "connected to peer", two.url),
     ]
+
+
+async def test_a_transport_that_is_shutting_down_starts_no_dial() -> None:
+    one, two = pair()
+    ready = asyncio.Event()
+    task = asyncio.ensure_future(one.transport.run([one.url], listening_sockets, ready=ready))
+    await ready.wait()
+    task.cancel()
+    while not task.done():
+        await asyncio.sleep(0)
+        one.transport._dial_now(TWO)  # as when `two` connects at this moment
+    assert task.cancelled()
+    assert two.inbox.seen.empty()
