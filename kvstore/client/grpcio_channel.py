@@ -17,11 +17,11 @@ from typing import Any
 import grpc
 
 from kvstore.base.errors import Code
+from kvstore.client.channel_interface import Channel, Stream, notify
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import CANCELED, CLOSED, FORKED
 from kvstore.client.http2_calls import Responses, Status
 from kvstore.client.socket_channel import SocketChannel
-from kvstore.client.sync_channel import Channel, Stream, notify
 from kvstore.client.sync_runtime import monotonic
 
 _CALLS_MAX = 32

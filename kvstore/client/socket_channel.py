@@ -15,11 +15,11 @@ from collections.abc import Callable
 from functools import partial
 
 from kvstore.base.errors import Code, ProtocolError
+from kvstore.client.channel_interface import Channel, Stream, notify
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import CANCELED, CLOSED, FORKED, connect_failure
 from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls, request_fields
 from kvstore.client.liveness import Keepalive
-from kvstore.client.sync_channel import Channel, Stream, notify
 from kvstore.client.sync_runtime import Signal, bounded, monotonic
 from kvstore.wire.http2.header_encoder import Fields
 

@@ -1,4 +1,4 @@
-"""The interface of the blocking client's two transports, and the choice between them.
+"""Chooses between the blocking client's two transports.
 
 `grpcio_channel` is the default. `socket_channel` serves where grpcio cannot: in a forked child,
 for TLS without verification, for very many calls at once, and in commands that end sooner than
@@ -6,100 +6,12 @@ grpcio is imported.
 """
 
 import os
-import queue
 import sys
-from abc import ABC, abstractmethod
 
-from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
-from kvstore.client.errors import AttemptFailed
-from kvstore.client.http2_calls import Responses
-from kvstore.client.sync_runtime import bounded, monotonic
+from kvstore.client.channel_interface import Channel, Stream
+from kvstore.client.endpoints import Endpoint, Timing, Tls
 
-
-class Stream(ABC):
-    """A call in progress. One thread waits for it; any thread may send or cancel."""
-
-    def __init__(self, call: Responses, changes: "queue.SimpleQueue[None]") -> None:
-        self.call = call
-        self._changes = changes
-
-    @property
-    @abstractmethod
-    def silent_s(self) -> float:
-        """The time since the server is known to have sent anything on this call's connection."""
-
-    @abstractmethod
-    def send(self, message: bytes, *, is_last: bool = False) -> None:
-        """Send a message, as soon as flow control allows. The first one starts the call."""
-
-    @abstractmethod
-    def cancel(self) -> None:
-        """Cancel the call if it is still in progress, and wake its reader."""
-
-    @abstractmethod
-    def _make_room(self) -> None:
-        """Let more messages arrive, now that one has been read."""
-
-    def read(self) -> bytes:
-        """Return the next message.
-
-        Raises:
-            AttemptFailed: the stream has ended. Code OK means that the server closed it normally.
-        """
-        self.wait(for_end=False)
-        if not self.call.messages:
-            assert self.call.end is not None, "waited for a message or the end"
-            raise AttemptFailed(*self.call.end)
-        message = self.call.messages.popleft()
-        self._make_room()
-        return message
-
-    def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
-        """Wait until the call ends or, unless `for_end`, has a message. False on a timeout."""
-        deadline = None if timeout_s is None else monotonic() + timeout_s
-        while self.call.end is None and (for_end or not self.call.messages):
-            try:
-                left_s = None if deadline is None else bounded(deadline - monotonic())
-                self._changes.get(timeout=left_s)
-            except queue.Empty:
-                return False
-        return True
-
-
-def notify(waiter: "queue.SimpleQueue[None]") -> None:
-    """Wake the thread that waits on a queue. Unlike an Event, this is safe in a signal handler."""
-    if waiter.empty():
-        waiter.put(None)
-
-
-class Channel(ABC):
-    """A channel to one endpoint. Connects on first use, and reconnects after a connection loss."""
-
-    @abstractmethod
-    def stream(
-        self, path: str, *, timeout_s: float | None = None, metadata: Metadata = ()
-    ) -> Stream:
-        """Prepare a call. `timeout_s` is sent to the server as `grpc-timeout`.
-
-        Raises:
-            AttemptFailed: the endpoint is unreachable. The call may also end with that status.
-        """
-
-    @abstractmethod
-    def stream_at_once(self, path: str, metadata: Metadata) -> Stream | None:
-        """Prepare a call without a timeout, unless that would have to wait for a connection."""
-
-    @abstractmethod
-    def fail_calls(self, path: str, text: str) -> None:
-        """Fail all calls of a streaming method with UNAVAILABLE."""
-
-    @abstractmethod
-    def close(self) -> None:
-        """Cancel all calls and close the connections."""
-
-    @abstractmethod
-    def abandon(self) -> None:
-        """In a forked child, give up the parent's connections without sending anything."""
+__all__ = ["Channel", "Stream", "open_channel"]
 
 
 class _Process:
@@ -120,6 +32,6 @@ def open_channel(endpoint: Endpoint, tls: Tls, timing: Timing, *, use_grpcio: bo
         from kvstore.client.grpcio_channel import GrpcioChannel  # noqa: PLC0415 - slow to load
 
         return GrpcioChannel(endpoint, tls, timing)
-    from kvstore.client.socket_channel import SocketChannel  # noqa: PLC0415 - it imports this module
+    from kvstore.client.socket_channel import SocketChannel  # noqa: PLC0415 - often not needed
 
     return SocketChannel(endpoint, tls, timing)
