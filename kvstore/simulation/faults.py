@@ -39,13 +39,21 @@ class Fault(Flag):
     """A member's syncs block."""
     POWER_CUT = auto()
     """All members lose power and their unsynced writes, and restart."""
+    STALL_WATCH = auto()
+    """The events of a worker's Kubernetes watch are held back, so its cache is stale."""
+    EXPIRE_WATCH = auto()
+    """Such a watch stalls, and then ends with 410 Gone instead of its events."""
+    KILL_API_SERVER = auto()
+    """The Kubernetes API server is killed, and restarted."""
 
     NONE = 0
     REQUESTS = LOSE_RESPONSE | LOSE_REQUEST | DELAY_REQUEST
     WORKERS = PAUSE_WORKER | DISCONNECT_WORKER | KILL_WORKER | EXPIRE_LEASE
     MEMBERS = KILL_MEMBER | PARTITION | PAUSE_MEMBER | SLOW_DISK
     CLUSTER = MEMBERS | POWER_CUT | COMPACT
-    ALL = REQUESTS | WORKERS | CLUSTER
+    WATCHES = STALL_WATCH | EXPIRE_WATCH
+    KUBERNETES = WATCHES | KILL_API_SERVER
+    ALL = REQUESTS | WORKERS | CLUSTER | KUBERNETES
 
 
 _NUMBER = r"\d+(?:\.\d+)?(?:e-?\d+)?"

@@ -1,7 +1,9 @@
 """Observes the workers' requests, and begins the planned faults that they trigger."""
 
+import asyncio
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -20,12 +22,17 @@ from kvstore.wire.pb import rpc_pb2
 
 _TIMED_OUT = (Code.UNAVAILABLE, "etcdserver: request timed out")
 _COMPACTION_INTERVAL_S = 0.5
+_POLL_S = 0.05
+_OUTAGES = Fault.MEMBERS | Fault.POWER_CUT | Fault.KILL_API_SERVER
 _READS = frozenset({"Range", "Watch", "LeaseTimeToLive", "LeaseLeases", "MemberList", "Status"})
 _FATES = {
     Fault.LOSE_RESPONSE: "the response is lost",
     Fault.LOSE_REQUEST: "the request is lost",
     Fault.DELAY_REQUEST: "the request is delayed",
 }
+
+Hit = Callable[[Worker[Any] | None, str], tuple[str, str, Undo]]
+"""Begins a fault, given its trigger's worker and subject. Returns the actor and text to log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +50,12 @@ class Injector:
     def __init__(self, loop: NetworkLoop, members: int, plan: Plan) -> None:
         self.timeline: list[Entry] = []
         self.workers: list[Worker[Any]] = []
+        self.services: list[Worker[Any]] = []
+        """Programs beside the members, such as an API server. Their requests trigger no faults."""
+        self.hits: dict[Fault, Hit] = {}
+        """The faults of `Fault.KUBERNETES`, once something that can suffer them is running."""
+        self.cleanup = ExitStack()
+        """Closed after the last task of the run has ended."""
         self.triggers: list[Trigger] = []
         """Every request at which a fault could have begun."""
         self.fired: list[PlannedFault] = []
@@ -55,6 +68,9 @@ class Injector:
         self._requests: Counter[int] = Counter()
         self._leases: dict[Worker[Any], dict[int, None]] = {}
         self._in_progress: dict[object, Undo] = {}
+        self._outages = 0
+        """The faults in progress that can fail anyone's request."""
+        self._shields = 0
         self._healed_workers = 0
         """The workers up to this number trigger no more faults."""
 
@@ -70,24 +86,56 @@ class Injector:
         while self._in_progress:
             self._end(next(iter(self._in_progress)))
 
+    @property
+    def kinds(self) -> Fault:
+        """The kinds of faults that can occur in this world."""
+        return Fault.ALL if self.hits else Fault.ALL & ~Fault.KUBERNETES
+
+    @property
+    def has_faults(self) -> bool:
+        """Whether a fault is in progress."""
+        return bool(self._in_progress)
+
+    @asynccontextmanager
+    async def shielded(self) -> AsyncIterator[None]:
+        """Wait until no server is down or cut off, and postpone such faults during the block."""
+        while self._outages:  # noqa: ASYNC110  # polling virtual time costs nothing
+            await asyncio.sleep(_POLL_S)
+        self._shields += 1
+        try:
+            yield
+        finally:
+            self._shields -= 1
+
     # --- triggers
 
     def request_arrived(
-        self, sender: Process, text: str, *, is_write: bool, member: Machine | None = None
+        self,
+        sender: Process,
+        text: str,
+        *,
+        is_write: bool,
+        member: Machine | None = None,
+        subject: str = "",
     ) -> tuple[Entry, PlannedFault | None]:
-        """Count a request. Return its entry, and the fault that the request itself suffers."""
+        """Count a request. Return its entry, and the fault that the request itself suffers.
+
+        `subject` is what the request is about, for the `hits` that it triggers.
+        """
         number = next(
             (n for n, worker in enumerate(self.workers, 1) if sender in worker.incarnations), 0
         )
         if number <= self._healed_workers:
-            return self.log(sender.name, text), None
+            entry = self.log(sender.name, text)
+            entry.is_background = any(sender is service.process for service in self.services)
+            return entry, None
         self._requests[number] += 1
         request = self._requests[number]
         self.triggers.append(Trigger(number, request, is_write))
         entry, fate = self.log(f"{sender.name}.{request}", text), None
         for fault in self._planned.get((number, request), ()):
             if fault.kind not in Fault.REQUESTS:
-                self._loop.sim.after(fault.delay_s, self._fire, fault, member)
+                self._loop.sim.after(fault.delay_s, self._fire, fault, member, subject)
             elif fate is None:
                 fate = fault
                 self.fired.append(fault)
@@ -95,16 +143,24 @@ class Injector:
                 self.log(entry.actor, _FATES[fault.kind] + late, is_fault=True)
         return entry, fate
 
-    def _fire(self, fault: PlannedFault, member: Machine | None) -> None:
-        if fault.worker > self._healed_workers:
+    def _fire(self, fault: PlannedFault, member: Machine | None, subject: str) -> None:
+        if self._shields and fault.kind in _OUTAGES:
+            self._loop.sim.after(_POLL_S, self._fire, fault, member, subject)
+        elif fault.worker > self._healed_workers and fault.kind in self.kinds:
             self.fired.append(fault)
             worker = self.workers[fault.worker - 1]
-            self.begin(fault.kind, fault.duration_s, worker, None if fault.hits_leader else member)
+            member = None if fault.hits_leader else member
+            self.begin(fault.kind, fault.duration_s, worker, member, subject)
 
     # --- faults
 
     def begin(
-        self, kind: Fault, duration_s: float, worker: Worker[Any] | None, member: Machine | None
+        self,
+        kind: Fault,
+        duration_s: float,
+        worker: Worker[Any] | None,
+        member: Machine | None,
+        subject: str = "",
     ) -> None:
         """Begin a fault of a worker or of the cluster. Without `member`, it hits the leader."""
         if kind in Fault.WORKERS:
@@ -115,12 +171,14 @@ class Injector:
             member = member or self.cluster.leader or self.cluster.machines[0]
             actor = f"m{member.id}"
             text, undo = self._hit_member(kind, member, duration_s)
+        elif kind in Fault.KUBERNETES:
+            actor, text, undo = self.hits[kind](worker, subject)
         elif kind is Fault.POWER_CUT:
             actor, text, undo = "cluster", "loses power", self.cluster.cut_power()
         else:
             actor, text, undo = "cluster", "compacts its history", self._compact_repeatedly()
         if undo is not None:
-            self.after(duration_s, undo)
+            self.after(duration_s, self._outage(undo) if kind in _OUTAGES else undo)
             text += f" for {duration_s:g} s" if duration_s else ""
         self.log(actor, text, is_fault=True)
 
@@ -129,6 +187,15 @@ class Injector:
         key = object()
         self._in_progress[key] = undo
         self._loop.sim.after(delay_s, self._end, key)
+
+    def _outage(self, undo: Undo) -> Undo:
+        self._outages += 1
+
+        def end() -> None:
+            self._outages -= 1
+            undo()
+
+        return end
 
     def _end(self, key: object) -> None:
         if (undo := self._in_progress.pop(key, None)) is not None:

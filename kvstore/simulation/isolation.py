@@ -1,8 +1,8 @@
 """Keeps the real world out of a simulation, so that a seed replays it.
 
 What can be simulated is: the clocks of the `time` module show virtual time, and `random`,
-`secrets`, `uuid` and `os.urandom` follow the seed. What cannot be is refused: sockets, threads,
-subprocesses, writes to files, `time.sleep` and `datetime.now`.
+`secrets`, `uuid` and `os.urandom` follow the seed. The host name is the worker's. What cannot be
+is refused: sockets, threads, subprocesses, writes to files, `time.sleep` and `datetime.now`.
 
 Other threads, such as those of the test runner, and modules that are being imported are exempt.
 """
@@ -13,6 +13,7 @@ import gc
 import logging
 import os
 import random
+import socket
 import sys
 import threading
 import time
@@ -25,6 +26,7 @@ from typing import Any
 from kvstore.base.clock import SystemClock
 from kvstore.client.sync_connection import Connection
 from kvstore.simulation.errors import NotSimulated
+from kvstore.simulation.fakes import aiohttp_client
 from kvstore.simulation.fakes.loop import VirtualLoop
 from kvstore.simulation.fakes.simulator import DriftingClock
 
@@ -102,6 +104,11 @@ def _urandom(size: int, real: Callable[[int], bytes] = os.urandom) -> bytes:
     return real(size) if run is None or _is_importing() else run.rng.randbytes(size)
 
 
+def _hostname(real: Callable[[], str] = socket.gethostname) -> str:
+    run = _current()
+    return real() if run is None or _is_importing() else run.loop.current_process.name
+
+
 def _seed(
     self: random.Random, a: Any = None, version: int = 2, real: Any = random.Random.seed
 ) -> None:
@@ -116,6 +123,7 @@ _REPLACEMENTS: dict[object, Callable[..., Any]] = {
     },
     time.sleep: _sleep,
     os.urandom: _urandom,
+    socket.gethostname: _hostname,
 }
 _searched: dict[str, list[tuple[object, str, object]]] = {}
 """For each module, its global names that refer to an original, as `from time import time` makes."""
@@ -219,6 +227,9 @@ def isolated(loop: VirtualLoop, seed: int) -> Iterator[None]:
             if isinstance(owner, type) or type(original) is BuiltinFunctionType:
                 undo.callback(setattr, owner, attribute, original)
                 setattr(owner, attribute, replacement)
+        for owner, attribute, replacement in aiohttp_client.patches():
+            undo.callback(setattr, owner, attribute, getattr(owner, attribute))
+            setattr(owner, attribute, replacement)
         undo.callback(random.setstate, random.getstate())
         random.seed(f"{seed}/random")
         # The collector would run finalizers at times that depend on earlier runs.

@@ -149,6 +149,7 @@ def plans(
         missing.add_note("@simulated needs Hypothesis: pip install 'kvstore-raft[test]'")
         raise
     seeds = st.integers(0, _SEED_MAX)
+    faults &= calm.kinds
     if not faults:
         return st.builds(Plan, seeds)
     # Long enough for each lease to expire, unless such faults alone would use up the time limit.

@@ -32,6 +32,10 @@ class Entry:
     result: bytes | str = ""
     """The encoded response, or the error."""
     is_fault: bool = False
+    is_background: bool = False
+    """Whether an excerpt leaves it out, as it does with an API server's requests to the store."""
+    checksum: int = 0
+    """Of the data that `text` and `result` only summarize, so that the digest covers it."""
 
     def __str__(self) -> str:
         """Return one line."""
@@ -53,6 +57,7 @@ def digest(entries: list[Entry]) -> str:
 
 def excerpt(entries: list[Entry]) -> str:
     """Return the lines around each fault, and the last ones."""
+    entries = [entry for entry in entries if not entry.is_background]
     shown = set(range(len(entries) - _TAIL, len(entries)))
     for index, entry in enumerate(entries):
         if entry.is_fault:

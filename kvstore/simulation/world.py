@@ -123,15 +123,17 @@ class World:
         """Begin a fault now, in addition to the planned ones.
 
         Args:
-            fault: one of `Fault.WORKERS` or `Fault.CLUSTER`.
+            fault: one of `Fault.WORKERS`, `Fault.CLUSTER` or `Fault.KUBERNETES`.
             duration: the virtual seconds until it ends.
-            worker: the worker that one of `Fault.WORKERS` hits.
+            worker: the worker that one of `Fault.WORKERS` or `Fault.WATCHES` hits.
             member: the member that one of `Fault.MEMBERS` hits, from 1; by default the leader.
         """
         machines = self.injector.cluster.machines
         if len(fault) != 1 or fault in Fault.REQUESTS:
             raise ValueError(f"inject one of Fault.WORKERS or Fault.CLUSTER, not {fault}")
-        if fault in Fault.WORKERS and worker is None:
+        if fault not in self.injector.kinds:
+            raise ValueError(f"{fault} needs an API server: see kvstore_kube.simulation")
+        if fault in Fault.WORKERS | Fault.WATCHES and worker is None:
             raise ValueError(f"{fault} needs worker=, a result of world.start()")
         if member is not None and not 1 <= member <= len(machines):
             raise ValueError(f"member is a number from 1 to {len(machines)}, not {member}")
@@ -200,6 +202,8 @@ class Run:
     virtual_s: float
     triggers: list[Trigger]
     lease_ttls_s: set[int]
+    kinds: Fault
+    """The kinds of faults that could have occurred."""
 
     @property
     def digest(self) -> str:
@@ -247,7 +251,7 @@ def simulate(
     def processes() -> list[Process]:
         return [main, *(worker.process for worker in injector.workers)]
 
-    with isolated(loop, plan.seed):
+    with isolated(loop, plan.seed), injector.cleanup:
         task = loop.create_task(run_test(), name="test", context=main.context.copy())
         sim.after(time_limit, lambda: errors.append(_time_limit_exceeded(time_limit, processes())))
         try:
@@ -274,6 +278,7 @@ def _result(plan: Plan, errors: list[BaseException], injector: Injector, virtual
         virtual_s,
         list(injector.triggers),
         injector.lease_ttls_s,
+        injector.kinds,
     )
 
 
@@ -281,7 +286,8 @@ def _tear_down(loop: NetworkLoop, injector: Injector, processes: list[Process]) 
     """Unwind all tasks now, so that no `finally` block runs during a later test."""
     loop.sim.clear()
     loop.profiler = None
-    for worker in injector.workers:
+    processes += [service.process for service in injector.services]
+    for worker in (*injector.workers, *injector.services):
         worker.stop()
     for process in processes:
         loop.kill(process)

@@ -8,7 +8,7 @@ import asyncio
 import errno
 import socket
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Any, NamedTuple
 
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
 from kvstore.simulation.fakes.simulator import Simulator
@@ -20,6 +20,13 @@ Acceptor = Callable[[Process], tuple[Callable[[], asyncio.BaseProtocol], Process
 
 _LOCAL_HOSTS = frozenset({None, "", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104
 _FIRST_EPHEMERAL_PORT = 49152
+
+
+class Destination(NamedTuple):
+    """Takes the place of the socket that a library connects before it calls `create_connection`."""
+
+    host: str
+    port: int
 
 
 class NetworkLoop(VirtualLoop):
@@ -34,7 +41,7 @@ class NetworkLoop(VirtualLoop):
         super().__init__(sim, failed)
         self.latency_s = latency_s
         self.acceptors: dict[Address, Acceptor] = {}
-        self._sockets: dict[Process, dict[_Socket, None]] = {}
+        self._sockets: dict[Process, dict[SimSocket, None]] = {}
 
     # --- faults
 
@@ -53,7 +60,13 @@ class NetworkLoop(VirtualLoop):
     async def create_connection(  # type: ignore[override]
         self, protocol_factory: Callable[[], Any], host: str = "", port: int = 0, **options: Any
     ) -> tuple[asyncio.Transport, Any]:
+        if isinstance(destination := options.get("sock"), Destination):
+            host, port = destination
         return await self._connect(protocol_factory, _address(host, port))
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:  # type: ignore[override]
+        """Resolve a name to itself: the names that servers listen on are the addresses here."""
+        return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
 
     async def create_unix_connection(  # type: ignore[override]
         self, protocol_factory: Callable[[], Any], path: str = "", **options: Any
@@ -77,7 +90,7 @@ class NetworkLoop(VirtualLoop):
         accept, server = accepted
         if process.is_disconnected or server.is_disconnected:
             raise OSError(errno.EHOSTUNREACH, "No route to host")
-        near, far = _Socket(self, process, address), _Socket(self, server, address)
+        near, far = SimSocket(self, process, address), SimSocket(self, server, address)
         near.peer, far.peer = far, near
         self.call_soon(far.open, accept, context=server.context.copy())
         near.open(factory)
@@ -100,7 +113,7 @@ class NetworkLoop(VirtualLoop):
     ) -> asyncio.AbstractServer:
         return _Server(self, str(path), protocol_factory)
 
-    def sockets_of(self, process: Process) -> dict["_Socket", None]:
+    def sockets_of(self, process: Process) -> dict["SimSocket", None]:
         """Return the open sockets of a process, as an ordered set."""
         return self._sockets.setdefault(process, {})
 
@@ -151,15 +164,17 @@ class _Server(asyncio.AbstractServer):
     abort_clients = close_clients
 
 
-class _Socket(asyncio.Transport):
+class SimSocket(asyncio.Transport):
     """One end of a connection."""
 
-    peer: "_Socket"
+    peer: "SimSocket"
 
     def __init__(self, loop: NetworkLoop, process: Process, address: Address) -> None:
         super().__init__({"peername": address, "sockname": address})
         self._loop = loop
         self.process = process
+        self.tap: Callable[[bytes], None] | None = None
+        """If set, it gets what is written, and passes to `send` what the peer is to receive."""
         self._context = process.context.copy()
         self._protocol: Any = None
         self._is_closed = False
@@ -179,8 +194,8 @@ class _Socket(asyncio.Transport):
     # --- sending
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if data:
-            self._send(bytes(data))
+        if data and not self._is_closed:
+            (self.tap or self.send)(bytes(data))
 
     def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
         self.write(b"".join(list_of_data))
@@ -189,7 +204,7 @@ class _Socket(asyncio.Transport):
         return True
 
     def write_eof(self) -> None:
-        self._send(b"")
+        self.send(b"")
 
     def close(self) -> None:
         self.lose(None)
@@ -206,7 +221,7 @@ class _Socket(asyncio.Transport):
         if self._protocol is not None:
             self._loop.call_soon(self._protocol.connection_lost, error, context=self._context)
 
-    def _send(self, data: bytes) -> None:
+    def send(self, data: bytes) -> None:
         if not self._is_closed:
             self._after_latency(self.peer.arrive, data)
 
