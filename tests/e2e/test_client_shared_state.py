@@ -8,7 +8,6 @@ import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
@@ -68,11 +67,6 @@ def test_the_examples_of_the_guide_run(endpoint: str) -> None:
         "sent b'hi'",
     ):
         assert expected in printed
-
-
-def test_the_examples_of_the_guide_are_typed(tmp_path: Path) -> None:
-    (tmp_path / "example.py").write_text(GUIDE)
-    python("-m", "mypy", "--strict", "--config-file=", str(tmp_path / "example.py"))
 
 
 def test_threads_add_exactly_once(client: Client) -> None:

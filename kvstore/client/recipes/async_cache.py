@@ -15,7 +15,7 @@ from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.keys import Text, encoded
 from kvstore.client.recipes.async_retries import TIMEOUT_S, TRANSIENT, AsyncRetries
 from kvstore.client.recipes.lock_errors import WaitTimeout
-from kvstore.client.recipes.mirror import CacheChange, Mirror, Records, Subscription
+from kvstore.client.recipes.mirror import CacheChange, Listing, Mirror, Subscription
 from kvstore.client.recipes.queueing import Deadline, checked_timeout, shown
 from kvstore.client.recipes.state_errors import CacheFailed
 
@@ -200,13 +200,13 @@ class AsyncCache(Mirror):
             await self._follower.stopping.wait(retries.next_pause_s())
 
     async def _list(self) -> None:
-        listing: Records = {}
+        listing = Listing(self._records)
         scan = self._client.scan(self._keys)
         async for kv in scan:
             if self._end is not None:
                 return
-            self._add_to_listing(listing, kv)
-        self._announce(self._replace(listing, scan.revision))
+            listing.add(kv)
+        self._announce(self._replace(listing.records, scan.revision))
 
     async def _watch_for_changes(self, retries: AsyncRetries) -> bool:
         """Apply changes until the watch has to be replaced. Return whether to list again."""

@@ -4,6 +4,7 @@ import os
 import struct
 import threading
 from abc import abstractmethod
+from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, Mapping, ValuesView
 from dataclasses import dataclass
@@ -114,6 +115,22 @@ class CacheSnapshot(PrefixMapping):
     def __len__(self) -> int:
         """Return the number of keys."""
         return len(self._records)
+
+
+class Listing:
+    """New contents that are being loaded. They share keys and unchanged records with the old."""
+
+    def __init__(self, old: Records) -> None:
+        self.records: Records = {}
+        self._old = old
+        self._old_keys = sorted(old)
+
+    def add(self, kv: KeyValue) -> None:
+        if is_marker(kv.key):
+            return
+        record, old = record_of(kv), self._old.get(kv.key)
+        key = kv.key if old is None else self._old_keys[bisect_left(self._old_keys, kv.key)]
+        self.records[key] = old if old == record else record
 
 
 class Subscription:
@@ -253,12 +270,6 @@ class Mirror(PrefixMapping):
             self._revision = max(self._revision, batch.revision)
             self._publish(lambda: steps)
         return (_change(*step) for step in steps)
-
-    def _add_to_listing(self, listing: Records, kv: KeyValue) -> None:
-        """Add a key to a listing, which shares the records that have not changed."""
-        if not is_marker(kv.key):
-            record, old = record_of(kv), self._records.get(kv.key)
-            listing[kv.key] = old if old == record else record
 
     def _replace(self, listing: Records, revision: int) -> Iterable[CacheChange]:
         """Switch to a complete listing atomically. Return the differences, computed on demand."""

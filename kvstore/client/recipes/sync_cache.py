@@ -12,7 +12,7 @@ from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.client import keys
 from kvstore.client.keys import Text, encoded
 from kvstore.client.recipes.lock_errors import WaitTimeout
-from kvstore.client.recipes.mirror import CacheChange, Mirror, Records, Subscription
+from kvstore.client.recipes.mirror import CacheChange, Listing, Mirror, Subscription
 from kvstore.client.recipes.queueing import Deadline, checked_timeout, shown
 from kvstore.client.recipes.state_errors import CacheFailed
 from kvstore.client.recipes.sync_retries import TIMEOUT_S, TRANSIENT, Retries
@@ -197,13 +197,13 @@ class Cache(Mirror):
             self._follower.stopping.wait(retries.next_pause_s())
 
     def _list(self) -> None:
-        listing: Records = {}
+        listing = Listing(self._records)
         scan = self._client.scan(self._keys)
         for kv in scan:
             if self._end is not None:
                 return
-            self._add_to_listing(listing, kv)
-        self._announce(self._replace(listing, scan.revision))
+            listing.add(kv)
+        self._announce(self._replace(listing.records, scan.revision))
 
     def _watch_for_changes(self, retries: Retries) -> bool:
         """Apply changes until the watch has to be replaced. Return whether to list again."""
