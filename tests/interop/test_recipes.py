@@ -5,7 +5,7 @@ import contextlib
 import itertools
 import os
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from kvstore.cli.umbrella import main
-from kvstore.client import AsyncClient, Client, prefix
+from kvstore.client import AsyncClient, Client, Transaction, prefix
 from kvstore.testing import KVSTORED, Cluster, etcd, wait_until
 from tests.interop.rivals import (
     GO_PROGRAM,
@@ -230,7 +230,7 @@ def test_transact_and_the_stm_of_go_lose_no_update(
     for key in keys:
         client.put(key, "0")
 
-    def transfer(tx: Callable) -> None:
+    def transfer(tx: Transaction) -> None:
         nonlocal attempts
         attempts += 1
         values = {key: int(tx.get(key)) for key in keys}

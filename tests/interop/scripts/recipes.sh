@@ -14,7 +14,7 @@ if ! command -v go >/dev/null; then
 fi
 go build -C tests/interop/peers/concurrency -buildvcs=false -o "$program" . ||
   { echo "missing: the Go module proxy"; exit 77; }
-KVSTORE_ETCD=$(tools/build_etcd.sh)
+KVSTORE_ETCD=$(tools/build_etcd.sh etcd etcdctl)
 export KVSTORE_ETCD KVSTORE_GO_CONCURRENCY=$program
 exec "${PYTHON:-$PWD/.venv/bin/python}" -m pytest -q -rsP -p no:cacheprovider "$@" \
   tests/interop/test_recipes.py
