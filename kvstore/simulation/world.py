@@ -146,11 +146,11 @@ class World:
         """The latest revision that any member has applied."""
         return self.injector.cluster.oracle.last_revision
 
-    def history(self, prefix: Text = "") -> Iterator[Event]:
-        """Yield every change of the keys under `prefix` in order, compacted or not."""
+    def history(self, prefix: Text = "", *, after: int = 0) -> Iterator[Event]:
+        """Yield every change under `prefix` after a revision, in order, compacted or not."""
         start = encoded(prefix)
-        for revision in list(self.injector.cluster.oracle.history.values()):
-            for event in revision.events:
+        for revision in range(max(after, 1) + 1, self.revision + 1):
+            for event in self.injector.cluster.oracle.history[revision].events:
                 if event.key.startswith(start):
                     kv = decoding.key_value(kv_pb2.KeyValue.FromString(event.key_value))
                     before = event.previous and kv_pb2.KeyValue.FromString(event.previous)
