@@ -10,7 +10,7 @@ from itertools import zip_longest
 from kvstore.check.components import components
 from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import Fields, items, text
-from kvstore.check.keyspace import Applied, Keyspace, agrees, apply
+from kvstore.check.keyspace import Applied, Keyspace, agrees, apply, initial_keyspace
 from kvstore.check.linearizability import Call, Part
 from kvstore.check.store_evidence import (
     Seen,
@@ -31,14 +31,14 @@ class EtcdModel:
     name = "etcd"
 
     def __init__(self, history: History) -> None:
-        self._start_revision = history.start_revision
+        self._initial = initial_keyspace(history)
         self._contents = contents(history)
         self._last_revision = max((sighting.revision for sighting in sightings(history)), default=0)
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[Keyspace]]:
         """Partition by key, unless revisions, ranges or leases tie the keys together."""
         replayed = [operation for operation in operations if is_replayed(operation)]
-        initial = Keyspace(revision=self._start_revision)
+        initial = self._initial
         if all(_is_about_values_only(operation) for operation in replayed):
             return [
                 Part(f"key {key!r}", initial, tuple(_required(o) for o in group))

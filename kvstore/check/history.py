@@ -30,7 +30,7 @@ NOTHING: Fields = MappingProxyType({})
 FOREVER = float("inf")
 
 _FIELDS = {
-    "history": "format version complete start_revision",
+    "history": "format version complete start_revision start_keys",
     "operation": "client kind arguments invoke return outcome result error endpoint",
     "fault": "name start end target",
     "term": "name start end target",
@@ -171,7 +171,9 @@ class History:
     is_complete: bool = True
     """Whether the history includes all writes to the store, so that every revision has a writer."""
     start_revision: int = 1
-    """The store's revision at the start of the history, when the keyspace was empty."""
+    """The store's revision at the start of the history."""
+    start_keys: tuple[Fields, ...] = ()
+    """The key-values that existed at `start_revision`, in the form of a `get`'s result."""
 
     def __post_init__(self) -> None:
         for index, operation in enumerate(self.operations):
@@ -272,6 +274,9 @@ class _Reader:
             bands=tuple(self._bands),
             is_complete="complete" not in self._header or flag(self._header, "complete"),
             start_revision=integer(self._header, "start_revision", 1),
+            start_keys=tuple(
+                mapping(item, "a key-value") for item in items(self._header, "start_keys")
+            ),
         )
 
 
@@ -292,6 +297,8 @@ def write_history(history: History) -> Iterator[str]:
         header["complete"] = False
     if history.start_revision != 1:
         header["start_revision"] = history.start_revision
+    if history.start_keys:
+        header["start_keys"] = history.start_keys
     yield _line(header)
     for band in history.bands:
         yield _line(_band_record(band))

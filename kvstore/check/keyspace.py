@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
+from kvstore.check.history import History
 from kvstore.check.json_value import (
     Fields,
     Json,
@@ -68,6 +69,17 @@ class Keyspace:
         return [(key, value) for raw, key, value in sorted(inside) if raw in keys]
 
 
+def initial_keyspace(history: History) -> Keyspace:
+    """Return the store's state at the start of a history."""
+    keys = PersistentMap[KeyValue]()
+    for kv in history.start_keys:
+        revisions = (integer(kv, name) for name in ("create_revision", "mod_revision", "version"))
+        create, mod, version = revisions
+        value = KeyValue(text(kv, "value", ""), create, mod, version, integer(kv, "lease", 0))
+        keys = keys.with_item(text(kv, "key"), value)
+    return Keyspace(revision=history.start_revision, keys=keys)
+
+
 class Applied(NamedTuple):
     """The new state, the response and the effects of a request."""
 
@@ -122,6 +134,8 @@ class _Execution:
 
     def __init__(self, keyspace: Keyspace) -> None:
         self._keyspace = keyspace
+        self._compared = keyspace
+        """etcd evaluates all compares, even nested ones, before the first write."""
         self._next = keyspace.revision + 1
         self._effects: list[Effect] = []
 
@@ -196,9 +210,9 @@ class _Execution:
         return {"succeeded": succeeded, "responses": responses}
 
     def _holds(self, compare: Fields) -> bool:
-        found = self._keyspace.select(key_range(compare))
-        if not found and not text(compare, "range_end", ""):
-            # etcd compares an absent key as zeros, but a value comparison fails (apply_txn.go).
+        found = self._compared.select(key_range(compare))
+        if not found:
+            # etcd compares an absent key or an empty range as zeros, but a value comparison fails.
             if text(compare, "target") == "value":
                 return False
             found = [(text(compare, "key"), KeyValue("", 0, 0, 0, 0))]

@@ -11,13 +11,13 @@ valid. Otherwise it backtracks to another guess, and after too many falls back t
 """
 
 from collections.abc import Container
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeAlias
 
 from kvstore.check.etcd_model import explains, keys_of
 from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, integer, items, mapping
-from kvstore.check.keyspace import Applied, Effect, Keyspace, agrees, apply
+from kvstore.check.keyspace import Applied, Effect, agrees, apply, initial_keyspace
 from kvstore.check.lookahead import Lookahead
 from kvstore.check.real_time import ObservedRevisions, Violation, check_floors, check_members, stale
 from kvstore.check.store_evidence import (
@@ -150,10 +150,8 @@ class _Check:
         """Historical reads, by the requested revision."""
         # Assume that a grant of unknown outcome took effect at the start; no result depends on it.
         maybe = (o for o in self._replayed if o.kind == "grant" and o.outcome is Outcome.UNKNOWN)
-        self.state = Keyspace(
-            revision=history.start_revision,
-            leases=frozenset(integer(o.arguments, "id") for o in maybe),
-        )
+        self._maybe_granted = frozenset(integer(o.arguments, "id") for o in maybe)
+        self.state = replace(initial_keyspace(history), leases=self._maybe_granted)
         self.effects: dict[int, tuple[Effect, ...]] = {}
         self.placed = 0
         self.guessed_from = FOREVER
@@ -348,6 +346,9 @@ class _Check:
             applied = apply(self.state, operation.kind, arguments)
             if operation.kind == "compact":
                 continue
+            is_retry = operation.kind == "grant" and arguments.get("id") in self._maybe_granted
+            if is_retry and applied is None:
+                continue  # so the attempt of unknown outcome had not taken effect
             if operation.kind in {"grant", "revoke"}:
                 if applied is None or applied.effects:
                     why = f"#{operation.index} depends on a lease that may have expired"
