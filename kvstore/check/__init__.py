@@ -6,21 +6,26 @@ the search budget.
 
 Start with `history` (the data types and their JSON lines) and `verdict`. The checks are:
 
-* `linearizability`: a search over one of the `models` (register, list-append, mutex), or over
-  `etcd_model` and its state, `keyspace`. `shrink` minimizes a failing history.
+* `linearizability`: a search over one of the `models` (register, transactions, mutex), over
+  `etcd_model` and its state, `keyspace`, or over a user's `model`. `search_report` runs it, and
+  `shrink` finds the failing part.
 * `revisions`: a linear-time check for stores that report revisions. It uses `real_time`,
-  `store_evidence` and `lookahead`. `watches` and `leases` build on its replay.
+  `store_evidence` and `lookahead`. `watches` and `leases` build on its replay, and `store` combines
+  them with the search.
 * `transactions`: Elle-style cycle detection. `versions` orders the writes, `graph` finds cycles.
 * `locks`: mutual exclusion and fencing tokens.
 
-`report` selects and runs the checks, `timeline` renders HTML, `recorder` records histories, and
-`jepsen` (with `edn`) imports Jepsen's.
+`report` selects and runs the checks, unless `doubts` finds that they would misread the history.
+`timeline` renders HTML, `recorder` records histories, and `formats` reads files, those of Jepsen
+through `jepsen` and `edn`.
 
 Invariants: a violation is reported only if no correct store could have produced the history,
-whether or not the operations of unknown outcome took effect. If that cannot be decided, the verdict
-is `unknown` with a reason, never `holds`.
+whether or not the operations of unknown outcome took effect. A finding `holds` only for the
+guarantee that it names. What cannot be decided or is not understood is `unknown`, with a reason.
+tests/property/test_check_oracle.py compares every check with a brute-force search.
 """
 
+from kvstore.check.formats import parse_history
 from kvstore.check.history import (
     FOREVER,
     Band,
@@ -62,6 +67,7 @@ __all__ = [
     "Watch",
     "WatchResponse",
     "check",
+    "parse_history",
     "read_history",
     "timeline",
     "write_history",

@@ -9,7 +9,7 @@ from itertools import zip_longest
 
 from kvstore.check.components import components
 from kvstore.check.history import FOREVER, History, Operation, Outcome
-from kvstore.check.json_value import Fields, items, text
+from kvstore.check.json_value import Fields, frozen, items, text
 from kvstore.check.keyspace import Applied, Keyspace, agrees, apply, initial_keyspace
 from kvstore.check.linearizability import Call, Part
 from kvstore.check.store_evidence import (
@@ -72,6 +72,8 @@ class EtcdModel:
                     operation.invoked,
                     FOREVER,
                     self._unknown_step(operation.kind, operation.arguments, taken, last),
+                    is_read_only=_is_read_only(operation.kind, operation.arguments, {}),
+                    signature=(operation.kind, frozen(operation.arguments)),
                 )
         for expiry in expiries(operations):
             step = self._unknown_step("revoke", {"id": expiry.lease}, taken, last)
@@ -122,6 +124,7 @@ def _required(operation: Operation) -> Call[Keyspace]:
         operation.completed,
         step,
         is_read_only=_is_read_only(kind, arguments, result),
+        signature=None if result else (kind, frozen(arguments)),
     )
 
 

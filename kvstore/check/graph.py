@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
+from graphlib import TopologicalSorter
 from typing import NamedTuple
 
 Node = int
@@ -36,6 +37,14 @@ class Graph:
     def edges_from(self, node: Node, kinds: Collection[str]) -> Iterator[Edge]:
         """Yield the edges of these kinds that leave `node`."""
         return (edge for edge in self._edges.get(node, {}).values() if edge.kind in kinds)
+
+    def in_order(self, nodes: Iterable[Node]) -> Iterator[Node]:
+        """Yield these and all other nodes, each after its sources; the graph must be acyclic."""
+        sorter: TopologicalSorter[Node] = TopologicalSorter(dict.fromkeys(nodes, ()))
+        for edges in self._edges.values():
+            for edge in edges.values():
+                sorter.add(edge.target, edge.source)
+        yield from sorter.static_order()
 
     def strong_components(self, kinds: Collection[str]) -> list[frozenset[Node]]:
         """Return the strongly connected components that have a cycle of these kinds (Tarjan)."""

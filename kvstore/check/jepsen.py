@@ -1,143 +1,283 @@
-"""Converts Jepsen's `history.edn` into a `History`.
+"""Converts the histories of Jepsen, Knossos and Elle into a `History`.
 
-Supported operations are `:read :write :cas` on registers (including `jepsen.independent`),
-`:acquire` and `:release`, and `:txn` with `:r :w :append`. `:fail` maps to refused, and `:info` to
-unknown. A nemesis fault lasts from its `start...` to the `stop...` with the same suffix.
+`:fail` maps to refused, and `:info` to unknown. Registers (including `jepsen.independent`), mutexes
+and transactions get the arguments of the built-in checks; any other operation keeps its `value`,
+for a model of the user's. A nemesis fault lasts from its `start...` to the `stop...` with the same
+suffix.
 """
 
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from math import nextafter
+from sys import float_info
 
 from kvstore.check.edn import Edn, Keyword, read_edn
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome
-from kvstore.check.json_value import Fields, Json, MalformedHistory
+from kvstore.check.json_value import Fields, Json, MalformedHistory, frozen
+from kvstore.check.micro_operations import micro_operations
+from kvstore.check.wording import short
 
 _OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.REFUSED, "info": Outcome.UNKNOWN}
 _NANOSECONDS = 1e9
+_FUNCTIONS = {"r": "r", "w": "w", "append": "append", "read": "r", "write": "w"}
+"""Elle's micro-operations, and those of Knossos' multi-register."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    """An invocation or a completion."""
+
+    type: str
+    process: Json
+    function: str
+    value: Json
+    record: Fields
+    time: float = 0.0
 
 
 def read_jepsen(text: str) -> History:
-    """Parse a history, given as a vector of operations or as consecutive operations.
+    """Parse a history in EDN, given as a vector of operations or as consecutive operations.
 
     Raises:
         MalformedHistory: the text is not such a history.
     """
-    operations: list[Operation] = []
-    open_of: dict[Edn, int] = {}
-    nemesis: list[tuple[str, float]] = []
-    records = list(_records(read_edn(text)))
-    is_keyed = _is_keyed(records)
-    for place, record in enumerate(records):
-        process, kind = record.get(Keyword("process")), _name(record, "type")
-        time = record.get(Keyword("time"))
-        now = time / _NANOSECONDS if isinstance(time, int | float) else float(place)
-        function, value = _name(record, "f"), _json(record.get(Keyword("value")))
-        if not isinstance(process, int):
-            nemesis.append((function, now))
-        elif kind == "invoke":
-            if process in open_of:
-                raise MalformedHistory(f"process {process} invokes twice without a completion")
-            open_of[process] = len(operations)
-            key, value = _split(value, is_keyed=is_keyed)
-            operations.append(
-                Operation(
-                    index=len(operations),
-                    client=str(process),
-                    kind="transaction" if function == "txn" else function,
-                    arguments=_arguments(function, key, value),
-                    invoked=now,
-                    returned=FOREVER,
-                    outcome=Outcome.UNKNOWN,
-                )
-            )
-        elif kind in _OUTCOMES and process in open_of:
-            index = open_of.pop(process)
-            _, value = _split(value, is_keyed=is_keyed)
-            operations[index] = replace(
-                operations[index],
-                returned=now,
-                outcome=_OUTCOMES[kind],
-                result=_result(function, value) if kind == "ok" else None,
-                error=str(_json(record.get(Keyword("error"))) or ""),
-            )
-        else:
-            raise MalformedHistory(f"process {process} has {kind!r} without an invocation")
-    return History(operations=tuple(operations), bands=tuple(_bands(nemesis)))
+    return from_jepsen(map(json_of, read_edn(text)))
 
 
-def _records(values: Iterable[Edn]) -> Iterator[dict[Edn, Edn]]:
-    for value in values:
-        if isinstance(value, tuple):
-            yield from _records(value)
-        elif isinstance(value, dict):
-            yield value
-        else:
-            raise MalformedHistory(f"{value!r} is not an operation")
-
-
-def _name(record: dict[Edn, Edn], field: str) -> str:
-    value = record.get(Keyword(field))
-    if not isinstance(value, Keyword):
-        raise MalformedHistory(f"an operation has no {field}: {record!r:.200}")
-    return value.name
-
-
-def _json(value: Edn) -> Json:
+def json_of(value: Edn) -> Json:
+    """Convert EDN to JSON; a keyword becomes its name."""
     if isinstance(value, Keyword):
         return value.name
     if isinstance(value, tuple):
-        return [_json(item) for item in value]
+        return [json_of(item) for item in value]
     if isinstance(value, dict):
-        return {str(_json(name)): _json(item) for name, item in value.items()}
+        return {str(json_of(name)): json_of(item) for name, item in value.items()}
     return value
 
 
-def _is_keyed(records: Iterable[dict[Edn, Edn]]) -> bool:
-    """Whether values are (key, value) pairs, in which case reads are invoked with (key, nil)."""
-    reads = [
-        record.get(Keyword("value"))
-        for record in records
-        if record.get(Keyword("type")) == Keyword("invoke")
-        and record.get(Keyword("f")) == Keyword("read")
-    ]
-    return bool(reads) and all(
-        isinstance(value, tuple) and len(value) == 2 and value[1] is None  # noqa: PLR2004 - a pair
-        for value in reads
-    )
+def from_jepsen(values: Iterable[Json]) -> History:
+    """Convert Jepsen's operations, or arrays of them.
+
+    Raises:
+        MalformedHistory: they are not a history.
+    """
+    entries = [_entry(number, record) for number, record in enumerate(_records(values), start=1)]
+    _set_times(entries)
+    is_keyed = _is_keyed(entries)
+    operations: list[Operation] = []
+    open_of: dict[Hashable, int] = {}
+    nemesis: list[tuple[str, float]] = []
+    for entry in entries:
+        # Examples written by hand omit the process; their operations are paired by function.
+        caller = (frozen(entry.process), entry.function if entry.process is None else "")
+        is_remark = entry.type == "info" and caller not in open_of
+        if entry.process == "nemesis" or (is_remark and not isinstance(entry.process, int)):
+            nemesis.append((entry.function, entry.time))
+        elif entry.type == "invoke":
+            if caller in open_of:
+                raise MalformedHistory(
+                    f"process {entry.process} invokes twice without a completion"
+                )
+            open_of[caller] = len(operations)
+            operations.append(_invoked(len(operations), entry, is_keyed=is_keyed))
+        elif entry.type in _OUTCOMES and caller in open_of:
+            index = open_of.pop(caller)
+            operations[index] = _completed(operations[index], entry, is_keyed=is_keyed)
+        else:
+            raise MalformedHistory(
+                f"process {entry.process} has {entry.type!r} without an invocation"
+            )
+    if any(_is_multi_register(entry.value) for entry in entries):
+        operations += _initial_writes(operations)
+    return History(operations=tuple(operations), bands=tuple(_bands(nemesis)))
 
 
-def _split(value: Json, *, is_keyed: bool) -> tuple[Json, Json]:
+def _records(values: Iterable[Json]) -> Iterator[Fields]:
+    for value in values:
+        match value:
+            case Mapping():
+                yield value
+            case [process, "invoke" | "ok" | "fail" | "info" as kind, function, argument]:
+                yield {"process": process, "type": kind, "f": function, "value": argument}
+            case [*inner]:
+                yield from _records(inner)
+            case _:
+                raise MalformedHistory(f"{short(value)} is not an operation")
+
+
+def _entry(number: int, record: Fields) -> _Entry:
+    kind, value = record.get("type"), record.get("value")
+    function = "txn" if _is_transaction(value) else record.get("f")
+    if function is None and (kind != "invoke" or value == []):
+        function = "txn"  # Elle's examples have no :f
+    if not isinstance(kind, str) or not isinstance(function, str):
+        missing = "f" if isinstance(kind, str) else "type"
+        raise MalformedHistory(f"entry {number} has no :{missing}: {short(record)}")
+    return _Entry(kind, record.get("process"), function, value, record)
+
+
+def _steps(value: Json) -> list[tuple[str, Json, Json]]:
+    """Return the micro-operations in `value`; none unless it consists of them."""
+    found = []
+    for item in value if isinstance(value, list) else ():
+        match item:
+            case [str() as function, key, argument] if function in _FUNCTIONS:
+                found.append((function, key, argument))
+            case _:
+                return []
+    return found
+
+
+def _is_transaction(value: Json) -> bool:
+    return bool(_steps(_keyed_steps(value)[1]))
+
+
+def _keyed_steps(value: Json) -> tuple[Json, Json]:
     match value:
-        case [key, inner] if is_keyed:
+        case [key, inner] if _steps(inner):
             return key, inner
         case _:
             return None, value
 
 
-def _arguments(function: str, key: Json, value: Json) -> Fields:
+def _is_multi_register(value: Json) -> bool:
+    return any(function in {"read", "write"} for function, _, _ in _steps(_keyed_steps(value)[1]))
+
+
+def _set_times(entries: Sequence[_Entry]) -> None:
+    """Use `:time` if all clients have it, else the position. The position also breaks ties."""
+    times = [entry.record.get("time") for entry in entries]
+    is_timed = all(
+        _is_time(time) or entry.process == "nemesis"
+        for entry, time in zip(entries, times, strict=True)
+    )
+    now = 0.0
+    for place, (entry, time) in enumerate(zip(entries, times, strict=True)):
+        if not is_timed:
+            now = float(place)
+        elif isinstance(time, int | float) and _is_time(time):
+            now = time / _NANOSECONDS
+        entry.time = now
+    previous = -FOREVER
+    for entry in sorted(entries, key=lambda entry: entry.time):
+        previous = entry.time = max(entry.time, nextafter(previous, FOREVER))
+
+
+def _is_time(value: Json) -> bool:
+    return isinstance(value, int | float) and abs(value) < float_info.max
+
+
+def _is_keyed(entries: Sequence[_Entry]) -> bool:
+    """Whether values are (key, value) pairs: reads have (key, nil), and cas (key, (old, new))."""
+    shapes = []
+    for entry in entries:
+        match entry.type, entry.function, entry.value:
+            case ("invoke", "read", [_, None]) | ("invoke", "cas", [int() | str(), [_, _]]):
+                shapes.append(True)
+            case "invoke", "read" | "cas", _:
+                shapes.append(False)
+            case _:
+                pass
+    return bool(shapes) and all(shapes)
+
+
+def _split(entry: _Entry, *, is_keyed: bool) -> tuple[Json, Json]:
+    match entry.value:
+        case [key, inner] if is_keyed:
+            return key, inner
+        case _:
+            return entry.record.get("key"), entry.value
+
+
+def _invoked(index: int, entry: _Entry, *, is_keyed: bool) -> Operation:
+    key, value = _split(entry, is_keyed=is_keyed)
     arguments: dict[str, Json] = {} if key is None else {"key": str(key)}
-    match function, value:
-        case "write", _:
-            arguments["value"] = value
+    match entry.function, value:
         case "cas", [old, new]:
             arguments |= {"old": old, "new": new}
-        case "txn", _:
-            arguments["ops"] = value
-        case _:
+        case "txn", _ if _is_transaction(entry.value) or not entry.value:
+            arguments = {"ops": _micro(entry)}
+        case "release", _:
+            # Knossos' mutex has no owner, and a client is a new process after an :info.
+            arguments["force"] = True
+        case ("read", _) | ("acquire", None):
             pass
-    return arguments
-
-
-def _result(function: str, value: Json) -> Json:
-    match function:
-        case "read":
-            return value
-        case "cas":
-            return True
-        case "txn":
-            return {"ops": value}
         case _:
-            return None
+            arguments["value"] = value
+    kind = entry.function
+    if kind == "txn":  # our own `txn` is etcd's
+        kind = "transaction" if "ops" in arguments else "jepsen-txn"
+    return Operation(
+        index=index,
+        client="" if entry.process is None else str(entry.process),
+        kind=kind,
+        arguments=arguments,
+        invoked=entry.time,
+        returned=FOREVER,
+        outcome=Outcome.UNKNOWN,
+    )
+
+
+def _completed(operation: Operation, entry: _Entry, *, is_keyed: bool) -> Operation:
+    result: Json = None
+    if entry.type == "ok":
+        match operation.kind:
+            case "cas":
+                result = True
+            case "transaction":
+                result = {"ops": _micro(entry)} if _is_transaction(entry.value) else None
+            case "write" | "acquire" | "release":
+                pass
+            case _:
+                _, result = _split(entry, is_keyed=is_keyed)
+    return replace(
+        operation,
+        returned=entry.time,
+        outcome=_OUTCOMES[entry.type],
+        result=result,
+        error=str(entry.record.get("error") or ""),
+    )
+
+
+def _micro(entry: _Entry) -> list[Json]:
+    outer, value = _keyed_steps(entry.value)
+    return [
+        [_FUNCTIONS[function], key if outer is None else f"{outer}/{key}", argument]
+        for function, key, argument in _steps(value)
+        # In Knossos' multi-register, a read of nil is legal in any state.
+        if not (entry.type == "ok" and function == "read" and argument is None)
+    ]
+
+
+def _initial_writes(operations: Sequence[Operation]) -> list[Operation]:
+    """Return writes that let each register start with any value that was read before a write.
+
+    Knossos keeps a multi-register's initial values outside the history. These writes are concurrent
+    with each other and precede all else, so any of them can be the last.
+    """
+    done = [o for o in operations if o.kind == "transaction" and o.outcome is Outcome.OK]
+    written: dict[str, float] = {}
+    candidates: dict[Hashable, Json] = {}
+    for operation in sorted(done, key=lambda o: o.invoked):
+        for _, key, value in (s for s in _steps(operation.fields.get("ops")) if s[0] == "r"):
+            if operation.invoked <= written.get(str(key), FOREVER):
+                candidates[frozen([key, value])] = [["w", key, value]]
+        for part in micro_operations(operation):
+            if not part.is_read:
+                written[part.key] = min(written.get(part.key, FOREVER), operation.returned)
+    start = min((o.invoked for o in operations), default=0.0) - 1
+    return [
+        Operation(
+            index=index,
+            client="initial state",
+            kind="transaction",
+            arguments={"ops": steps},
+            invoked=start,
+            returned=start,
+            outcome=Outcome.OK,
+        )
+        for index, steps in enumerate(candidates.values(), start=len(operations))
+    ]
 
 
 def _bands(nemesis: Iterable[tuple[str, float]]) -> Iterator[Band]:

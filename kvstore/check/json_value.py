@@ -73,7 +73,18 @@ def plain(value: object) -> Json:
         return {str(plain(name)): plain(item) for name, item in value.items()}
     if isinstance(value, Set):
         return sorted(map(plain, value), key=repr)
+    if is_dataclass(value):
+        return {one.name: plain(getattr(value, one.name)) for one in dataclass_fields(value)}
     return [plain(item) for item in value] if isinstance(value, Sequence) else repr(value)
+
+
+def is_plain(value: object) -> bool:
+    """Whether `value` is JSON already, so that it needs no copy."""
+    if isinstance(value, dict):
+        return all(map(is_plain, value.values()))
+    if isinstance(value, list):
+        return all(map(is_plain, value))
+    return value is None or isinstance(value, (str, int, float))
 
 
 def frozen(value: object) -> Hashable:

@@ -22,12 +22,20 @@ GUARANTEE = "lease safety"
 class _Lease:
     renewals: list[tuple[Operation, float]] = field(default_factory=list)
     """Each renewal, with its TTL in seconds."""
+    grants: list[Operation] = field(default_factory=list)
+    """The grants that may have taken effect; an id may be granted again once it is gone."""
     revoked: float = float("inf")
     """The earliest time at which a client's revoke can have taken effect."""
     endings: list[tuple[float, Operation | None, str]] = field(default_factory=list)
     """Each observation that the lease is gone: the time, the operation, and a description."""
     uses: list[Operation] = field(default_factory=list)
     """Operations that succeed only while the lease exists."""
+
+    def may_precede_a_grant(self, evidence: Operation | None) -> bool:
+        """Whether a lease that `evidence` found missing may have been granted afterward."""
+        if evidence is None or evidence.kind == "revoke":  # these prove that it had existed
+            return len(self.grants) > 1
+        return any(grant.completed >= evidence.invoked for grant in self.grants)
 
 
 def check_leases(history: History, replay: Replay | None, *, drift_s: float = 0.0) -> Finding:
@@ -37,6 +45,8 @@ def check_leases(history: History, replay: Replay | None, *, drift_s: float = 0.
         _add_deleted_keys(leases, history, replay)
     for number, lease in sorted(leases.items()):
         problem = _expired_early(number, lease, drift_s) or _resurrected(number, lease)
+        if problem is None and history.is_complete:
+            problem = _used_before_grant(number, lease)
         if problem is not None:
             return problem
     return Finding(guarantee=GUARANTEE, verdict=Verdict.HOLDS, summary=f"on {len(leases)} leases")
@@ -47,12 +57,15 @@ def _leases(history: History) -> dict[int, _Lease]:
     for operation in history.operations:
         if operation.outcome is Outcome.REFUSED:
             continue
+        if operation.kind == "grant":
+            leases[integer(operation.arguments, "id")].grants.append(operation)
         match operation.kind:
             case "revoke":
                 lease = leases[integer(operation.arguments, "id")]
                 lease.revoked = min(lease.revoked, operation.invoked)
                 if operation.outcome is Outcome.OK:
                     lease.endings.append((operation.returned, operation, "its revoke returned"))
+                    lease.uses.append(operation)
             case "grant" | "keep_alive" | "time_to_live" if operation.outcome is Outcome.OK:
                 _record_ttl(leases[integer(operation.arguments, "id")], operation)
             case "put" if operation.outcome is Outcome.OK:
@@ -75,7 +88,7 @@ def _record_ttl(lease: _Lease, operation: Operation) -> None:
     elif ttl > 0:
         lease.renewals.append((operation, ttl))
         lease.uses.append(operation)
-    else:
+    elif operation.kind == "keep_alive":
         lease.endings.append((operation.returned, operation, "a keep-alive found it expired"))
 
 
@@ -107,12 +120,14 @@ def _revisions(response: WatchResponse) -> Iterator[int]:
 
 def _expired_early(number: int, lease: _Lease, drift_s: float) -> Finding | None:
     for time, evidence, how in lease.endings:
-        if lease.revoked < time:
+        if lease.revoked <= time:
             continue
+        is_ambiguous = len(lease.grants) > 1 or lease.may_precede_a_grant(evidence)
         for renewal, ttl in lease.renewals:
             promised = renewal.invoked + ttl - drift_s
-            # The id may have been granted again, so only earlier renewals count.
-            if renewal.invoked < time < promised:
+            # If the id may have been between two grants, only earlier renewals count.
+            is_earlier = evidence is not None and renewal.returned < evidence.invoked
+            if renewal.invoked < time < promised and (is_earlier or not is_ambiguous):
                 return _violation(
                     f"lease {number} was valid until {promised:.6f} s, but gone at {time:.6f} s",
                     [renewal, evidence],
@@ -122,21 +137,28 @@ def _expired_early(number: int, lease: _Lease, drift_s: float) -> Finding | None
 
 
 def _resurrected(number: int, lease: _Lease) -> Finding | None:
-    if not lease.endings:
+    final = [ending for ending in lease.endings if not lease.may_precede_a_grant(ending[1])]
+    if not final:
         return None
-    time, evidence, how = min(lease.endings, key=lambda ending: ending[0])
+    time, evidence, how = min(final, key=lambda ending: ending[0])
     for use in lease.uses:
-        # An id may be granted again once the lease is gone.
-        if use.kind == "grant" or any(
-            renewal.kind == "grant" and time < renewal.returned for renewal, _ in lease.renewals
-        ):
-            continue
         if use.invoked > time:
             return _violation(
                 f"lease {number} was gone at {time:.6f} s, but exists again for #{use.index}",
                 [evidence, use],
                 how,
             )
+    return None
+
+
+def _used_before_grant(number: int, lease: _Lease) -> Finding | None:
+    if not lease.grants:
+        return None
+    first = min(lease.grants, key=lambda grant: grant.invoked)
+    for use in lease.uses:
+        if use.returned < first.invoked:
+            summary = f"lease {number} exists for #{use.index} before it is granted"
+            return _violation(summary, [use, first], "the store had no leases at the start")
     return None
 
 

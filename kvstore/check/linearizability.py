@@ -28,6 +28,9 @@ from kvstore.check.verdict import Budget, Verdict
 
 State = TypeVar("State")
 
+_COMPARISONS_PER_STEP = 32
+"""Comparing this many sets of optional calls takes about as long as one step of a model."""
+
 
 @dataclass(frozen=True, slots=True)
 class Call(Generic[State]):
@@ -222,6 +225,8 @@ class Search(Generic[State]):
 
     def _is_new(self, node: _Node[State]) -> bool:
         entered = self._entered.setdefault((node.base, node.window, node.state), [])
+        if len(entered) >= _COMPARISONS_PER_STEP:
+            self._budget.spend(len(entered) // _COMPARISONS_PER_STEP)
         if any(taken & ~node.taken == 0 for taken in entered):
             return False
         entered[:] = [taken for taken in entered if node.taken & ~taken]

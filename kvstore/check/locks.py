@@ -2,7 +2,8 @@
 
 A client certainly holds a lock from the return of `lock` until it invokes `unlock` or its lease's
 TTL has passed, whichever is first. It may still believe that it holds the lock after that. This is
-not a fault of the store; the fencing token (the lock's revision) guards against it.
+not a fault of the store; the fencing token (the lock's revision) guards against it. An unlock that
+is still pending, or of unknown outcome, may release a later acquisition of the same lock.
 """
 
 from bisect import bisect_left
@@ -49,15 +50,21 @@ class _Releases:
     """Indexes the operations that release locks: unlocks, revokes and lease expiry."""
 
     def __init__(self, history: History) -> None:
-        self._unlocked: dict[tuple[str, ...], list[float]] = defaultdict(list)
+        self._unlocked: dict[tuple[str, ...], list[tuple[float, float]]] = defaultdict(list)
+        """For each unlock, the latest completion of it and all earlier ones, and its invocation."""
+        self._granted: dict[int, list[float]] = defaultdict(list)
         self._promised: dict[int, float] = {}
         self._revoked: dict[int, float] = {}
         for operation in sorted(history.operations, key=lambda o: o.invoked):
             if operation.outcome is Outcome.REFUSED:
                 continue
+            if operation.kind == "grant":
+                self._granted[integer(operation.arguments, "id")].append(operation.completed)
             match operation.kind:
                 case "unlock":
-                    self._unlocked[_lock_of(operation)].append(operation.invoked)
+                    unlocks = self._unlocked[_lock_of(operation)]
+                    latest = max(operation.completed, unlocks[-1][0] if unlocks else -FOREVER)
+                    unlocks.append((latest, operation.invoked))
                 case "revoke":
                     lease = integer(operation.arguments, "id")
                     self._revoked.setdefault(lease, operation.invoked)
@@ -78,11 +85,14 @@ class _Releases:
         until = FOREVER
         for ended in ((str(key),), (lock.client, name)):
             times = self._unlocked.get(ended, [])
-            place = bisect_left(times, lock.returned)
+            place = bisect_left(times, (lock.invoked,))
             if place < len(times):
-                until = min(until, times[place])
+                until = min(until, times[place][1])
         if lease := integer(lock.arguments, "lease", 0):
             promised = self._promised.get(lease, lock.returned)
+            grants = self._granted.get(lease, [])
+            if len(grants) > 1 and max(grants) >= lock.invoked:
+                promised = lock.returned  # the renewals may be those of a later lease with this id
             until = min(until, promised, self._revoked.get(lease, FOREVER))
         return _Hold(
             lock,

@@ -14,7 +14,7 @@ class MicroOperation(NamedTuple):
     """`r`, `w` or `append`."""
     key: str
     value: object
-    """Hashable. For a read, None if the value is unknown or absent."""
+    """Hashable. For a read, None if the key is absent."""
 
     @property
     def is_read(self) -> bool:
@@ -22,7 +22,7 @@ class MicroOperation(NamedTuple):
 
 
 def micro_operations(operation: Operation) -> tuple[MicroOperation, ...]:
-    """Return the steps of a `transaction`, with the values read if its result is known.
+    """Return the steps of a `transaction`, without its reads unless their results are known.
 
     Raises:
         MalformedHistory: the operation is not such a transaction.
@@ -31,9 +31,12 @@ def micro_operations(operation: Operation) -> tuple[MicroOperation, ...]:
         raise MalformedHistory(
             f"operation {operation.index}: {operation.kind!r} is not a transaction"
         )
-    fields = operation.fields if operation.outcome is Outcome.OK else operation.arguments
+    is_known = operation.outcome is Outcome.OK and "ops" in operation.fields
     try:
-        return tuple(_micro_operation(item) for item in items(fields, "ops"))
+        steps = map(
+            _micro_operation, items(operation.fields if is_known else operation.arguments, "ops")
+        )
+        return tuple(step for step in steps if is_known or not step.is_read)
     except MalformedHistory as problem:
         raise MalformedHistory(f"operation {operation.index}: {problem}") from problem
 

@@ -12,7 +12,7 @@ from kvstore.base.errors import KvstoreError
 from kvstore.check.history import Operation, Outcome
 from kvstore.check.json_value import frozen
 from kvstore.check.linearizability import Call, Part
-from kvstore.check.wording import call_text, outcome_text, short
+from kvstore.check.wording import call_text, described, short
 
 State = TypeVar("State")
 Value = TypeVar("Value")
@@ -70,7 +70,7 @@ class Model(ABC, Generic[State]):
 
     def describe_operation(self, operation: Operation) -> str:
         """Describe an operation and its result for the report and the timeline."""
-        return f"{call_text(operation)} -> {outcome_text(operation)}"
+        return described(operation)
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,12 +191,17 @@ def _snapshot(state: State) -> Snapshot[State]:
     return Snapshot(_contents(state), state)
 
 
+def _is_value(value: object) -> bool:
+    """Whether the value is hashable by its contents, and not by its identity."""
+    return getattr(type(value), "__hash__", None) not in {None, object.__hash__}
+
+
 def _contents(value: object) -> Hashable:
     """Return a key that is equal only for values that a step cannot tell apart.
 
     This is stricter than `==`: 1 is not True, and the order of a dict counts.
     """
-    kind = type(value)
+    kind = type(value).__qualname__
     if value is None or isinstance(value, str | int | float | bytes | Enum):
         return kind, value
     if isinstance(value, Set):
@@ -210,11 +215,11 @@ def _contents(value: object) -> Hashable:
         members = [getattr(value, one.name) for one in fields(value)]
     elif hasattr(value, "__dict__") and not callable(value):
         members = vars(value).items()
-    elif isinstance(value, Hashable) and kind.__eq__ is not object.__eq__:
+    elif _is_value(value):
         return kind, value
     else:
         raise TypeError(
-            f"states that hold a {kind.__name__} cannot be compared; "
+            f"states cannot be compared if they hold a value of type {type(value).__name__}; "
             "use built-in collections, dataclasses, or values with __eq__ and __hash__"
         )
     return kind, tuple(map(_contents, members))

@@ -1,7 +1,7 @@
 """Models of simple objects: registers, lists and mutexes. `etcd_model` models the store."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from kvstore.check.components import components
 from kvstore.check.history import Operation, Outcome
@@ -9,14 +9,13 @@ from kvstore.check.json_value import MalformedHistory, frozen
 from kvstore.check.linearizability import Call, Part
 from kvstore.check.micro_operations import MicroOperation, micro_operations
 from kvstore.check.persistent_map import PersistentMap
+from kvstore.check.wording import short
 
 Boxed: TypeAlias = tuple[object]
 """A register's value in a 1-tuple, because a state of None would mean an impossible step."""
-Lists: TypeAlias = PersistentMap[tuple[object, ...]]
+Values: TypeAlias = PersistentMap[Boxed]
 Holder: TypeAlias = str
 """The client that holds a mutex; empty when it is free."""
-
-State = TypeVar("State")
 
 
 def key_of(operation: Operation) -> str:
@@ -90,43 +89,54 @@ def _register_step(operation: Operation) -> Callable[[Boxed], Boxed | None]:
             raise MalformedHistory(f"operation {operation.index}: a register has no {other!r}")
 
 
-class ListAppendModel:
-    """Atomic transactions that append to lists and read them (`transaction`)."""
+class TransactionModel:
+    """Atomic transactions that read, write and append to keys (`transaction`)."""
 
-    name = "list-append"
+    def __init__(self, name: str = "list-append") -> None:
+        self.name = name
 
-    def parts(self, operations: Sequence[Operation]) -> list[Part[Lists]]:
+    def parts(self, operations: Sequence[Operation]) -> list[Part[Values]]:
         """Partition into sets of keys that no transaction connects."""
         micro = {operation.index: micro_operations(operation) for operation in operations}
         groups = components(operations, lambda o: [m.key for m in micro[o.index]])
         return [
             Part(
-                _named("list", key),
+                f"key {key!r}",
                 PersistentMap(),
-                tuple(_lists_call(o, micro[o.index]) for o in group),
+                tuple(_transaction_call(o, micro[o.index]) for o in group),
             )
             for key, group in groups
         ]
 
-    def describe(self, state: Lists) -> str:
-        """Describe the lists."""
-        return ", ".join(f"{key}: {list(values)}" for key, values in sorted(state.items()))
+    def describe(self, state: Values) -> str:
+        """Describe the keys."""
+        keys = sorted(state.items(), key=lambda item: item[0])
+        return ", ".join(f"{key}: {short(value)}" for key, (value,) in keys) or "no keys"
 
 
-def _lists_call(operation: Operation, micro: Sequence[MicroOperation]) -> Call[Lists]:
-    is_known = operation.outcome is Outcome.OK
+def executed(state: Values, micro: Sequence[MicroOperation]) -> Values | None:
+    """Return the state after a transaction; None if it cannot have read what it did."""
+    for part in micro:
+        (value,) = state.get(part.key) or (None,)
+        if part.function == "w":
+            state = state.with_item(part.key, (part.value,))
+        elif part.function == "append":
+            elements = value if isinstance(value, tuple) else () if value is None else (value,)
+            state = state.with_item(part.key, ((*elements, part.value),))
+        elif part.value != value and (value, part.value) != (None, ()):
+            return None
+    return state
 
-    def step(state: Lists) -> Lists | None:
-        for part in micro:
-            values = state.get(part.key) or ()
-            if part.is_read:
-                if is_known and (part.value or ()) != values:
-                    return None
-            else:
-                state = state.with_item(part.key, (*values, part.value))
-        return state
 
-    return _call(operation, step, is_read_only=all(part.is_read for part in micro))
+def _transaction_call(operation: Operation, micro: tuple[MicroOperation, ...]) -> Call[Values]:
+    return Call(
+        operation.index,
+        operation.invoked,
+        operation.completed,
+        lambda state: executed(state, micro),
+        is_read_only=all(part.is_read for part in micro),
+        signature=micro,
+    )
 
 
 class MutexModel:
@@ -137,7 +147,7 @@ class MutexModel:
     def parts(self, operations: Sequence[Operation]) -> list[Part[Holder]]:
         """Partition by key."""
         return [
-            Part(_named("lock", key), "", tuple(_call(o, _mutex_step(o)) for o in group))
+            Part(_named("lock", key), "", tuple(map(_mutex_call, group)))
             for key, group in components(operations, lambda o: (key_of(o),))
         ]
 
@@ -150,6 +160,10 @@ def _mutex_step(operation: Operation) -> Callable[[Holder], Holder | None]:
     # The prefix keeps a client with an empty name distinct from the free state, "".
     client = f"client {operation.client}"
     match operation.kind:
+        case "acquire" | "release" if _is_denied(operation):
+            return lambda holder: holder
+        case "release" if operation.arguments.get("force"):
+            return lambda holder: "" if holder else None
         case "acquire":
             return lambda holder: None if holder else client
         case "release":
@@ -158,11 +172,15 @@ def _mutex_step(operation: Operation) -> Callable[[Holder], Holder | None]:
             raise MalformedHistory(f"operation {operation.index}: a mutex has no {other!r}")
 
 
-def _call(
-    operation: Operation, step: Callable[[State], State | None], *, is_read_only: bool = False
-) -> Call[State]:
+def _mutex_call(operation: Operation) -> Call[Holder]:
+    is_forced = operation.kind == "release" and bool(operation.arguments.get("force"))
     return Call(
-        operation.index, operation.invoked, operation.completed, step, is_read_only=is_read_only
+        operation.index,
+        operation.invoked,
+        operation.completed,
+        _mutex_step(operation),
+        is_read_only=_is_denied(operation),
+        signature=(operation.kind, None if is_forced else operation.client),
     )
 
 

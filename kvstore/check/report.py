@@ -1,29 +1,27 @@
 """Checks a history: selects the checks, runs them, and formats their findings."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from kvstore.check.etcd_model import EtcdModel
-from kvstore.check.history import History, Outcome
-from kvstore.check.leases import check_leases
+from kvstore.check.doubts import doubts
+from kvstore.check.history import History, Operation, Outcome
+from kvstore.check.json_value import MalformedHistory, is_plain, mapping, plain
 from kvstore.check.linearizability import SearchModel
 from kvstore.check.locks import check_locks
 from kvstore.check.model import AdaptedModel, Model
-from kvstore.check.models import ListAppendModel, MutexModel, RegisterModel
-from kvstore.check.revisions import check_revisions
+from kvstore.check.models import MutexModel, RegisterModel, TransactionModel
 from kvstore.check.search_report import linearizable
+from kvstore.check.store import LEASE_KINDS, check_store
 from kvstore.check.store_evidence import REPLAYED
 from kvstore.check.transactions import check_transactions
 from kvstore.check.verdict import Budget, Finding, Verdict
-from kvstore.check.watches import check_watches
 from kvstore.check.wording import printable
 
 State = TypeVar("State")
 
 _SHOWN_MAX = 10
 """The maximum number of violations that the text lists."""
-_LEASE_KINDS = frozenset({"grant", "revoke", "keep_alive", "time_to_live"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,17 +104,48 @@ def check(
     chosen = [CHECKS[name] for name in models] or [
         one for one in CHECKS.values() if one.applies(history, kinds) and not one.kinds & own
     ]
-    findings += [finding for one in chosen for finding in one.run(history, budget)]
-    covered = own.union(*(one.kinds for one in chosen))
-    if uncovered := sorted(kinds - covered):
-        findings.append(
-            Finding(
-                guarantee="all operations",
-                verdict=Verdict.UNKNOWN,
-                summary=f"no check covers operations of the kinds {', '.join(uncovered)}",
-            )
-        )
+    findings += _built_in(history, chosen, own, budget)
+    if not history.has_evidence:
+        findings = [_undecided("nothing was checked, because no operation succeeded")]
     return Report(history, tuple(findings), descriptions)
+
+
+def _built_in(
+    history: History, chosen: Sequence["Check"], own: set[str], budget: Budget
+) -> list[Finding]:
+    """Run the chosen checks; operations of the kinds in `own` belong to the user's model."""
+    history = replace(history, operations=tuple(map(_as_json, history.operations)))
+    others = [o for o in history.operations if o.kind not in own]
+    known = frozenset[str]().union(*(one.kinds for one in CHECKS.values()))
+    doubt = next(doubts(others, known), None)
+    findings: list[Finding] = []
+    for one in chosen:
+        try:
+            findings += one.run(history, budget)
+        except MalformedHistory as problem:
+            if doubt is None:
+                raise
+            findings.append(_undecided(str(problem)))  # it shares only a name with our operation
+    if doubt is not None:
+        doubted = (finding.doubted("some operations are not understood") for finding in findings)
+        return [_undecided(doubt), *doubted]
+    kinds = {o.kind for o in others if o.outcome is not Outcome.REFUSED}
+    if uncovered := sorted(kinds.difference(*(one.kinds for one in chosen))):
+        findings.append(
+            _undecided(f"no check covers operations of the kinds {', '.join(uncovered)}")
+        )
+    return findings
+
+
+def _as_json(operation: Operation) -> Operation:
+    if is_plain(operation.arguments) and is_plain(operation.result):
+        return operation
+    arguments = mapping(plain(operation.arguments), "'arguments'")
+    return replace(operation, arguments=arguments, result=plain(operation.result))
+
+
+def _undecided(summary: str) -> Finding:
+    return Finding(guarantee="all operations", verdict=Verdict.UNKNOWN, summary=summary)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,43 +171,27 @@ def _searched(
     return [linearizable(operations, model, budget)]
 
 
-def _etcd(history: History, budget: Budget) -> list[Finding]:
-    finding, replay = check_revisions(history)
-    findings = [finding]
-    if finding.verdict is Verdict.UNKNOWN and history.is_complete:
-        operations = [o for o in history.operations if o.kind in REPLAYED]
-        findings = [linearizable(operations, EtcdModel(history), budget)]
-        if findings[0].verdict is Verdict.UNKNOWN:
-            findings.insert(0, finding)
-    known = None if finding.verdict is Verdict.VIOLATED else replay
-    if history.watches:
-        findings += check_watches(history, known)
-    if any(o.kind in _LEASE_KINDS for o in history.operations):
-        findings.append(check_leases(history, known))
-    return findings
-
-
 _REGISTER = frozenset({"read", "write", "cas"})
 _MUTEX = frozenset({"acquire", "release"})
 _TRANSACTIONS = frozenset({"transaction"})
 
 CHECKS: dict[str, Check] = {
-    "etcd": Check(REPLAYED | _LEASE_KINDS, _etcd),
+    "etcd": Check(REPLAYED | LEASE_KINDS, check_store),
     "register": Check(
         _REGISTER, lambda history, budget: _searched(history, RegisterModel(), _REGISTER, budget)
     ),
     "mutex": Check(
         _MUTEX, lambda history, budget: _searched(history, MutexModel(), _MUTEX, budget)
     ),
-    "transactions": Check(_TRANSACTIONS, lambda history, _budget: check_transactions(history)),
+    "transactions": Check(_TRANSACTIONS, check_transactions),
     "list-append": Check(
         _TRANSACTIONS,
-        lambda history, budget: _searched(history, ListAppendModel(), _TRANSACTIONS, budget),
+        lambda history, budget: _searched(history, TransactionModel(), _TRANSACTIONS, budget),
         is_automatic=False,
     ),
     "locks": Check(
-        frozenset({"lock", "unlock"}) | _LEASE_KINDS,
+        frozenset({"lock", "unlock"}) | LEASE_KINDS,
         lambda history, _budget: [check_locks(history)],
     ),
 }
-"""The checks by name. `list-append` searches for an order; `transactions` looks for cycles."""
+"""The checks by name. `list-append` only searches; `transactions` looks for cycles first."""

@@ -10,6 +10,7 @@ several candidates, the check guesses the likeliest. If the replay then succeeds
 valid. Otherwise it backtracks to another guess, and after too many falls back to the search.
 """
 
+from collections import Counter
 from collections.abc import Container
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeAlias
@@ -180,6 +181,16 @@ class _Check:
         ]
         if silent:
             raise _Undecided(f"{len(silent)} results have no revision, first #{silent[0]}")
+        try:
+            self._replay()
+        except Violation as violation:
+            # The replay applies grants of unknown outcome at the start, and grants before revokes.
+            grants = Counter(expiry.lease for expiry in self._expiries)
+            if reused := [lease for lease, count in grants.items() if count > 1]:
+                raise _Undecided(f"lease {min(reused)} may have been granted twice") from violation
+            raise
+
+    def _replay(self) -> None:
         self._read_at_this_revision()
         last = max((self._observed.last_revision, *self._contents))
         for revision in range(self.state.revision + 1, last + 1):
@@ -210,6 +221,16 @@ class _Check:
                 raise Violation(
                     f"#{operation.index} read revision {past} when the store was at {revision}",
                     [operation.index],
+                )
+            if revision < self._history.start_revision and not is_serializable(operation):
+                raise Violation(
+                    f"#{operation.index} returned revision {revision}, but the store started at "
+                    f"{self._history.start_revision}",
+                    [operation.index],
+                )
+            if operation.kind == "compact" and integer(operation.arguments, "revision") > revision:
+                raise Violation(
+                    f"#{operation.index} compacted a future revision", [operation.index]
                 )
             group = self._about if past > 0 else self._at
             group.setdefault(past if past > 0 else revision, []).append(operation)

@@ -7,7 +7,7 @@ from kvstore.check.history import Operation, Outcome
 from kvstore.check.linearizability import Part, Placed, Search, SearchModel
 from kvstore.check.shrink import shrunk
 from kvstore.check.verdict import Budget, Finding, Verdict
-from kvstore.check.wording import cut, operation_text
+from kvstore.check.wording import cut, described, operation_text
 
 State = TypeVar("State")
 
@@ -18,7 +18,7 @@ def linearizable(
     operations: Sequence[Operation],
     model: SearchModel[State],
     budget: Budget,
-    describe: Callable[[Operation], str] | None = None,
+    describe: Callable[[Operation], str] = described,
 ) -> Finding:
     """Check the operations; a violation comes with its minimal failing part.
 

@@ -12,7 +12,7 @@ from string import Template
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome, Watch
 from kvstore.check.report import Report
 from kvstore.check.verdict import Finding, Verdict
-from kvstore.check.wording import call_text, cut, operation_text, outcome_text, printable
+from kvstore.check.wording import call_text, cut, described, operation_text, outcome_text, printable
 
 _ROW = 22
 _BAR = 16
@@ -255,8 +255,7 @@ def _cut(text: str, length: int = _TITLE_MAX) -> str:
 
 
 def _line(operation: Operation, descriptions: Mapping[int, str]) -> str:
-    is_described = operation.index in descriptions
-    return operation_text(operation, (lambda o: descriptions[o.index]) if is_described else None)
+    return operation_text(operation, lambda o: descriptions.get(o.index) or described(o))
 
 
 # --- the failing part

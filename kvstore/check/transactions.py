@@ -4,7 +4,10 @@ The anomaly names are Adya's ("Weak consistency", 1999), and the method is Elle'
 Alvaro, 2020): infer each key's version order, build the dependency graph, and look for cycles. For
 lists, the longest read gives the order of the appends. For registers, the order comes from the
 store's revisions if the results have them, and otherwise from what a transaction read before it
-wrote.
+wrote. That needs unique values, so keys with repeated ones are left out.
+
+The absence of anomalies does not prove that a serial order exists. The graph's own order is
+therefore replayed, and if that fails, the linearizability search decides.
 
 | edge | |
 |---|---|
@@ -15,21 +18,28 @@ wrote.
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import pairwise
 
 from kvstore.check.graph import Edge, Graph
 from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.micro_operations import MicroOperation, micro_operations
-from kvstore.check.verdict import Finding, Verdict
+from kvstore.check.models import TransactionModel, Values, executed
+from kvstore.check.persistent_map import PersistentMap
+from kvstore.check.search_report import linearizable
+from kvstore.check.verdict import Budget, Finding, Verdict
 from kvstore.check.versions import (
     Transaction,
     Versions,
+    ambiguous_keys,
     list_versions,
     register_versions,
 )
 from kvstore.check.wording import operation_text
 
 GUARANTEE = "strictly serializable (transactions)"
+_SEARCH_STEPS = 300_000
+"""Limits the search in a history that is free of anomalies, where it rarely finds a violation."""
 
 _CYCLES = (
     ("G0: write cycle", {"ww"}, {"ww"}),
@@ -40,34 +50,64 @@ _CYCLES = (
 _REAL_TIME = ("real-time cycle: serializable, but not strictly", {"rt"})
 
 
-def check_transactions(history: History) -> list[Finding]:
+def check_transactions(history: History, budget: Budget | None = None) -> list[Finding]:
     """Check all `transaction` operations; return one finding per anomaly, or one if all hold.
 
     Raises:
         MalformedHistory: an operation is not a transaction on lists or registers.
     """
     operations = [o for o in history.operations if o.kind == "transaction"]
-    transactions = [Transaction(o, micro_operations(o)) for o in operations]
-    is_list = any(
-        part.function == "append" or isinstance(part.value, tuple)
-        for transaction in transactions
-        for part in transaction.micro
-    )
+    whole = {o.index: micro_operations(o) for o in operations}
+    ambiguous = ambiguous_keys([Transaction(o, whole[o.index]) for o in operations])
+    transactions = [
+        Transaction(o, tuple(part for part in whole[o.index] if part.key not in ambiguous))
+        for o in operations
+    ]
+    functions = {part.function for transaction in transactions for part in transaction.micro}
+    is_list = "append" in functions
+    if not is_list:
+        transactions = [_without_empty_lists(transaction) for transaction in transactions]
     versions = list_versions(transactions) if is_list else register_versions(transactions)
     findings = [*versions.problems]
     findings += _impossible_reads(transactions, versions, is_list=is_list)
     if not is_list:
         findings += _lost_updates(versions)
-    findings += _cycles(_dependencies(transactions, versions), history.operations)
+    graph = _dependencies(transactions, versions)
+    findings += _cycles(graph, history.operations)
     if findings:
         return findings
-    return [
-        Finding(
-            guarantee=GUARANTEE,
-            verdict=Verdict.HOLDS,
-            summary=f"no anomaly among {len(transactions)} transactions",
-        )
-    ]
+    holds = Finding(
+        guarantee=GUARANTEE,
+        verdict=Verdict.HOLDS,
+        summary=f"no anomaly among {len(transactions)} transactions",
+    )
+    happened = [t.index for t in transactions if versions.has_happened(t)]
+    if _is_serial([whole[index] for index in graph.in_order(happened)]):
+        return [holds]
+    budget = budget or Budget()
+    searched = linearizable(
+        operations,
+        TransactionModel("transactions"),
+        budget if ambiguous else budget.part(_SEARCH_STEPS),
+    )
+    if searched.verdict is Verdict.UNKNOWN and not ambiguous:
+        summary = f"{holds.summary}; a serial order was neither found nor ruled out"
+        return [replace(holds, guarantee="free of Elle's anomalies", summary=summary)]
+    return [holds if searched.verdict is Verdict.HOLDS else searched]
+
+
+def _without_empty_lists(transaction: Transaction) -> Transaction:
+    """Drop reads of `[]`, which may stand for an absent key as well as for a written value."""
+    micro = tuple(part for part in transaction.micro if not (part.is_read and part.value == ()))
+    return Transaction(transaction.operation, micro)
+
+
+def _is_serial(order: Sequence[Sequence[MicroOperation]]) -> bool:
+    state: Values | None = PersistentMap()
+    for micro in order:
+        if state is not None:
+            state = executed(state, micro)
+    return state is not None
 
 
 # --- anomalies of a single read
@@ -79,8 +119,8 @@ def _impossible_reads(
     for transaction in transactions:
         if transaction.is_committed:
             yield from _not_its_own(transaction, is_list=is_list)
-        for key, read in transaction.reads.items():
-            values = read if is_list and isinstance(read, tuple) else (read,)
+        lists = dict(transaction.lists_read) if is_list else {}  # the last read of each
+        for key, values in lists.items() or ((k, (v,)) for k, v in transaction.reads.items()):
             for value in values:
                 if value is None:
                     continue
@@ -96,6 +136,8 @@ def _impossible_reads(
                         writer,
                         transaction,
                     )
+        for key, read in transaction.reads.items():
+            values = read if is_list and isinstance(read, tuple) else (read,)
             yield from _intermediate(transaction, key, values, versions)
 
 
@@ -177,16 +219,11 @@ def _anomaly(name: str, summary: str, *transactions: Transaction) -> Finding:
 
 def _dependencies(transactions: Sequence[Transaction], versions: Versions) -> Graph:
     graph = Graph()
-    happened = {
-        t.index
-        for t in transactions
-        if t.is_committed
-        or any((key, v) in versions.observed for key, values in t.writes.items() for v in values)
-    }
+    happened = {t.index for t in transactions if versions.has_happened(t)}
     for (key, value), readers in versions.readers.items():
         writer = versions.writer.get((key, value))
         for reader in readers:
-            if writer is not None:
+            if writer is not None and writer.index in happened:
                 graph.add(Edge(writer.index, "wr", reader.index, f"{value!r} of {key!r}"))
     for (key, version), successors in versions.successors.items():
         before = versions.writer.get((key, version))
@@ -196,7 +233,7 @@ def _dependencies(transactions: Sequence[Transaction], versions: Versions) -> Gr
             if after is None or after.index not in happened:
                 continue
             why = f"{successor!r} came after {version!r} in {key!r}"
-            if before is not None:
+            if before is not None and before.index in happened:
                 graph.add(Edge(before.index, "ww", after.index, why))
             for reader in readers:
                 graph.add(Edge(reader.index, "rw", after.index, why))

@@ -1,6 +1,6 @@
 """The result of a check: a verdict with its reasons."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from kvstore.base.clock import Clock
@@ -30,6 +30,13 @@ class Finding:
     steps: tuple[str, ...] = ()
     """The explanation, one line per step."""
 
+    def doubted(self, reason: str) -> "Finding":
+        """Return this finding, except that a violation becomes undecided for `reason`."""
+        if self.verdict is not Verdict.VIOLATED:
+            return self
+        summary = f"{self.summary}, but that proves nothing: {reason}"
+        return replace(self, verdict=Verdict.UNKNOWN, summary=summary, operations=(), steps=())
+
 
 class Budget:
     """Limits a search to `steps` steps, and optionally to `seconds` on `clock`.
@@ -49,6 +56,7 @@ class Budget:
     ) -> None:
         assert seconds is None or clock is not None, "seconds are counted on a clock"
         self.steps_left = steps
+        self._until_clock = self._CLOCK_STRIDE
         self._clock = clock
         self._deadline = clock.monotonic() + seconds if clock and seconds is not None else None
 
@@ -63,12 +71,15 @@ class Budget:
             and self._clock.monotonic() >= self._deadline
         )
 
-    def spend(self) -> bool:
-        """Consume one step; return False if the budget is spent."""
-        self.steps_left -= 1
-        if self.steps_left <= 0:
-            return False
-        return self.steps_left % self._CLOCK_STRIDE != 0 or not self.is_spent
+    def spend(self, steps: int = 1) -> bool:
+        """Consume steps; return False if the budget is spent."""
+        self.steps_left -= steps
+        self._until_clock -= steps
+        if self._until_clock > 0:
+            return self.steps_left > 0
+        is_spent = self.is_spent
+        self._until_clock = 0 if is_spent else self._CLOCK_STRIDE
+        return not is_spent
 
     def part(self, steps: int) -> "Budget":
         """Return a budget of at most `steps` with the same deadline; nothing is deducted here."""

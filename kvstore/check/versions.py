@@ -1,5 +1,6 @@
 """Infers the version order of each key, as far as the transactions reveal it."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -73,6 +74,16 @@ class Versions:
     """Versions that were read, so their writers certainly took effect."""
     problems: list[Finding] = field(default_factory=list)
 
+    def has_happened(self, transaction: Transaction) -> bool:
+        """Whether the transaction certainly took effect: it committed, or a read shows it."""
+        if transaction.operation.outcome is not Outcome.UNKNOWN:
+            return transaction.is_committed
+        return any(
+            (key, value) in self.observed
+            for key, values in transaction.writes.items()
+            for value in values
+        )
+
     def follow(self, key: str, version: Value, successor: Value) -> None:
         """Record that `successor` comes after `version`."""
         known = self.successors.setdefault((key, version), [])
@@ -92,22 +103,26 @@ class Versions:
         )
 
 
+def ambiguous_keys(transactions: Sequence[Transaction]) -> set[str]:
+    """Return the keys whose versions cannot be told from the values that were read."""
+    writes = [part for t in transactions for part in t.micro if not part.is_read]
+    has_lists = any(part.function == "append" for part in writes)
+    counts = Counter((part.key, part.value) for part in writes)
+    return {
+        part.key
+        for part in writes
+        if part.value is None
+        or counts[part.key, part.value] > 1
+        or (has_lists and part.function == "w")
+    }
+
+
 def _written(transactions: Sequence[Transaction]) -> Versions:
     versions = Versions()
     for transaction in transactions:
         for key, values in transaction.writes.items():
             for value in values:
-                other = versions.writer.setdefault((key, value), transaction)
-                if other is not transaction or values.count(value) > 1:
-                    versions.problems.append(
-                        Finding(
-                            guarantee="unique values",
-                            verdict=Verdict.UNKNOWN,
-                            summary=f"{value!r} is written to {key!r} twice: anomalies of this key "
-                            f"cannot be detected",
-                            operations=tuple(sorted({other.index, transaction.index})),
-                        )
-                    )
+                versions.writer[key, value] = transaction
     return versions
 
 
@@ -127,12 +142,12 @@ def list_versions(transactions: Sequence[Transaction]) -> Versions:
             values = read if isinstance(read, tuple) else ()
             version = values[-1] if values else None
             versions.readers.setdefault((key, version), []).append(transaction)
-        if not transaction.is_committed:
+        if not versions.has_happened(transaction):
             continue
         for key, appended in transaction.writes.items():
             # Appends that no read shows came after those in the longest read.
             seen = longest.get(key, ())
-            if appended[0] not in seen:
+            if (key, appended[0]) not in versions.observed:
                 versions.follow(key, seen[-1] if seen else None, appended[0])
     return versions
 

@@ -40,10 +40,13 @@ def outcome_text(operation: Operation) -> str:
             return f"unknown {operation.error}".rstrip()
 
 
-def operation_text(operation: Operation, describe: Callable[[Operation], str] | None = None) -> str:
-    """Format an operation as one line; `describe` replaces the request and the result."""
+def described(operation: Operation) -> str:
+    """Format the request with its result or error."""
+    return f"{call_text(operation)} -> {outcome_text(operation)}"
+
+
+def operation_text(operation: Operation, describe: Callable[[Operation], str] = described) -> str:
+    """Format an operation as one line."""
     end = "" if operation.returned == FOREVER else f"{operation.returned:.6f}"
-    what = (
-        describe(operation) if describe else f"{call_text(operation)} -> {outcome_text(operation)}"
-    )
-    return f"#{operation.index} [{operation.invoked:.6f} .. {end}] {operation.client}: {what}"
+    span = f"[{operation.invoked:.6f} .. {end}]"
+    return f"#{operation.index} {span} {operation.client}: {describe(operation)}"

@@ -4,11 +4,11 @@ from random import Random
 import pytest
 from click.testing import CliRunner, Result
 
-from kvstore.check import History, write_history
+from kvstore.check import History, check, write_history
 from kvstore.cli.umbrella import main
 from tests.unit.check.test_jepsen import REGISTER
 from tests.unit.check.test_linearizability import unsolvable
-from tests.unit.check.worlds import Shape, history, ok, register_history
+from tests.unit.check.worlds import Shape, history, ok, refused, register_history, unknown
 
 
 def run(tmp_path: Path, recorded: History, *arguments: str) -> Result:
@@ -76,6 +76,14 @@ def test_an_empty_file_does_not_pass(tmp_path: Path) -> None:
     result = run(tmp_path, History())
     assert result.exit_code == 4
     assert "nothing was checked" in result.output
+
+
+def test_a_history_without_a_success_does_not_pass(tmp_path: Path) -> None:
+    silent = history(unknown("a", "write", (0, 1), value=1), refused("a", "read", (2, 3)))
+    assert check(silent).verdict == "unknown"
+    result = run(tmp_path, silent)
+    assert result.exit_code == 4
+    assert "no successful operation: nothing was checked" in result.output
 
 
 def test_a_misspelled_field_is_an_input_error_and_not_a_violation(tmp_path: Path) -> None:

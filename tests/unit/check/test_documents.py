@@ -31,7 +31,8 @@ def test_the_code_examples_run_in_order(
 
 
 def test_the_table_of_checks_is_complete() -> None:
-    rows = [line for line in CHECKING.read_text().splitlines() if line.startswith("| `")]
+    section = CHECKING.read_text().split("## Checks")[1].split("\n## ")[0]
+    rows = [line for line in section.splitlines() if line.startswith("| `")]
     assert {row.split("`")[1] for row in rows} == set(CHECKS)
 
 

@@ -103,6 +103,17 @@ def test_two_concurrent_holders_are_found() -> None:
     assert finding.operations == (0, 1)
 
 
+def test_an_unlock_of_unknown_outcome_may_release_a_later_acquisition() -> None:
+    late = unknown("a", "unlock", (0, 1), key="l/a")
+    assert check_locks(history(late, lock("a", 2, 2), lock("b", 4, 4))).verdict is Verdict.HOLDS
+    early = history(unlock("a", 0), lock("a", 2, 2), lock("b", 4, 4))
+    assert check_locks(early).verdict is Verdict.VIOLATED
+
+
+def test_a_lease_that_is_missing_during_its_grant_has_not_expired() -> None:
+    assert leases(grant(10), keep_alive(0.5, 0), keep_alive(3, 10)) is Verdict.HOLDS
+
+
 def test_different_locks_are_independent() -> None:
     two = history(lock("a", 0, 2), lock("b", 2, 3, name="m"))
     assert check_locks(two).verdict is Verdict.HOLDS

@@ -142,7 +142,7 @@ def test_the_streams_of_one_client_share_a_row() -> None:
 
 
 def test_an_empty_history_has_a_page() -> None:
-    assert "Verdict: holds" in timeline(check(History()))
+    assert "Verdict: unknown" in timeline(check(History()))
 
 
 @pytest.mark.slow

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvstore.check import History, Operation, Verdict, check
+from kvstore.check import Budget, History, Operation, Verdict, check
 from kvstore.check.json_value import Json
 from kvstore.check.transactions import check_transactions
 from tests.unit.check.worlds import history, ok, refused, unknown
@@ -91,9 +91,29 @@ def test_an_unknown_transaction_counts_only_if_it_was_seen() -> None:
     assert check(seen_then_gone).verdict is Verdict.VIOLATED
 
 
-def test_a_value_written_twice_makes_the_verdict_unknown() -> None:
-    ambiguous = history(txn((0, 1), ["w", "x", 1]), txn((2, 3), ["w", "x", 1]))
-    assert check(ambiguous).verdict is Verdict.UNKNOWN
+def test_values_that_are_written_twice_are_decided_by_the_search() -> None:
+    twice = [txn((0, 1), ["append", "x", 1]), txn((2, 3), ["append", "x", 1])]
+    assert check(history(*twice, txn((4, 5), ["r", "x", [1, 1]]))).verdict is Verdict.HOLDS
+    assert check(history(*twice, txn((4, 5), ["r", "x", [1]]))).verdict is Verdict.VIOLATED
+
+
+def test_a_stale_read_of_blind_writes_is_found_without_revisions() -> None:
+    stale = [txn((0, 1), ["w", "x", 1]), txn((2, 3), ["w", "x", 2]), txn((4, 5), ["r", "x", 1])]
+    assert check(history(*stale)).verdict is Verdict.VIOLATED
+
+
+@pytest.mark.parametrize("value", [True, [1, 2], [], {"a": 1}, None])
+def test_a_register_may_hold_any_value(value: Json) -> None:
+    written = history(txn((0, 1), ["w", "x", value]), txn((2, 3), ["r", "x", value]))
+    assert check(written).verdict is Verdict.HOLDS
+
+
+def test_a_history_too_hard_for_the_search_names_the_weaker_guarantee() -> None:
+    writes = [txn((0, 9), ["w", "x", n], ["w", "y", n]) for n in range(12)]
+    reads = [txn((10, 11), ["r", "x", 0]), txn((10, 11), ["r", "y", 1])]
+    (finding,) = check(history(*writes, *reads), budget=Budget(100)).findings
+    assert finding.guarantee == "free of Elle's anomalies"
+    assert check(history(*writes[:4], *reads)).verdict is Verdict.VIOLATED
 
 
 def test_a_cycle_explains_each_dependency() -> None:
