@@ -15,6 +15,7 @@ RUNS := $(VENV)/.runs
 READY := $(VENV)/.ready
 SEEDS ?= 100
 CUTS ?= 1000
+HISTORIES ?= 100000
 MINUTES ?= 1
 JOBS ?= 2
 N ?= 3
@@ -37,7 +38,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD := etcd=$$(tools/build_etcd.sh etcd benchmark || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
 endif
 
-.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts small-disks upgrade clean
+.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak chaos mutants verdicts power-cuts small-disks upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -124,6 +125,9 @@ chaos: $(READY) ## Inject faults into a real cluster and check its history (MINU
 
 mutants: $(READY) ## Apply each patch of tests/mutants to a copy, and report which tests catch it
 	@$(BIN)/python -m tests.mutants.run --table
+
+verdicts: $(READY) ## Compare the checker's verdicts with brute force (HISTORIES=100000)
+	@$(BIN)/python -m tests.property.test_check_oracle $(HISTORIES)
 
 power-cuts: $(READY) ## Simulate power failures on real data files (CUTS=1000 of each kind)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -n 2 tests/property/test_power_cut.py

@@ -249,7 +249,7 @@ class Session:
             report = check(history, models=models, budget=budget)
             if report.verdict is Verdict.VIOLATED:
                 self._violation = NotConsistent(f"{report.text}{_kept(report, self.name)}")
-            elif report.verdict is Verdict.UNKNOWN:
+            elif report.verdict is Verdict.UNKNOWN and history.has_evidence:
                 raise NotDecided(report.text)
         if self._violation is not None:
             raise NotConsistent(str(self._violation))
