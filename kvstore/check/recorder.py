@@ -58,7 +58,8 @@ class Recorder:
 
     def __init__(self, clock: Clock, *, start_revision: int = 1, is_complete: bool = True) -> None:
         self._clock = clock
-        self._start_revision = start_revision
+        self.start_revision = start_revision
+        """The store's revision when the history began."""
         self._is_complete = is_complete
         self._operations: list[Operation] = []
         self._bands: list[Band] = []
@@ -119,5 +120,5 @@ class Recorder:
             ),
             bands=tuple(self._bands),
             is_complete=self._is_complete,
-            start_revision=self._start_revision,
+            start_revision=self.start_revision,
         )

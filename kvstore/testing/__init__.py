@@ -13,9 +13,16 @@ network, small disks are mounted in user namespaces, and libfaketime skews clock
 not support a fault, `FaultUnavailable` says why.
 
 Start with `program`, `member` (one process and its faults) and `cluster`. The faults are in
-`peer_network`, `small_disk`, `slow_disk` and `member_clock`. `recording` and `recorded_watch`
-record histories, and `plugin` is the pytest plugin. `stateful`, the base class for property tests,
-needs Hypothesis and must be imported explicitly. `chaos` implements `kvstore chaos`.
+`peer_network`, `small_disk`, `slow_disk` and `member_clock`. `plugin` is the pytest plugin, and
+`chaos` implements `kvstore chaos`.
+
+`recording` has the clients that record histories. They are real clients on a tapped connection,
+which shows each stream to `taps`; `history_fields` translates the messages. `recorded_watch` is a
+watch that chaos runs can move between members.
+
+`stateful`, the base class for property tests, needs Hypothesis and must be imported explicitly. It
+runs `workers` within a `session`, which checks each example. A `witness` finds the changes that no
+response reported, and `completion` adds them to the history.
 
 Invariants: closing a cluster removes its processes, disks and proxies, and a cluster does not
 outlive the process that created it, unless that process is killed with SIGKILL. No two clusters on
@@ -33,11 +40,12 @@ from kvstore.testing.waiting import wait_until, wait_until_async
 
 if TYPE_CHECKING:
     from kvstore.testing.recorded_watch import RecordedWatch
-    from kvstore.testing.recording import RecordingClient, SharedRecorder
+    from kvstore.testing.recording import AsyncRecordingClient, RecordingClient, SharedRecorder
 
 __all__ = [
     "KVSTORED",
     "QUICK_ELECTIONS",
+    "AsyncRecordingClient",
     "Cluster",
     "FaultUnavailable",
     "Member",
@@ -52,6 +60,7 @@ __all__ = [
 ]
 
 _LAZY_IMPORTS = {
+    "AsyncRecordingClient": "recording",
     "RecordedWatch": "recorded_watch",
     "RecordingClient": "recording",
     "SharedRecorder": "recording",

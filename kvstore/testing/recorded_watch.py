@@ -5,11 +5,10 @@ The checker treats each stream as a separate watch, and each must resume without
 
 import itertools
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from kvstore.base.clock import SystemClock
-from kvstore.check import Event, Recorder, ResponseKind, Watch, WatchResponse
-from kvstore.check.json_value import Fields
+from kvstore.check import Recorder, ResponseKind
 from kvstore.client import EVERYTHING, Keys, Timing
 from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD
 from kvstore.client.endpoints import Metadata
@@ -18,7 +17,8 @@ from kvstore.client.keys import on_the_wire
 from kvstore.client.sync_channel import Stream
 from kvstore.client.sync_connection import Connection
 from kvstore.client.watching import PROGRESS_REQUEST
-from kvstore.wire.pb import kv_pb2, rpc_pb2
+from kvstore.testing.history_fields import watch_of, watch_response_of
+from kvstore.wire.pb import rpc_pb2
 
 _PAUSE_S = 0.2
 """The delay before trying the next member."""
@@ -115,13 +115,14 @@ class RecordedWatch:
         back, self._back = self._back, 0
         self._next_revision = max(min(self._next_revision, 1), self._next_revision - back)
         name = f"{self.name}.{self._number}"
-        recorded = self._recorded(name)
+        request = self._create_request()
+        recorded = watch_of(request.create_request, name=name, client=self.name)
         self._identity = self._connection.metadata(endpoint)
         stream = self._connection.channel(endpoint).stream(
             WATCH_METHOD, metadata=(REQUIRE_LEADER, *self._identity)
         )
         try:
-            stream.send(self._create_request().SerializeToString())
+            stream.send(request.SerializeToString())
             self._stream = stream
             if self._requests_progress:
                 self.request_progress()
@@ -146,33 +147,11 @@ class RecordedWatch:
         )
         return rpc_pb2.WatchRequest(create_request=create)
 
-    def _recorded(self, name: str) -> Watch:
-        key, range_end = self._keys
-        return Watch(
-            name=name,
-            client=self.name,
-            key=_text(key),
-            range_end=_text(range_end),
-            start_revision=self._next_revision,
-            wants_previous=self._wants_previous,
-        )
-
     def _record_response(self, name: str, endpoint: str, response: rpc_pb2.WatchResponse) -> None:
-        kind = _kind(response)
-        revision = response.header.revision
-        self._recorder.told(
-            name,
-            WatchResponse(
-                kind=kind,
-                time=self._recorder.now(),
-                revision=revision,
-                events=tuple(self._events(response.events)),
-                is_fragment=response.fragment,
-                compact_revision=response.compact_revision,
-                endpoint=endpoint,
-            ),
-        )
-        match kind:
+        told = watch_response_of(response, time=self._recorder.now(), endpoint=endpoint)
+        self._recorder.told(name, told)
+        revision = told.revision
+        match told.kind:
             case ResponseKind.CREATED:
                 self._next_revision = self._next_revision or revision + 1
             case ResponseKind.CANCELED:
@@ -183,34 +162,3 @@ class RecordedWatch:
                 last = response.events[-1].kv.mod_revision
                 # The rest of a fragmented revision is still to come.
                 self._next_revision = last if response.fragment else last + 1
-
-    def _events(self, events: Sequence[kv_pb2.Event]) -> Iterator[Event]:
-        for event in events:
-            yield Event(
-                key=_text(event.kv.key),
-                revision=event.kv.mod_revision,
-                is_delete=event.type == kv_pb2.Event.DELETE,
-                value=_text(event.kv.value),
-                create_revision=event.kv.create_revision,
-                version=event.kv.version,
-                lease=event.kv.lease,
-                previous=_previous(event) if self._wants_previous else None,
-            )
-
-
-def _kind(response: rpc_pb2.WatchResponse) -> ResponseKind:
-    if response.canceled:
-        return ResponseKind.CANCELED
-    if response.created:
-        return ResponseKind.CREATED
-    return ResponseKind.EVENTS if response.events else ResponseKind.PROGRESS
-
-
-def _previous(event: kv_pb2.Event) -> Fields | None:
-    if not event.HasField("prev_kv"):
-        return None
-    return {"value": _text(event.prev_kv.value), "mod_revision": event.prev_kv.mod_revision}
-
-
-def _text(raw: bytes) -> str:
-    return raw.decode("utf-8", "surrogateescape")

@@ -1,41 +1,21 @@
-"""A client wrapper that records its calls and their results for `kvstore.check`.
-
-A rejected call changed nothing and is recorded as `refused`; a call without a response is recorded
-as `unknown`. Keys and values are recorded as text, with `surrogateescape` for invalid UTF-8.
-"""
+"""Clients that record their requests and the responses for `kvstore.check`."""
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+import weakref
+from collections.abc import Awaitable, Callable
+from typing import Self, TypeVar, overload
 
 from kvstore.base.clock import Clock, SystemClock
-from kvstore.base.errors import RequestRefused, SpaceExceeded, Unavailable
 from kvstore.check import History, Recorder, Watch, WatchResponse
 from kvstore.check.history import NOTHING
 from kvstore.check.history import Operation as Recorded
 from kvstore.check.json_value import Fields, Json
 from kvstore.check.recorder import Call, OpenBand
-from kvstore.client import (
-    Client,
-    Comparison,
-    Delete,
-    DeleteResult,
-    Get,
-    Keys,
-    KeyValue,
-    Operation,
-    Put,
-    PutResult,
-    RangeResult,
-    Text,
-    Txn,
-    TxnResult,
-    calls,
-    decoding,
-    values,
-)
-from kvstore.client.keys import encoded, on_the_wire
-from kvstore.wire.pb import rpc_pb2
+from kvstore.client import AsyncClient, Client, Lock, Text
+from kvstore.testing.async_tapped_connection import AsyncTappedConnection
+from kvstore.testing.history_fields import options_set
+from kvstore.testing.sync_tapped_connection import TappedConnection
+from kvstore.testing.taps import Taps
 
 Result = TypeVar("Result")
 
@@ -93,12 +73,20 @@ class SharedRecorder(Recorder):
             return super().history()
 
 
-class RecordingClient:
-    """Wraps a `kvstore.client.Client`, and records its calls under one name. Not thread-safe.
+class RecordingClient(Client):
+    """A `Client` that records its requests on keys and leases, and its watches, under one name.
 
-    Results and errors are passed through. If other clients also write to the store, pass
-    `has_revisions=False`: revisions are then not recorded, and the checker verifies keys by their
-    values alone.
+    That includes the requests of recipes, of leases, and of the results of `within` and
+    `namespace`. Threads and recipes need a `SharedRecorder`.
+
+    Args:
+        client: provides the connections and settings. Its own calls are not recorded, and closing
+            either client closes both.
+        recorder: collects the history.
+        name: the client's name in the history.
+        endpoint: the member that gets all requests, if there is only one.
+        has_revisions: if false, neither revisions nor watches are recorded, and the checker
+            verifies keys by their values alone. For stores that others write to as well.
     """
 
     def __init__(
@@ -110,146 +98,60 @@ class RecordingClient:
         endpoint: str = "",
         has_revisions: bool = True,
     ) -> None:
+        vars(self).update(vars(client))
         self.name = name
-        self.client = client
         self.recorder = recorder
-        self._endpoint = endpoint
-        self._has_revisions = has_revisions
+        self._taps = Taps(recorder, name, endpoint, has_revisions)
+        self._connection = TappedConnection(client._connection, self._taps)  # noqa: SLF001
+        if client._owns_connection:  # noqa: SLF001
+            self._origin = weakref.ref(self)
 
-    # --- keys
+    @property
+    def client(self) -> Self:
+        """This client. Up to 0.1.1, it had only some of `Client`'s methods."""
+        return self
 
-    def get(self, key: Text, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
-        """Read a key, as `Client.get` does."""
-        result = self.range(key, revision=revision, serializable=serializable)
-        return result.kvs[0] if result.kvs else None
-
-    def range(
+    @overload
+    def lock(
         self,
-        keys: Keys,
+        name: Text,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lock: ...
+
+    @overload
+    def lock(self, name: str, acquire: Callable[[], int | None], *, lease: int = 0) -> bool: ...
+
+    def lock(  # type: ignore[misc]  # noqa: PLR0913  # the second argument has two names
+        self,
+        name: Text,
+        acquire: Callable[[], int | None] | int | None = None,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
         *,
-        limit: int = 0,
-        revision: int = 0,
-        serializable: bool = False,
-    ) -> RangeResult:
-        """Read keys, as `Client.range` does."""
-        arguments = _range_fields(keys) | _set(
-            limit=limit, revision=revision, serializable=serializable
-        )
-        return self._record(
-            "get",
-            arguments,
-            lambda: self.client.range(
-                keys, limit=limit, revision=revision, serializable=serializable
-            ),
-            self._operation_result,
-        )
+        ttl: int = 10,
+        lease: int = 0,
+    ) -> Lock | bool:
+        """Return a lock as `Client.lock` does; or, given a function, record a lock of your own.
 
-    def put(self, key: Text, value: Text, *, lease: int = 0, previous: bool = False) -> PutResult:
-        """Set a key, as `Client.put` does."""
-        arguments = {"key": _text(key), "value": _text(value)} | _set(lease=lease)
-        return self._record(
-            "put",
-            arguments,
-            lambda: self.client.put(key, value, lease=lease, previous=previous),
-            lambda result: self._operation_result(result, has_previous=previous),
-        )
-
-    def delete(self, keys: Keys, *, previous: bool = False) -> DeleteResult:
-        """Delete keys, as `Client.delete` does."""
-        return self._record(
-            "delete",
-            _range_fields(keys),
-            lambda: self.client.delete(keys, previous=previous),
-            lambda result: self._operation_result(result, has_previous=previous),
-        )
-
-    def txn(
-        self,
-        compare: Sequence[Comparison] = (),
-        success: Sequence[Operation] = (),
-        failure: Sequence[Operation] = (),
-    ) -> TxnResult:
-        """Run a transaction, as `Client.txn` does."""
-        return self._record(
-            "txn",
-            _txn_fields(Txn(compare, success, failure)),
-            lambda: self.client.txn(compare, success, failure),
-            lambda result: self._operation_result(
-                result, branch=success if result.succeeded else failure
-            ),
-        )
-
-    def compact(self, revision: int) -> values.Header:
-        """Compact the history, as `Client.compact` does."""
-        return self._record(
-            "compact",
-            {"revision": revision},
-            lambda: self.client.compact(revision),
-            lambda header: self._with_revision({}, header),
-        )
-
-    # --- leases
-
-    def grant(self, ttl_s: int, *, lease_id: int) -> values.GrantedLease:
-        """Grant a lease, as `Client.grant` does; the history needs its id in advance."""
-        reply = self._record(
-            "grant",
-            {"id": lease_id, "ttl": ttl_s},
-            lambda: self.client.exchange(calls.grant(ttl_s, lease_id=lease_id)),
-            lambda reply: self._with_revision({"ttl": reply.TTL}, decoding.header(reply.header)),
-        )
-        return decoding.granted_lease(reply)
-
-    def revoke(self, lease_id: int) -> values.Header:
-        """Revoke a lease, as `Client.revoke` does."""
-        return self._record(
-            "revoke",
-            {"id": lease_id},
-            lambda: self.client.revoke(lease_id),
-            lambda header: self._with_revision({}, header),
-        )
-
-    def keep_alive_once(self, lease_id: int) -> int:
-        """Renew a lease, as `Client.keep_alive_once` does."""
-        return self._record(
-            "keep_alive",
-            {"id": lease_id},
-            lambda: self.client.keep_alive_once(lease_id),
-            lambda ttl_s: {"ttl": ttl_s},
-        )
-
-    def time_to_live(self, lease_id: int) -> values.LeaseState:
-        """Query a lease's remaining TTL, as `Client.time_to_live` does."""
-        return self._record(
-            "time_to_live",
-            {"id": lease_id},
-            lambda: self.client.time_to_live(lease_id),
-            lambda state: {"ttl": state.ttl_s},
-        )
-
-    # --- locks, with any implementation
-
-    def lock(self, name: str, acquire: Callable[[], int | None], *, lease: int = 0) -> bool:
-        """Record an attempt to acquire the lock `name`; return whether it succeeded.
-
-        `acquire` returns the lock's fencing token (a revision, or 0 if it has none), or None if
-        another client holds the lock. `lease` is the lease that the lock is attached to, if any.
+        `acquire` tries to take the lock `name`. It returns the fencing token (a revision, or 0 if
+        there is none), or None if another client holds the lock; the result is whether it
+        succeeded. `lease` is the lease that the lock is attached to, if any.
         """
-        call = self.recorder.invoke(
-            self.name, "lock", {"name": name} | _set(lease=lease), endpoint=self._endpoint
-        )
-        token = _ended_by_errors(call, acquire)
+        if not callable(acquire):
+            return super().lock(name, ttl if acquire is None else acquire, timeout, on_lost)
+        with self._taps.operation("lock", {"name": name} | options_set(lease=lease)) as call:
+            token = acquire()
         if token is None:
             call.refused("held by another client")
         else:
-            call.ok(_set(revision=token))
+            call.ok(options_set(revision=token))
         return token is not None
 
     def unlock(self, name: str, release: Callable[[], object]) -> None:
-        """Call `release`, and record it as the release of the lock `name`."""
-        self._record("unlock", {"name": name}, release, lambda _: None)
-
-    # --- other operations
+        """Call `release`, and record it as the release of your own lock `name`."""
+        self.call("unlock", {"name": name}, release)
 
     def call(
         self,
@@ -258,166 +160,47 @@ class RecordingClient:
         make: Callable[[], Result],
         result: Callable[[Result], Json] = lambda _: None,
     ) -> Result:
-        """Call `make`, and record it as an operation of any kind, such as `lock` or `read`.
+        """Call `make`, and record it as an operation of any kind, such as one of your `Model`.
 
-        `result` converts the return value of `make` into the recorded result.
+        `result` converts the return value of `make` into the recorded result. If `make` raises
+        `RequestRefused` or `Unavailable` before it has written anything, the operation is recorded
+        as refused. After any other exception its outcome is unknown.
         """
-        return self._record(kind, arguments, make, result)
+        with self._taps.operation(kind, arguments) as call:
+            made = make()
+        call.ok(result(made))
+        return made
 
-    def _record(
+
+class AsyncRecordingClient(AsyncClient):
+    """An `AsyncClient` that records its requests; see `RecordingClient`."""
+
+    def __init__(
+        self,
+        client: AsyncClient,
+        recorder: Recorder,
+        name: str,
+        *,
+        endpoint: str = "",
+        has_revisions: bool = True,
+    ) -> None:
+        vars(self).update(vars(client))
+        self.name = name
+        self.recorder = recorder
+        self._taps = Taps(recorder, name, endpoint, has_revisions)
+        self._connection = AsyncTappedConnection(client._connection, self._taps)  # noqa: SLF001
+        if client._owns_connection:  # noqa: SLF001
+            self._origin = weakref.ref(self)
+
+    async def call(
         self,
         kind: str,
         arguments: Fields,
-        make: Callable[[], Result],
-        result: Callable[[Result], Json],
+        make: Callable[[], Awaitable[Result]],
+        result: Callable[[Result], Json] = lambda _: None,
     ) -> Result:
-        call = self.recorder.invoke(self.name, kind, arguments, endpoint=self._endpoint)
-        response = _ended_by_errors(call, make)
-        call.ok(result(response))
-        return response
-
-    # --- recorded results
-
-    def _with_revision(self, fields: dict[str, Json], header: values.Header) -> Fields:
-        return {**fields, "revision": header.revision} if self._has_revisions else fields
-
-    def _operation_result(
-        self,
-        result: values.OperationResult,
-        *,
-        has_previous: bool = False,
-        branch: Sequence[Operation] = (),
-    ) -> Fields:
-        return self._with_revision(
-            self._content(result, has_previous=has_previous, branch=branch), result.header
-        )
-
-    def _content(
-        self,
-        result: values.OperationResult,
-        *,
-        has_previous: bool,
-        branch: Sequence[Operation],
-    ) -> dict[str, Json]:
-        match result:
-            case RangeResult():
-                kvs = [self._key_value(kv) for kv in result.kvs]
-                return {"kvs": kvs, "count": result.count, "more": result.more}
-            case PutResult():
-                before = result.previous
-                previous = None if before is None else self._key_value(before)
-                return {"prev_kv": previous} if has_previous else {}
-            case DeleteResult():
-                deleted = [self._key_value(kv) for kv in result.previous]
-                previous_kvs = {"prev_kvs": deleted} if has_previous else {}
-                return {"deleted": result.deleted, **previous_kvs}
-            case TxnResult():
-                responses = [
-                    self._content(
-                        inner,
-                        has_previous=isinstance(request, Put | Delete) and request.previous,
-                        branch=_branch(request, inner),
-                    )
-                    for request, inner in zip(branch, result.results, strict=True)
-                ]
-                return {"succeeded": result.succeeded, "responses": responses}
-
-    def _key_value(self, kv: KeyValue) -> Fields:
-        content = {"key": _text(kv.key), "value": _text(kv.value)}
-        if not self._has_revisions:
-            return content
-        return content | {
-            "create_revision": kv.create_revision,
-            "mod_revision": kv.mod_revision,
-            "version": kv.version,
-            "lease": kv.lease,
-        }
-
-
-def _ended_by_errors(call: Call, make: Callable[[], Result]) -> Result:
-    """Return the result of `make`; if it raises, record the outcome that the error implies."""
-    try:
-        return make()
-    except SpaceExceeded as error:
-        # etcd checks its quota twice, and may return this error after applying the write.
-        call.unknown(str(error))
-        raise
-    except (RequestRefused, Unavailable) as error:
-        call.refused(str(error))
-        raise
-    except BaseException as error:
-        call.unknown(str(error) or type(error).__name__)
-        raise
-
-
-def _branch(request: Operation, result: values.OperationResult) -> Sequence[Operation]:
-    if isinstance(request, Txn) and isinstance(result, TxnResult):
-        return request.success if result.succeeded else request.failure
-    return ()
-
-
-def _text(text: Text) -> str:
-    return encoded(text).decode("utf-8", "surrogateescape")
-
-
-def _set(**options: Any) -> dict[str, Json]:
-    """Return the options that are not at their defaults: empty, false or zero."""
-    return {name: value for name, value in options.items() if value}
-
-
-def _range_fields(keys: Keys) -> dict[str, Json]:
-    key, range_end = on_the_wire(keys)
-    return {"key": _text(key)} | _set(range_end=_text(range_end))
-
-
-_OPERATORS = {
-    rpc_pb2.Compare.EQUAL: "=",
-    rpc_pb2.Compare.NOT_EQUAL: "!=",
-    rpc_pb2.Compare.LESS: "<",
-    rpc_pb2.Compare.GREATER: ">",
-}
-_TARGETS = {
-    rpc_pb2.Compare.VALUE: "value",
-    rpc_pb2.Compare.VERSION: "version",
-    rpc_pb2.Compare.CREATE: "create_revision",
-    rpc_pb2.Compare.MOD: "mod_revision",
-    rpc_pb2.Compare.LEASE: "lease",
-}
-
-
-def _txn_fields(txn: Txn) -> dict[str, Json]:
-    return {
-        "compare": [_compare_fields(comparison.message) for comparison in txn.compare],
-        "success": [_request_fields(operation) for operation in txn.success],
-        "failure": [_request_fields(operation) for operation in txn.failure],
-    }
-
-
-def _compare_fields(compare: rpc_pb2.Compare) -> Fields:
-    target = _TARGETS[compare.target]
-    value = getattr(compare, target)
-    return {
-        "key": _text(compare.key),
-        "target": target,
-        "operator": _OPERATORS[compare.result],
-        "value": _text(value) if isinstance(value, bytes) else value,
-    } | _set(range_end=_text(compare.range_end))
-
-
-def _request_fields(operation: Operation) -> Fields:
-    match operation:
-        case Put():
-            fields = {"key": _text(operation.key), "value": _text(operation.value)}
-            return {"kind": "put", **fields, **_set(lease=operation.lease)}
-        case Get():
-            options: Mapping[str, Json] = _set(
-                limit=operation.limit,
-                revision=operation.revision,
-                keys_only=operation.keys_only,
-                count_only=operation.count_only,
-            )
-            return {"kind": "get", **_range_fields(operation.keys), **options}
-        case Delete():
-            return {"kind": "delete", **_range_fields(operation.keys)}
-        case Txn():
-            return {"kind": "txn", **_txn_fields(operation)}
+        """Await `make()`, and record it as an operation, as `RecordingClient.call` does."""
+        with self._taps.operation(kind, arguments) as call:
+            made = await make()
+        call.ok(result(made))
+        return made

@@ -10,44 +10,45 @@
 
 Each worker is a thread with its own client, so the operations of different workers overlap. The
 history is checked at the end of each example. A violation fails the test with the checker's report
-and the paths of the history and its timeline. A test in which no call succeeds also fails.
+and the paths of the history and its timeline; so does an assertion of the test's own. A test in
+which no call succeeds also fails.
 
 Real processes are not deterministic, so Hypothesis cannot shrink an example. Instead, the report
-shows a minimal failing part of the history.
+shows a minimal failing part of the history. `kvstore.simulation` has tests that replay and shrink.
 """
 
-import tempfile
-from collections.abc import Callable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
-from functools import partial
-from itertools import count
-from pathlib import Path
-from typing import ClassVar, TypeVar
+import asyncio
+import inspect
+import sys
+from collections.abc import Awaitable, Callable, Sequence
+from concurrent.futures import Future
+from contextlib import closing
+from functools import wraps
+from typing import Any, ClassVar, TypeVar
 
 from hypothesis import HealthCheck, Phase, settings
+from hypothesis.errors import HypothesisException
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
-from kvstore.base.clock import SystemClock
-from kvstore.base.errors import KvstoreError, RequestRefused, RpcError, Unavailable
-from kvstore.check import (
-    Budget,
-    History,
-    Operation,
-    Outcome,
-    Report,
-    Verdict,
-    check,
-    timeline,
-    write_history,
-)
-from kvstore.client import EVERYTHING, Client, Timing, Tls
-from kvstore.testing.cluster import Cluster
-from kvstore.testing.recording import RecordingClient, SharedRecorder
-from kvstore.testing.waiting import wait_until
+from kvstore.base.errors import RpcError
+from kvstore.check import Model, Report, Verdict
+from kvstore.client import ClaimLost, LockLost, Timing, Tls, WaitTimeout
+from kvstore.testing.recording import AsyncRecordingClient, RecordingClient
+from kvstore.testing.session import NotConsistent, NotDecided, NothingJudged, Session, Target, keep
+from kvstore.testing.workers import Workers
+
+__all__ = [
+    "SETTINGS",
+    "ConsistencyTest",
+    "NotConsistent",
+    "NotDecided",
+    "NothingJudged",
+    "Session",
+    "Target",
+    "run_consistency_test",
+]
 
 Result = TypeVar("Result")
-Target = Cluster | str | Sequence[str]
-"""A cluster for exclusive use, or the endpoints of any etcd, which may be shared."""
 
 SETTINGS = settings(
     max_examples=20,
@@ -57,231 +58,181 @@ SETTINGS = settings(
     suppress_health_check=(HealthCheck.too_slow, HealthCheck.data_too_large),
 )
 """The default settings of `run_consistency_test`."""
-_WRITES = frozenset({"put", "delete", "txn", "revoke", "grant"})
-_SEARCH_S = 60.0
-_CONNECT_TIMEOUTS = 3
-"""The initial connection to endpoints may take this multiple of a worker's timeout."""
-
-
-class NotConsistent(AssertionError):
-    """No correct store could have produced the history; the message is the checker's report."""
 
 
 class ConsistencyTest(RuleBasedStateMachine):
     """The base class; subclasses add rules for the workers' actions and for cluster faults.
 
-    On a `Cluster`, the store is emptied before each example and revisions are recorded, so
-    `kvstore.check` verifies strict serializability, watches, leases and locks. On endpoints
-    (`cluster` is None), other clients may be writing too. Keys should then start with
-    `self.prefix`, which is unique to each example, and each key is verified by its values alone.
+    Rules, invariants and `teardown` may be `async def`. A `Cluster` is emptied before each example.
+    On endpoints (`cluster` is None), other clients may be writing too, so keys should start with
+    `self.prefix`, which is unique to each example.
     """
 
     timeout_s: ClassVar[float] = 3.0
     """The request timeout, after which an operation's outcome is unknown."""
+    settle_timeout_s: ClassVar[float] = 300.0
+    """How long `settle` waits before it reports the workers as stuck."""
+    expected_errors: ClassVar[tuple[type[Exception], ...]] = (
+        RpcError,
+        LockLost,
+        ClaimLost,
+        WaitTimeout,
+    )
+    """What faults and other workers may cause. These end an action without failing the test."""
     models: ClassVar[Sequence[str]] = ()
     """The names of the checks to run, from `kvstore.check.CHECKS`; by default, all that apply."""
 
-    def __init__(self, session: "Session") -> None:
+    def __init__(self, session: Session) -> None:
         """Begin an example; `run_consistency_test` provides the session."""
         super().__init__()
         self._session = session
         self.cluster = session.cluster
         """The cluster, for injecting faults; None if the test runs against endpoints."""
         self.recorder = session.new_recorder()
-        self.prefix = f"{session.name}/{session.examples}/"
-        self._workers: dict[str, _Worker] = {}
+        self.prefix = session.prefix
+        options = {**session.client_options, "timing": Timing(timeout_s=self.timeout_s)}
+        self.__workers = Workers(self.recorder, options)
+        self.__runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        steps: list[Any] = [*self.rules, *self.invariants, *self._initialize_rules_to_run]
+        for step in steps:
+            # Hypothesis calls them without awaiting. All examples share these objects.
+            if inspect.iscoroutinefunction(step.function):
+                object.__setattr__(step, "function", self.__blocking(step.function))
 
     # --- for rules
 
     def begin(self, worker: str, action: Callable[[RecordingClient], Result]) -> Future[Result]:
         """Queue an action for a worker, without waiting for it.
 
-        RPC errors are recorded as outcomes in the history; any other exception fails the test.
+        The action may end with one of `expected_errors`; any other exception fails the test.
         """
-        return self._worker(worker).begin(action)
+        if inspect.iscoroutinefunction(action):
+            raise TypeError("the action is an `async def`: use begin_async or do_async")
+        return self.__workers.begin(worker, action)
 
     def do(self, worker: str, action: Callable[[RecordingClient], Result]) -> Result | None:
-        """Like `begin`, but wait for the result; return None if a call failed."""
+        """Like `begin`, but wait for the result; return None after an expected error."""
         future = self.begin(worker, action)
-        return None if isinstance(future.exception(), RpcError) else future.result()
+        return None if isinstance(future.exception(), self.expected_errors) else future.result()
+
+    def begin_async(
+        self, worker: str, action: Callable[[AsyncRecordingClient], Awaitable[Result]]
+    ) -> Future[Result]:
+        """Like `begin`, for an action that takes an asyncio client. Any rule can call this.
+
+        The asyncio actions of all workers run on one event loop, which is not that of the rules.
+        """
+        return self.__workers.begin_async(worker, action)
+
+    async def do_async(
+        self, worker: str, action: Callable[[AsyncRecordingClient], Awaitable[Result]]
+    ) -> Result | None:
+        """Like `begin_async`, but await the result; return None after an expected error."""
+        try:
+            return await asyncio.wrap_future(self.begin_async(worker, action))
+        except self.expected_errors:
+            return None
 
     def settle(self) -> None:
-        """Wait until all workers have finished their queued actions."""
-        for worker in self._workers.values():
-            worker.settle()
+        """Wait until all workers have finished their queued actions, and raise what one raised."""
+        busy = self.__workers.wait(self.settle_timeout_s)
+        for error in self.__workers.take_errors():
+            if not isinstance(error, self.expected_errors):
+                raise error
+            self._session.last_error = str(error)
+        if busy:
+            raise AssertionError(
+                f"stuck: {', '.join(busy)} did not finish within {self.settle_timeout_s} s. "
+                "Give waits for locks, queues and watches a timeout, or raise `settle_timeout_s`."
+            )
 
     # --- the end of an example
 
     def teardown(self) -> None:
-        """Check the example's history. A subclass that overrides this method must call it.
+        """Heal the cluster and `settle`. Override it, and call it first, to assert an end state.
 
-        Raises:
-            NotConsistent: the history violates a guarantee.
+        Workers can still be used afterwards. The history is checked when `teardown` has returned.
         """
-        try:
-            self.settle()
-        finally:
-            for worker in self._workers.values():
-                worker.close()
-        self._session.check_example(self.recorder.history(), self.models)
+        # Requests in flight meet the faults first, but a wait for a lock may need the healing.
+        self.__workers.wait(2 * self.timeout_s)
+        self.__heal()
+        self.settle()
 
-    def _worker(self, name: str) -> "_Worker":
-        if name not in self._workers:
-            client = self._session.new_client(timing=Timing(timeout_s=self.timeout_s))
-            recording = RecordingClient(
-                client, self.recorder, name, has_revisions=self.cluster is not None
-            )
-            self._workers[name] = _Worker(recording)
-        return self._workers[name]
-
-
-class _Worker:
-    """A thread with its own client."""
-
-    def __init__(self, client: RecordingClient) -> None:
-        self._client = client
-        self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=client.name)
-        self._begun: list[Future[object]] = []
-
-    def begin(self, action: Callable[[RecordingClient], Result]) -> Future[Result]:
-        future = self._thread.submit(action, self._client)
-        self._begun.append(future)  # type: ignore[arg-type]  # Future is invariant
-        return future
-
-    def settle(self) -> None:
-        begun, self._begun = self._begun, []
-        wait(begun)
-        for future in begun:
-            error = future.exception()
-            if error is not None and not isinstance(error, RpcError):
-                raise error
-
-    def close(self) -> None:
-        self._thread.shutdown()
-        self._client.client.close()
-
-
-class Session:
-    """The state shared by a test's examples: the store, and the last example's pending writes."""
-
-    _numbers = count(1)
-
-    def __init__(
-        self, target: Target, name: str, new_client: Callable[..., Client] | None = None
-    ) -> None:
-        self.cluster = target if isinstance(target, Cluster) else None
-        self.endpoints = target.endpoints if isinstance(target, Cluster) else target
-        self.new_client = new_client or (
-            target.client if isinstance(target, Cluster) else partial(Client, target)
-        )
-        """Creates a worker's client; takes `timing`."""
-        self.name = f"{name}-{SystemClock().unix():.0f}-{next(self._numbers)}"
-        self.examples = 0
-        self._open: tuple[Operation, ...] = ()
-        self._violation: NotConsistent | None = None
-        self._has_evidence = False
-        self._last_error = ""
-
-    def require_connection(self, timeout_s: float) -> None:
-        """Fail early if no endpoint responds, since every call of every example would time out.
-
-        Raises:
-            NothingJudged: no endpoint responded.
-        """
-        with self.new_client(timing=Timing(timeout_s=timeout_s)) as client:
+    def _end_example(self, failure: Exception | None) -> tuple[Exception | None, Report]:
+        """Tear down and check the example; return the error that it fails with, and the report."""
+        with closing(self.__workers), closing(self.__runner):
             try:
-                client.get(self.name, serializable=True)
-            except Unavailable as error:
-                raise NothingJudged(
-                    f"nothing was checked: no response from {self.endpoints}: {error}. "
-                    "Check that the store runs there, and pass `tls=` if it uses TLS."
-                ) from error
-            except RequestRefused:
-                return  # it responded, and the workers may have permissions for other keys
+                teardown: Callable[[Any], object] = type(self).teardown
+                ended = teardown(self)
+                if inspect.iscoroutine(ended):
+                    self.__runner.run(ended)
+                ConsistencyTest.teardown(self)
+            except Exception as error:  # the caller raises it
+                failure = failure or error
+            self.__heal()
+        report, has_failed = self._session.check_example(self.recorder.history(), self.models)
+        if report.verdict is Verdict.VIOLATED:
+            violation = NotConsistent(report.text)
+            violation.__context__ = failure
+            return violation, report
+        return failure or (NotDecided(report.text) if has_failed else None), report
 
-    def require_evidence(self) -> None:
-        """Fail if no example had a successful call, since such histories hold on any store.
+    def __heal(self) -> None:
+        if self.cluster is not None and self.cluster.is_faulty:
+            self.cluster.heal()
 
-        Raises:
-            NothingJudged: no call succeeded.
-        """
-        if self._has_evidence:
-            return
-        if not self._last_error:
-            raise NothingJudged(
-                "nothing was checked: no call was recorded. "
-                "Rules make their calls with `self.begin` or `self.do`."
-            )
-        raise NothingJudged(
-            f"nothing was checked: no call succeeded; the last error was: {self._last_error}. "
-            "If authentication is on, pass `user=` and `password=` with access to these keys."
-        )
+    @staticmethod
+    def __blocking(function: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(function)
+        def run(test: "ConsistencyTest", /, **arguments: Any) -> Any:
+            return test.__runner.run(function(test, **arguments))  # noqa: SLF001  # the same class
 
-    def new_recorder(self) -> SharedRecorder:
-        """Return the recorder for the next example; also empties a cluster in exclusive use."""
-        self.examples += 1
-        if self.cluster is None:
-            return SharedRecorder()
-        recorder = SharedRecorder(start_revision=self._emptied(self.cluster))
-        # Writes that timed out in the last example may still take effect in this one.
-        for operation in self._open:
-            recorder.invoke(operation.client, operation.kind, operation.arguments)
-        return recorder
-
-    def check_example(self, history: History, models: Sequence[str]) -> None:
-        """Check an example's history.
-
-        Raises:
-            NotConsistent: it violates a guarantee. Later examples raise this too, because
-                Hypothesis reruns a failed example.
-        """
-        self._has_evidence |= any(watch.responses for watch in history.watches)
-        for operation in history.operations:
-            self._has_evidence |= operation.outcome is Outcome.OK
-            self._last_error = operation.error or self._last_error
-        if self._violation is None:
-            self._open = tuple(
-                operation
-                for operation in history.operations
-                if operation.outcome is Outcome.UNKNOWN and operation.kind in _WRITES
-            )
-            budget = Budget(steps=1 << 62, seconds=_SEARCH_S, clock=SystemClock())
-            report = check(history, models=models, budget=budget)
-            if report.verdict is Verdict.VIOLATED:
-                self._violation = NotConsistent(f"{report.text}{_kept(report, self.name)}")
-            elif report.verdict is Verdict.UNKNOWN and history.has_evidence:
-                raise NotDecided(report.text)
-        if self._violation is not None:
-            raise NotConsistent(str(self._violation))
-
-    def _emptied(self, cluster: Cluster) -> int:
-        """Heal the cluster, delete all keys and leases, and return the revision after that."""
-        if cluster.is_faulty:
-            cluster.heal()
-        with cluster.client() as client:
-            revisions: list[int] = []
-
-            def is_empty() -> bool:
-                try:
-                    for lease in client.leases():
-                        client.revoke(lease)
-                    client.delete(EVERYTHING)
-                    found = client.range(EVERYTHING, count_only=True)
-                except RpcError:
-                    return False
-                revisions[:] = [found.header.revision]
-                return found.count == 0
-
-            wait_until(is_empty, what="an empty store")
-        return revisions[0]
+        return run
 
 
-class NotDecided(KvstoreError):
-    """The checker could not decide whether the history is valid; the message is its report."""
+class _Examples:
+    """Creates the examples for Hypothesis, and remembers how they failed."""
 
+    def __init__(self, test: type[ConsistencyTest], session: Session) -> None:
+        self._test = test
+        self._session = session
+        self._first: tuple[Exception, Report] | None = None
+        self._latest: tuple[Exception, Report] | None = None
+        self._handled: BaseException | None = None
+        """What the callers were handling when the example began."""
 
-class NothingJudged(NotDecided):
-    """No call of the test succeeded, so there was nothing to check."""
+    def new(self) -> ConsistencyTest:
+        self._handled = sys.exception()
+        example = self._test(self._session)
+        vars(example)["teardown"] = lambda: self._end(example)
+        return example
+
+    def _end(self, example: ConsistencyTest) -> None:
+        # Hypothesis calls `teardown` in a `finally`, so this is what a rule or an invariant raised.
+        raised = sys.exception()
+        if raised is self._handled or isinstance(raised, HypothesisException):
+            raised = None
+        failure, report = example._end_example(raised if isinstance(raised, Exception) else None)  # noqa: SLF001
+        if failure is not None:
+            self._latest = failure, report
+            self._first = self._first or self._latest
+        if self._first is not None and isinstance(self._first[0], NotConsistent):
+            raise self._first[0]  # also in later examples, because Hypothesis reruns a failed one
+        if failure is not None and failure is not raised:
+            raise failure
+
+    def explained(self, raised: BaseException) -> BaseException:
+        """Return the error for the test to fail with, which names the history and the timeline."""
+        if self._first is None or self._latest is None:
+            return raised
+        # A race rarely happens again, which Hypothesis reports as a flaky test.
+        error, report = self._latest if self._latest[0] is raised else self._first
+        paths = keep(report, self._session.name)
+        if isinstance(error, NotConsistent | NotDecided):
+            error.args = (f"{report.text}{paths}",)
+        else:
+            error.add_note(f"The checker's report on this example: {report.text}{paths}")
+        return error
 
 
 def run_consistency_test(  # noqa: PLR0913  # keyword options
@@ -289,6 +240,7 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
     target: Target,
     *,
     settings: settings = SETTINGS,
+    model: Model[Any] | None = None,
     tls: Tls | None = None,
     user: str | None = None,
     password: str = "",
@@ -296,32 +248,29 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
 ) -> None:
     """Run a test on a cluster in exclusive use, or on the endpoints of any etcd.
 
-    Workers connect with `tls`, `user`, `password` and `token` as a `Client` does. Without these,
-    they authenticate as the `Cluster`'s user, if it has one.
+    `model` checks the operations that workers record with `client.call`. Workers connect with
+    `tls`, `user`, `password` and `token` as a `Client` does. Without these, they authenticate as
+    the `Cluster`'s user, if it has one.
 
     Raises:
-        NotConsistent: an example's history violates a guarantee.
+        NotConsistent: an example's history violates a guarantee, or `model`.
         NotDecided: the checker could not decide.
         NothingJudged: no call of any example succeeded.
     """
-    new_client = None
-    if tls or user or token:
-        endpoints = target.endpoints if isinstance(target, Cluster) else target
-        new_client = partial(Client, endpoints, tls=tls, user=user, password=password, token=token)
-    session = Session(target, test.__name__, new_client)
-    if session.cluster is None:
-        session.require_connection(_CONNECT_TIMEOUTS * test.timeout_s)
-    run_state_machine_as_test(
-        lambda: test(session),  # type: ignore[arg-type]  # Hypothesis accepts any factory
-        settings=settings,
-    )
-    session.require_evidence()
-
-
-def _kept(report: Report, name: str) -> str:
-    """Write the history and the timeline; return lines with their paths."""
-    directory = Path(tempfile.mkdtemp(prefix=f"kvstore-{name}-"))
-    history, page = directory / "history.jsonl", directory / "timeline.html"
-    history.write_text("".join(write_history(report.history)), encoding="utf-8")
-    page.write_text(timeline(report), encoding="utf-8")
-    return f"history: {history}\ntimeline: {page}\n"
+    given = {"tls": tls, "user": user, "password": password, "token": token}
+    credentials = given if tls or user or token else None
+    with closing(Session(target, test.__name__, credentials=credentials, model=model)) as session:
+        if session.cluster is None:
+            session.require_connection(test.timeout_s)
+        examples = _Examples(test, session)
+        try:
+            run_state_machine_as_test(
+                lambda: examples.new(),  # type: ignore[arg-type]  # noqa: PLW0108
+                settings=settings,
+            )
+        except Exception as raised:
+            failure = examples.explained(raised)
+        else:
+            session.require_evidence()
+            return
+    raise failure

@@ -1,0 +1,70 @@
+"""A connection of the asyncio client that shows every stream to a tap."""
+
+from typing import cast
+
+from kvstore.client.async_channel import AsyncChannel, AsyncStream
+from kvstore.client.async_connection import AsyncConnection
+from kvstore.client.endpoints import Endpoint, Metadata
+from kvstore.testing.taps import RequestTap, Taps, WatchTap
+
+
+class AsyncTappedConnection(AsyncConnection):
+    """A view of another connection: it shares the channels, the token and all other state.
+
+    So one connection can serve several recording clients, and calls that are not recorded.
+    """
+
+    __slots__ = ("_original", "_taps")
+
+    def __init__(self, original: AsyncConnection, taps: Taps) -> None:
+        self.__dict__ = original.__dict__
+        self._original = original  # only the original is restarted after a fork
+        self._taps = taps
+
+    def channel(self, endpoint: Endpoint) -> AsyncChannel:
+        """Return the shared channel, behind a proxy that taps new streams."""
+        return cast("AsyncChannel", _Channel(super().channel(endpoint), self._taps, endpoint))
+
+
+class _Channel:
+    def __init__(self, channel: AsyncChannel, taps: Taps, endpoint: Endpoint) -> None:
+        self._channel = channel
+        self._taps = taps
+        self._endpoint = endpoint
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._channel, name)
+
+    async def stream(
+        self, path: str, *, timeout_s: float | None = None, metadata: Metadata = ()
+    ) -> "AsyncStream | _Stream":
+        stream = await self._channel.stream(path, timeout_s=timeout_s, metadata=metadata)
+        tap = self._taps.tap(path, metadata, self._endpoint.name)
+        return stream if tap is None else _Stream(stream, tap)
+
+
+class _Stream:
+    def __init__(self, stream: AsyncStream, tap: RequestTap | WatchTap) -> None:
+        self._stream = stream
+        self._tap = tap
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._stream, name)
+
+    def send(self, message: bytes, *, is_last: bool = False) -> None:
+        self._stream.send(self._tap.sending(message), is_last=is_last)
+
+    async def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
+        is_ready = await self._stream.wait(for_end=for_end, timeout_s=timeout_s)
+        if is_ready:
+            self._tap.ready(self._stream.call)
+        return is_ready
+
+    async def read(self) -> bytes:
+        message = await self._stream.read()
+        self._tap.received(message)
+        return message
+
+    def cancel(self) -> None:
+        self._stream.cancel()
+        self._tap.canceled()
