@@ -7,10 +7,11 @@
         assert len(done) == len(set(done))
 
 Only the clock, the RNGs, the sockets and the disks are fakes. A `Plan`, which is a seed and a few
-faults, determines a run completely. Hypothesis draws plans, and shrinks one that fails.
+faults, determines a run completely. Hypothesis draws plans, and one that fails is shrunk.
 
 From the top down:
-- `search` has the decorator, and reports failures. `faults` has the plans.
+- `search` has the decorator, and reports failures. `planning` draws and shrinks plans, which
+  `faults` defines.
 - `world` runs a test once. `isolation` keeps real clocks and I/O out of the run.
 - `injector` records the requests of `workers` in the `timeline`, and begins faults.
 - `cluster` connects clients to members. Each runs on a `machine`, and an `oracle` checks that they
@@ -20,7 +21,8 @@ From the top down:
 
 from kvstore.simulation.errors import NotSimulated, SimulationFailed, TimeLimitExceeded
 from kvstore.simulation.faults import Fault, Plan, PlannedFault
-from kvstore.simulation.search import plans, simulated
+from kvstore.simulation.planning import plans
+from kvstore.simulation.search import simulated
 from kvstore.simulation.workers import Worker
 from kvstore.simulation.world import Run, World, simulate
 

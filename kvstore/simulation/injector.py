@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kvstore.base.errors import Code
+from kvstore.base.errors import Code, RequestRefused
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.simulation.cluster import Cluster, DetachedCall, Undo
 from kvstore.simulation.fakes.loop import Process
@@ -42,6 +42,7 @@ class Trigger:
     worker: int
     request: int
     is_write: bool
+    at_s: float
 
 
 class Injector:
@@ -60,6 +61,8 @@ class Injector:
         """Every request at which a fault could have begun."""
         self.fired: list[PlannedFault] = []
         self.lease_ttls_s: set[int] = set()
+        self.fate_of: Callable[[str, bytes], PlannedFault | None] = lambda method, request: None
+        """Sees every unary request, and may choose a fault for it or raise `RequestRefused`."""
         self.cluster = Cluster(loop, members, self.log, self._intercept)
         self._loop = loop
         self._planned: dict[tuple[int, int], list[PlannedFault]] = {}
@@ -131,8 +134,8 @@ class Injector:
             return entry, None
         self._requests[number] += 1
         request = self._requests[number]
-        self.triggers.append(Trigger(number, request, is_write))
         entry, fate = self.log(f"{sender.name}.{request}", text), None
+        self.triggers.append(Trigger(number, request, is_write, entry.at_s))
         for fault in self._planned.get((number, request), ()):
             if fault.kind not in Fault.REQUESTS:
                 self._loop.sim.after(fault.delay_s, self._fire, fault, member, subject)
@@ -267,6 +270,12 @@ class Injector:
         name = path.rpartition("/")[2]
         entry, fate = self.request_arrived(sender, name, is_write=name not in _READS, member=member)
         entry.request = request
+        try:
+            fate = self.fate_of(name, request) or fate
+        except RequestRefused as refusal:
+            entry.result = refusal.message
+            call.fail(refusal.code, refusal.message)
+            return
 
         def done(result: bytes | tuple[int, str]) -> None:
             entry.result = result if isinstance(result, bytes) else result[1]
@@ -274,17 +283,20 @@ class Injector:
                 self._track_leases(sender, name, request, result)
             if fate is None:
                 call.reply(result) if isinstance(result, bytes) else call.fail(*result)
+            elif fate.kind is Fault.LOSE_RESPONSE:
+                time_out_after(fate.duration_s)
+
+        def time_out_after(delay_s: float) -> None:
+            self.after(delay_s, partial(member.post, 0.0, call.fail, *_TIMED_OUT))
 
         observed = DetachedCall(done, dict(call.metadata))
         if fate is None or fate.kind is Fault.LOSE_RESPONSE:
             method.handle(observed if fate else _Following(call, done), request)
-        if fate is None:
-            return
-        if fate.kind is Fault.DELAY_REQUEST:
+        elif fate.kind is Fault.DELAY_REQUEST:
             call.fail(*_TIMED_OUT)
             self.after(fate.duration_s, partial(self.cluster.send, path, request, observed))
         else:
-            self.after(fate.duration_s, partial(member.post, 0.0, call.fail, *_TIMED_OUT))
+            time_out_after(fate.duration_s)
 
     def _track_leases(self, sender: Process, method: str, request: bytes, response: bytes) -> None:
         if method == "LeaseGrant":

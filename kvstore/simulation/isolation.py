@@ -238,8 +238,11 @@ def isolated(loop: VirtualLoop, seed: int) -> Iterator[None]:
             gc.disable()
         undo.callback(sys.set_asyncgen_hooks, *sys.get_asyncgen_hooks())
         sys.set_asyncgen_hooks(None, lambda generator: _close(loop, generator))
-        members = logging.getLogger("kvstore")
-        undo.callback(members.setLevel, members.level)
+        # The client's log is the user's business: it reports their callbacks that fail.
+        members, client = logging.getLogger("kvstore"), logging.getLogger("kvstore.client")
+        for logger in (members, client):
+            undo.callback(logger.setLevel, logger.level)
+        client.setLevel(client.getEffectiveLevel())
         members.setLevel(logging.CRITICAL + 1)
         _runs.append(run)
         undo.callback(_runs.clear)

@@ -1,7 +1,7 @@
 """`@simulated`: searches for a plan that makes a test fail, shrinks it, and reports it.
 
 The first run has no faults. It shows which requests the workers send and which lease TTLs they use,
-and Hypothesis draws the triggers and durations of faults from those.
+and the triggers and durations of faults are drawn from those.
 """
 
 import functools
@@ -9,7 +9,6 @@ import inspect
 import os
 import shlex
 import tempfile
-import time
 import traceback
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import zip_longest
@@ -17,8 +16,8 @@ from typing import TYPE_CHECKING, Any, overload
 
 from kvstore.simulation import timeline
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
-from kvstore.simulation.faults import Fault, Plan, PlannedFault
-from kvstore.simulation.injector import Trigger
+from kvstore.simulation.faults import Fault, Plan
+from kvstore.simulation.planning import plans, shrink
 from kvstore.simulation.world import TIME_LIMIT_S, Run, simulate
 
 if TYPE_CHECKING:
@@ -28,13 +27,6 @@ Test = Callable[..., Awaitable[None]]
 
 REPLAY_VARIABLE = "KVSTORE_REPLAY"
 SEEDS_VARIABLE = "KVSTORE_SEEDS"
-_SEED_MAX = 2**20 - 1
-_DELAYS_S = (0.0, 0.0, 0.0, 0.02, 0.3, 2.0)
-_DURATIONS_S = (0.0, 0.1, 1.0, 4.0, 12.0)
-"""The longest exceeds the client's default timeout."""
-_SHRINK_S = 20.0
-_POLISH_S = 2.0
-"""The real time for shrinking, and for simplifying a plan that has only one fault left."""
 
 
 @overload
@@ -134,106 +126,34 @@ def _run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
     if needs_requests and not calm.triggers:
         raise SimulationFailed(
             "no worker sent a request, so no fault could be injected. Pass the code under test to"
-            " world.run() or world.start(); the test's own requests suffer no faults"
+            " world.run() or world.start(); the test's own requests suffer no faults",
+            calm.plan,
         )
     return calm
-
-
-def plans(
-    calm: Run, faults: Fault = Fault.ALL, max_faults: int = 5, time_limit: float = TIME_LIMIT_S
-) -> "SearchStrategy[Plan]":
-    """Return a Hypothesis strategy for the plans of a test, given its run without faults."""
-    try:
-        from hypothesis import strategies as st  # noqa: PLC0415  # an optional dependency
-    except ImportError as missing:
-        missing.add_note("@simulated needs Hypothesis: pip install 'kvstore-raft[test]'")
-        raise
-    seeds = st.integers(0, _SEED_MAX)
-    faults &= calm.kinds
-    if not faults:
-        return st.builds(Plan, seeds)
-    # Long enough for each lease to expire, unless such faults alone would use up the time limit.
-    expiries = {1.5 * ttl_s + 2 for ttl_s in calm.lease_ttls_s}
-    affordable = {each for each in expiries if each * max_faults <= time_limit / 2}
-    durations = sorted({*_DURATIONS_S, *affordable})
-    writes = [trigger for trigger in calm.triggers if trigger.is_write]
-    triggers = sorted(calm.triggers + writes, key=lambda each: (each.request, each.worker))
-    # Faults of members are mostly hidden by the client, so those that the user sees get more runs.
-    kinds = [kind for kind in faults for _ in range(1 if kind in Fault.MEMBERS else 2)]
-    fault = st.builds(
-        _planned,
-        st.sampled_from(kinds),
-        st.sampled_from(triggers),
-        st.sampled_from(_DELAYS_S),
-        st.sampled_from([*durations, durations[-1]]),
-        st.booleans(),
-    )
-    return st.builds(Plan, seeds, st.lists(fault, min_size=1, max_size=max_faults).map(tuple))
-
-
-def _planned(
-    kind: Fault,
-    trigger: Trigger,
-    delay_s: float,
-    duration_s: float,
-    hits_leader: bool,  # noqa: FBT001  # called by Hypothesis
-) -> PlannedFault:
-    return PlannedFault(
-        kind,
-        trigger.worker,
-        trigger.request,
-        0.0 if kind in Fault.REQUESTS else delay_s,
-        0.0 if kind is Fault.EXPIRE_LEASE else duration_s,
-        hits_leader=hits_leader and kind in Fault.MEMBERS,
-    )
 
 
 def _search(
     run: Callable[..., Run], strategy: "SearchStrategy[Plan]", seeds: int, name: str
 ) -> Run | None:
-    """Return the failed run with the fewest faults, or None if all runs pass."""
+    """Return a failed run, shrunk, or None if all runs pass."""
     import hypothesis  # noqa: PLC0415  # an optional dependency
 
-    fails: dict[Plan, bool] = {}
-    failures: list[Run] = []
-    deadline = float("inf")
+    failures: dict[Plan, Run] = {}
 
     def is_failing(plan: Plan) -> bool:
-        nonlocal deadline
-        if plan not in fails and time.monotonic() < deadline:
-            result = run(plan)
-            # Shrinking must not drift to another bug.
-            fails[plan] = result.error is not None and (
-                not failures or _origin(result.error) == _origin(failures[0].error)
-            )
-            if fails[plan]:
-                failures.append(result)
-                budget_s = _SHRINK_S if len(result.plan.faults) > 1 else _POLISH_S
-                deadline = min(deadline, time.monotonic() + budget_s)
-                _drop_faults(result.plan, is_failing)
-        return fails.get(plan, False)
+        if plan not in failures and (result := run(plan)).error is not None:
+            failures[plan] = result
+        return plan in failures
 
-    if seeds:
-        phases = (hypothesis.Phase.reuse, hypothesis.Phase.generate, hypothesis.Phase.shrink)
-        settings = hypothesis.settings(max_examples=seeds, deadline=None, phases=phases)
-        try:
-            hypothesis.find(strategy, is_failing, settings=settings, database_key=name.encode())
-        except hypothesis.errors.NoSuchExample:
-            return None
-    return min(reversed(failures), key=lambda each: len(each.plan.faults), default=None)
-
-
-def _drop_faults(plan: Plan, is_failing: Callable[[Plan], bool]) -> None:
-    """Try each plan with one fault less. Hypothesis would get there too, but after many runs."""
-    for index in reversed(range(len(plan.faults))):
-        if is_failing(Plan(plan.seed, plan.faults[:index] + plan.faults[index + 1 :])):
-            return
-
-
-def _origin(error: BaseException | None) -> object:
-    assert error is not None
-    frames = traceback.extract_tb(error.__traceback__)[-1:]
-    return type(error), [(frame.filename, frame.lineno) for frame in frames]
+    if not seeds:
+        return None
+    phases = (hypothesis.Phase.reuse, hypothesis.Phase.generate)
+    settings = hypothesis.settings(max_examples=seeds, deadline=None, phases=phases)
+    try:
+        found = hypothesis.find(strategy, is_failing, settings=settings, database_key=name.encode())
+    except hypothesis.errors.NoSuchExample:
+        return None
+    return shrink(failures[found], run)
 
 
 def _check_replay(first: Run, second: Run) -> None:
@@ -261,7 +181,7 @@ def _raise_if_failed(result: Run | None, run: Callable[..., Run]) -> None:
     if isinstance(error, NotSimulated) or type(error).__name__ in {"Skipped", "XFailed"}:
         raise error
     _check_replay(result, run(result.plan, detect_real_clocks=True))
-    raise SimulationFailed(_report(result)) from error
+    raise SimulationFailed(_report(result), result.plan) from error
 
 
 def _report(result: Run) -> str:
