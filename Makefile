@@ -38,7 +38,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD := etcd=$$(tools/build_etcd.sh etcd benchmark || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
 endif
 
-.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak chaos mutants verdicts power-cuts small-disks upgrade clean
+.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak sim-mistakes sim-recipes chaos mutants verdicts power-cuts small-disks upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -118,6 +118,14 @@ sim-soak: $(READY) ## Run the simulations with fresh seeds (MINUTES=1)
 	@first=$$(date +%s)0000; half=$$(echo "$(MINUTES) 2" | awk '{print $$1 / $$2}'); \
 	$(BIN)/python -m tests.simulation.members --seeds $$first: --minutes $$half --jobs $(JOBS) && \
 	$(BIN)/python -m tests.simulation --seeds $$first: --minutes $$half --jobs $(JOBS)
+
+sim-mistakes: $(READY) ## Search for users' typical mistakes, and run their corrections for 1,000 seeds
+	@$(COMPILE)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.mistakes --jobs $(JOBS)
+
+sim-recipes: $(READY) ## Run all recipes of the client under simulated faults (SEEDS=100)
+	@$(COMPILE)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.recipes --seeds 0:$(SEEDS) --jobs $(JOBS)
 
 chaos: $(READY) ## Inject faults into a real cluster and check its history (MINUTES=1, SEED=n, ETCD=1)
 	@$(COMPILE)

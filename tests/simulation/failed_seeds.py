@@ -17,3 +17,5 @@ MEMBERS = (
     9240,  # a resumed member forwarded a removal during the final client requests
     9616,  # a response to an earlier incarnation reported the wrong lease as expired
 )
+
+RECIPES: tuple[int, ...] = ()

@@ -1,0 +1,10 @@
+"""Typical mistakes of an etcd client's users, which `@simulated` must find with its default faults.
+
+Each has the mistaken code, the corrected code, and one test that is given either of them.
+`make sim-mistakes` searches for each from scratch, and runs the corrected code for many seeds.
+"""
+
+from tests.simulation.mistakes import leases, reads, writes
+from tests.simulation.mistakes.catalog import MISTAKES, Mistake
+
+__all__ = ["MISTAKES", "Mistake", "leases", "reads", "writes"]

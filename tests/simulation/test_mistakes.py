@@ -1,0 +1,33 @@
+"""Each mistake fails with a plan that its correction passes. `make sim-mistakes` searches."""
+
+from functools import partial
+
+import pytest
+
+from kvstore.simulation import Plan, simulate
+from kvstore.simulation.planning import Planner, shrink
+from tests.simulation.mistakes import MISTAKES
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("name", MISTAKES)
+def test_a_mistake_shows_only_with_faults_and_its_correction_survives_them(name):
+    mistake = MISTAKES[name]
+    plan = Plan.parse(mistake.plan)
+    wrong = partial(simulate, lambda world: mistake.test(world, mistake.wrong))
+    right = partial(simulate, lambda world: mistake.test(world, mistake.right))
+    calm = wrong(0)
+    assert calm.error is None
+    assert mistake.symptom in str(wrong(plan).error)
+    for each in (plan, *map(Planner(calm).plan, range(3))):
+        assert right(each).error is None, str(each)
+
+
+def test_the_search_finds_a_mistake_that_needs_two_faults_at_once():
+    mistake = MISTAKES["compaction_ignored"]
+    run = partial(simulate, lambda world: mistake.test(world, mistake.wrong))
+    runs = map(run, map(Planner(run(0)).plan, range(100)))
+    found = shrink(next(each for each in runs if each.error), run, cpu_s_max=float("inf"))
+    assert mistake.symptom in str(found.error)
+    assert len(found.plan.faults) == 2
