@@ -337,7 +337,8 @@ class AsyncKeyspace:
             success: the `Put`, `Get`, `Delete` and `Txn` operations to run if all conditions hold.
             failure: the operations to run otherwise.
             idempotent: running it twice does no harm, so retry it after an unknown outcome. The
-                result, or the refusal, is then that of the last run.
+                result, or the refusal, is then that of the last run. An earlier copy may still run
+                after this returns, so `compare` should keep it from undoing later writes.
 
         Returns:
             One result per operation of the branch that ran. It is true if `success` ran.

@@ -5,7 +5,14 @@ import os
 from types import TracebackType
 from typing import Self
 
-from kvstore.base.errors import LeaseExists, LeaseNotFound, OutcomeUnknown, RpcError, Unavailable
+from kvstore.base.errors import (
+    LeaseExists,
+    LeaseNotFound,
+    OutcomeUnknown,
+    RpcError,
+    TooManyRequests,
+    Unavailable,
+)
 from kvstore.client import calls
 from kvstore.client.async_connection import AsyncConnection
 from kvstore.client.async_runtime import AsyncBackground, AsyncSignal, finish, monotonic
@@ -152,6 +159,8 @@ async def grant(
 
 
 async def revoke_or_leave(connection: AsyncConnection, lease_id: int, timeout_s: float) -> None:
-    """Revoke a lease, with retries. If the cluster is unreachable, leave it to expire."""
-    with contextlib.suppress(LeaseNotFound, Unavailable, OutcomeUnknown, ClientClosed):
+    """Revoke a lease, with retries. If the cluster stays down or overloaded, let it expire."""
+    with contextlib.suppress(
+        LeaseNotFound, Unavailable, OutcomeUnknown, TooManyRequests, ClientClosed
+    ):
         await connection.exchange(calls.idempotent(calls.revoke(lease_id)), timeout_s)

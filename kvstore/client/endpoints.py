@@ -288,7 +288,7 @@ class Attempts:
             text = f"{text}; before that: {self._failure}"
         is_unknown = self._effect is not Effect.NONE and self.may_be_applied
         error = error_of(code, text, is_write=is_unknown)
-        if is_unknown and isinstance(error, errors.Unavailable):
+        if is_unknown and isinstance(error, errors.Unavailable | errors.TooManyRequests):
             return WriteOutcomeUnknown(code, text)
         return error
 
@@ -298,6 +298,9 @@ class Attempts:
             return others > 0 or not server_is_distrusted(text)
         if isinstance(error, errors.LearnerRefused):
             return len(self._rotation.endpoints) > 1
+        if isinstance(error, errors.TooManyRequests):
+            # Such writes release locks and settle outcomes, which must not fail in a burst.
+            return self._effect is Effect.IDEMPOTENT
         is_transient = code is Code.UNAVAILABLE or text in _INTERRUPTIONS
         return (
             self._effect is not Effect.ONCE

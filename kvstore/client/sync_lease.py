@@ -6,7 +6,14 @@ import os
 from types import TracebackType
 from typing import Self
 
-from kvstore.base.errors import LeaseExists, LeaseNotFound, OutcomeUnknown, RpcError, Unavailable
+from kvstore.base.errors import (
+    LeaseExists,
+    LeaseNotFound,
+    OutcomeUnknown,
+    RpcError,
+    TooManyRequests,
+    Unavailable,
+)
 from kvstore.client import calls
 from kvstore.client.errors import ClientClosed
 from kvstore.client.leasing import LOST_EARLY_S, BaseLease, Renewal, new_lease_id
@@ -151,6 +158,8 @@ def grant(connection: Connection, ttl_s: int, lease_id: int, timeout_s: float) -
 
 
 def revoke_or_leave(connection: Connection, lease_id: int, timeout_s: float) -> None:
-    """Revoke a lease, with retries. If the cluster is unreachable, leave it to expire."""
-    with contextlib.suppress(LeaseNotFound, Unavailable, OutcomeUnknown, ClientClosed):
+    """Revoke a lease, with retries. If the cluster stays down or overloaded, let it expire."""
+    with contextlib.suppress(
+        LeaseNotFound, Unavailable, OutcomeUnknown, TooManyRequests, ClientClosed
+    ):
         connection.exchange(calls.idempotent(calls.revoke(lease_id)), timeout_s)

@@ -26,7 +26,7 @@ from unittest import mock
 from google.protobuf.message import Message
 from hypothesis import strategies as st
 
-from kvstore.base.errors import Code
+from kvstore.base.errors import Code, RequestRefused
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.client import AsyncClient, KeyValue, decoding
@@ -101,7 +101,7 @@ class VirtualStore:
         index scanned   the same with deleted keys, which etcd also visits until a compaction
         """
         self.fate_of: Callable[[str, bytes], Fate] = lambda method, request: Fate.SERVED
-        """Decides by the method's name and the encoded request. `faults` replaces it."""
+        """Decides by method name and encoded request, or raises a refusal. `faults` replaces it."""
         self.late_s: Callable[[], float] = lambda: 0.001 * 30_000 ** self.rng.random()
         self._lab = lab
         self._loop = loop
@@ -236,7 +236,11 @@ class VirtualStore:
         def handle(call: UnaryCall, request: bytes) -> None:
             assert isinstance(method, UnaryMethod)
             self._count(name, request)
-            fate = self.fate_of(name, request)
+            try:
+                fate = self.fate_of(name, request)
+            except RequestRefused as refusal:
+                call.fail(refusal.code, refusal.message)
+                return
             if fate is Fate.SERVED:
                 method.handle(call, request)
             elif fate is Fate.RESPONSE_LOST:

@@ -9,6 +9,7 @@ from kvstore.base.errors import (
     OutcomeUnknown,
     RequestRefused,
     RpcError,
+    TooManyRequests,
     Unavailable,
 )
 from kvstore.client import Unhealthy
@@ -77,6 +78,16 @@ def test_a_write_that_required_a_leader_and_found_none_moves_on_and_has_no_effec
     assert call.endpoint.name == "h1:1"
     with pytest.raises(Unavailable, match="Deadline Exceeded; before that: etcdserver: no leader"):
         call.failed(Code.UNAVAILABLE, "etcdserver: no leader", now=0.999)
+
+
+def test_an_overload_does_not_settle_an_earlier_attempt_of_an_idempotent_write() -> None:
+    overload = (TooManyRequests.code, TooManyRequests.message)
+    with pytest.raises(TooManyRequests):
+        attempts(Effect.IDEMPOTENT, rotation(1)).failed(*overload, now=0.999)
+    call = attempts(Effect.IDEMPOTENT, rotation(1))
+    call.failed(Code.UNAVAILABLE, "Socket closed", now=0.1)
+    with pytest.raises(OutcomeUnknown):
+        call.failed(*overload, now=0.999)
 
 
 def test_an_untrusted_certificate_is_tried_once_per_endpoint() -> None:
