@@ -3,6 +3,7 @@
 import asyncio
 import gc
 from collections.abc import Iterable
+from unittest import mock
 
 import pytest
 from hypothesis import given, settings
@@ -177,6 +178,21 @@ def test_unread_changes_merge_and_survive_a_timeout() -> None:
             del changes
             gc.collect()
             assert not cache._subscriptions
+
+    simulate(scenario)
+
+
+def test_a_loop_over_changes_ends_if_another_thread_closes_the_cache_during_a_read() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        async with store.client().cache("c/") as cache:
+            changes, check = cache.changes(), cache._check
+
+            def close_meanwhile() -> None:
+                cache._stop("is closed")
+                check()
+
+            with mock.patch.object(cache, "_check", close_meanwhile):
+                assert [change async for change in changes] == []
 
     simulate(scenario)
 

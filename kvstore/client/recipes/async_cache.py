@@ -156,14 +156,19 @@ class AsyncCache(Mirror):
 
         async def next_change() -> CacheChange:
             deadline = Deadline(self._client.clock, timeout)
-            while self._end is None or self._failure is not None:
-                if (change := self._next_change(subscription)) is not None:
+            while True:
+                try:
+                    change = self._next_change(subscription)
+                except CacheFailed:
+                    if self._end is None or self._failure is not None:
+                        raise
+                    raise StopAsyncIteration from None  # it was closed
+                if change is not None:
                     return change
                 if deadline.has_passed:
                     raise WaitTimeout(f"{self!r} did not change within {timeout} s")
                 await updated.wait(deadline.remaining_s)
                 updated.clear()
-            raise StopAsyncIteration
 
         return AsyncCacheChanges(next_change)
 

@@ -46,6 +46,7 @@ class Election(Holder):
         Raises:
             LockLost: this candidate no longer leads.
             RuntimeError: it has not been elected, or has resigned.
+            OutcomeUnknown: the value may have changed, or may until the next proclamation.
         """
         wanted, entry = encoded(value), self._latest()
         if entry is not self._current or entry.is_inherited:

@@ -11,6 +11,7 @@ from kvstore.base.errors import (
     Compacted,
     KvstoreError,
     LeaseNotFound,
+    OutcomeUnknown,
     RpcError,
     Unavailable,
 )
@@ -70,7 +71,9 @@ def next_event(watch: Watch, wait: Wait, deadline: Deadline) -> Event | None:
 class QueueEntry:
     """An entry with its lease, from `join` to `leave`, which must follow even if `join` fails.
 
-    The lease is never reused, so revoking it also disarms every request that is still in flight.
+    The lease is never reused, so revoking it also disarms the requests that are still in flight.
+    Only late copies of both the grant and the join can recreate the entry: at the end of the queue,
+    with another create revision, and for one TTL.
     All requests are idempotent, and are retried until the deadline passes or the lease is lost.
     """
 
@@ -107,7 +110,8 @@ class QueueEntry:
     @property
     def is_lost(self) -> bool:
         """Whether the entry is, or may be, gone although it has not left. Reads the clock."""
-        return self._loss is not None or (not self.ended.is_set() and self.lease.is_lost)
+        # In this order, because another thread may end the entry between two reads.
+        return (self.lease.is_lost and not self.ended.is_set()) or self._loss is not None
 
     def lost_error(self) -> LockLost:
         return LockLost(f"{self.role} was lost: {self._loss or _LEASE_ENDED}")
@@ -172,15 +176,21 @@ class QueueEntry:
             LockLost, WaitCanceled: the entry has ended.
             Unavailable, OutcomeUnknown: the deadline has passed without a response.
         """
+        unknown: OutcomeUnknown | None = None
         while True:
             self._check()
             try:
                 return self._within_lease().txn(
                     txn.compare, txn.success, txn.failure, idempotent=True
                 )
-            except TRANSIENT:
+            except TRANSIENT as error:
                 self._check()
+                if isinstance(error, OutcomeUnknown):
+                    unknown = error
                 if self.deadline.has_passed:
+                    # That the last attempt had no effect says nothing about the earlier ones.
+                    if unknown is not None and unknown is not error:
+                        raise unknown from error
                     raise
             self.ended.wait(RETRY_S)
 
@@ -312,12 +322,13 @@ class QueueEntry:
         return True
 
     def _check(self) -> None:
+        has_ended = self.ended.is_set()  # first, because another thread sets the reason before it
         if self._is_client_closed:
             raise ClientClosed
         if self.is_lost:
             self.lose(_LEASE_ENDED)
             raise self.lost_error()
-        if self.ended.is_set():
+        if has_ended:
             raise WaitCanceled(f"the wait for {self.role} was canceled")
 
     def release(self) -> None:

@@ -7,6 +7,7 @@ import math
 import pickle
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -15,8 +16,10 @@ from kvstore.client import (
     AsyncLock,
     ClientClosed,
     LockLost,
+    OutcomeUnknown,
     Put,
     RecipeConflict,
+    TooManyRequests,
     WaitCanceled,
     WaitTimeout,
 )
@@ -268,6 +271,44 @@ async def test_closing_a_client_takes_all_its_waiters_out_of_the_queue(
 
 
 @simulated
+async def test_a_loss_that_another_thread_reports_during_a_check_is_no_cancellation(
+    store: VirtualStore, client: AsyncClient
+) -> None:
+    lock = client.lock("q")
+    await lock.acquire()
+    entry, now = lock._latest(), store.clock.monotonic()
+
+    def lose_meanwhile() -> float:
+        entry.lose("its key was deleted")
+        return now
+
+    with (
+        mock.patch.object(entry.lease, "_clock", monotonic=lose_meanwhile),
+        pytest.raises(LockLost),
+    ):
+        entry._check()
+    with pytest.raises(LockLost):
+        await lock.release()
+
+
+@pytest.mark.parametrize("refusals", [3, math.inf])
+def test_a_release_outlasts_an_overload_or_leaves_the_lock_to_expire(refusals: float) -> None:
+    async def scenario(store: VirtualStore) -> None:
+        def refuse(method: str, request: bytes) -> Fate:
+            if method == "LeaseRevoke" and store.counts[method] <= refusals:
+                raise TooManyRequests
+            return Fate.SERVED
+
+        store.fate_of = refuse
+        async with store.client().lock("q", ttl=60):
+            pass
+        assert await is_empty(store) == (refusals < math.inf)
+        assert store.counts["LeaseRevoke"] < 20
+
+    simulate(scenario)
+
+
+@simulated
 async def test_cancel_ends_a_wait_but_not_a_hold(store: VirtualStore, client: AsyncClient) -> None:
     async with client.lock("q") as holder:
         lock = client.lock("q")
@@ -460,6 +501,26 @@ async def test_a_delayed_proclamation_does_not_undo_a_later_one(
             await election.proclaim("b")
             await election.proclaim("c")
         assert store.contents() == {election.key: b"c"}
+
+
+@simulated
+async def test_a_proclamation_that_may_have_been_applied_does_not_claim_otherwise(
+    store: VirtualStore, client: AsyncClient
+) -> None:
+    def apply_and_go_down(method: str, request: bytes) -> Fate:
+        store.cut_off(client)
+        asyncio.get_running_loop().call_soon(store.reset_connections)
+        return Fate.APPLIED_SILENTLY
+
+    election = client.election("q", ttl=60)
+    await election.campaign("a")
+    store.fate_of = apply_and_go_down
+    with pytest.raises(OutcomeUnknown):
+        await election.proclaim("b")
+    assert store.contents() == {election.key: b"b"}
+    store.fate_of = lambda method, request: Fate.SERVED
+    store.reconnect(client)
+    await election.resign()
 
 
 @simulated
