@@ -20,6 +20,8 @@ _REPEATED = frozenset(("endpoints",))
 """Repeatable flags, whose values accumulate."""
 _HELP = frozenset(("-h", "--help"))
 _SIMILARITY_MIN = 0.7
+_SIMILARITY_SPREAD = 0.15
+"""A name that is this much less similar than the best one is not suggested."""
 """The minimum similarity for a suggestion.
 
 It allows one extra or missing letter in a short name.
@@ -291,4 +293,6 @@ def _unknown_flag(name: str) -> str:
 def _similar(name: str, known: Sequence[str]) -> list[str]:
     import difflib  # only needed for usage errors
 
-    return difflib.get_close_matches(name, known, cutoff=_SIMILARITY_MIN)
+    best = max((difflib.SequenceMatcher(None, one, name).ratio() for one in known), default=0.0)
+    cutoff = max(_SIMILARITY_MIN, best - _SIMILARITY_SPREAD)
+    return difflib.get_close_matches(name, known, cutoff=cutoff)
