@@ -1,14 +1,14 @@
 """`kvstore kube history` and `kvstore kube diff`."""
 
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 
 import click
 
+from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
-from kvstore.ctl.settings import aborting_on_invalid_settings, settings_from
-from kvstore_kube.apiserver.storage.store import RpcError
+from kvstore_kube.apiserver.storage.store import AsyncClient, RpcError
 from kvstore_kube.cli import object_history
 from kvstore_kube.kube_api.objects import JsonObject
 
@@ -20,9 +20,6 @@ _PARAMETERS = (
         "-n", "--namespace", default="default", show_default=True, help="Namespace of the object."
     ),
     click.option(
-        "--context", metavar="NAME", help="Connect to the store with this kvstorectl context."
-    ),
-    click.option(
         "--endpoints",
         help="Comma-separated kvstore endpoints. Default: kvstorectl's endpoints and TLS settings.",
     ),
@@ -32,6 +29,7 @@ _PARAMETERS = (
     click.option("--cert", type=_file, help="Client certificate for connecting to the store."),
     click.option("--key", type=_file, help="Private key for --cert."),
 )
+_with_login = partial(connection_options, names=("user", "password"))
 
 
 def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
@@ -48,22 +46,20 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
         cacert: Path | None,
         cert: Path | None,
         key: Path | None,
+        user: str | None,
+        password: str | None,
         **own: int | None,
     ) -> None:
         if (cert is None) != (key is None):
             raise click.UsageError("--cert and --key must be used together")
-        flags = {"endpoints": endpoints, "cacert": cacert, "cert": cert, "key": key}
+        files = {"cacert": cacert, "cert": cert, "key": key}
+        flags = {"context": context, "endpoints": endpoints, "user": user, "password": password}
+        session = session_of(flags | {flag: str(file) for flag, file in files.items() if file})
         try:
-            given = {flag: str(value) for flag, value in flags.items() if value}
-            found = settings_from(given if context is None else given | {"context": context})
-            with aborting_on_invalid_settings():
-                tls = found.tls()
-        except Stop as refusal:
-            raise click.ClickException(refusal.message) from refusal
-        try:
-            versions = object_history.read(
-                ",".join(found.endpoints), tls, resource, namespace, name
-            )
+            client = AsyncClient(**session.client_arguments())
+            versions = object_history.read(client, resource, namespace, name)
+        except Stop as stop:
+            raise click_error(stop) from stop
         except object_history.UnknownResource:
             raise click.ClickException(
                 f"unknown resource {resource}; name a custom resource as PLURAL.GROUP"
@@ -79,6 +75,7 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
+@_with_login
 @click.command(epilog="Example: `kvstore kube history deployment web`")
 @_of_an_object
 @click.option(
@@ -101,6 +98,7 @@ def history(versions: list[object_history.Version], *, limit: int) -> None:
         click.echo("\t".join((str(moment.revision), last.get("time", "-"), *columns)))
 
 
+@_with_login
 @click.command(epilog="Example: `kvstore kube diff deployment web`")
 @_of_an_object
 @click.option(

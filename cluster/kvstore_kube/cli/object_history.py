@@ -12,7 +12,7 @@ import yaml
 
 from kvstore.base.clock import SystemClock
 from kvstore_kube.apiserver.storage.codec import decode
-from kvstore_kube.apiserver.storage.store import Compacted, Store, StoreWatch, Tls, connect
+from kvstore_kube.apiserver.storage.store import AsyncClient, Compacted, Store, StoreWatch
 from kvstore_kube.kube_api.catalogue import BUILT_IN
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
@@ -34,10 +34,8 @@ class Version:
     obj: JsonObject | None
 
 
-def read(
-    endpoints: str, tls: Tls | None, resource: str, namespace: str, name: str
-) -> list[Version]:
-    """Return the uncompacted versions of an object, newest first.
+def read(client: AsyncClient, resource: str, namespace: str, name: str) -> list[Version]:
+    """Return the uncompacted versions of an object, newest first, and close `client`.
 
     Raises:
         UnknownResource: there is no resource with this name.
@@ -45,7 +43,7 @@ def read(
     """
 
     async def work() -> list[Version]:
-        async with connect(endpoints, tls=tls) as client:
+        async with client:
             store = Store(client, clock=SystemClock())
             return await versions(store, await key_of(store, resource, namespace, name))
 

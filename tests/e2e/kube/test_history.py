@@ -129,6 +129,25 @@ def test_a_tls_store_is_read_with_a_client_certificate(tmp_path: Path) -> None:
         member.stop()
 
 
+def test_the_user_of_a_profile_is_used(tmp_path: Path) -> None:
+    profile = tmp_path / "profile.json"
+
+    def history(*flags: str, **login: str) -> str:
+        profile.write_text(json.dumps({"endpoints": endpoint, **login}))
+        environment = {"KVSTORECTL_PROFILE": str(profile)}
+        return CliRunner().invoke(command, ["history", "pod", "x", *flags], env=environment).output
+
+    with ClusterProcess(KVSTORED, 1, flags=["--bcrypt-cost=4"]) as cluster:
+        endpoint = cluster.members[0].endpoint
+        with Client(endpoint) as client:
+            client.user_add("root", "secret")
+            client.user_grant_role("root", "root")
+            client.auth_enable()
+        assert "no history found for pod x" in history(user="root", password="secret")
+        assert "authentication failed" in history(user="root:wrong")
+        assert "no history found for pod x" in history("--password=secret", user="root")
+
+
 def test_an_unknown_object_or_resource_is_an_error(store: str) -> None:
     assert "no history found for pod x" in run_command(store, "history", "pod", "x", code=1)
     assert "unknown resource moons.example.com" in run_command(

@@ -36,6 +36,7 @@ from kvstore.client import (
 from kvstore.client import Version as KeyVersion
 
 __all__ = [
+    "AsyncClient",
     "Compacted",
     "Exists",
     "FutureRevision",
