@@ -265,6 +265,10 @@ def simulate(
         finally:
             run = _result(plan, errors, injector, sim.now - START)
             _tear_down(loop, injector, [*processes(), loop.kernel])
+    for problem in errors:
+        # pytest-timeout interrupts whatever is running, which says nothing about the plan.
+        if type(problem).__name__ == "Failed" and str(problem).startswith("Timeout"):
+            raise problem
     return run
 
 

@@ -264,3 +264,11 @@ def test_a_plan_is_read_back_from_its_text():
 def test_a_malformed_plan_is_refused_with_an_example(text):
     with pytest.raises(ValueError, match="such as"):
         Plan.parse(text)
+
+
+def test_a_timeout_of_the_test_runner_is_not_taken_for_the_result_of_a_run():
+    async def interrupted():
+        pytest.fail("Timeout (>90.0s) from pytest-timeout.")
+
+    with pytest.raises(pytest.fail.Exception, match="Timeout"):
+        simulate(lambda world: world.run(interrupted), members=1)
