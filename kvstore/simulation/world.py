@@ -265,11 +265,15 @@ def simulate(
         finally:
             run = _result(plan, errors, injector, sim.now - START)
             _tear_down(loop, injector, [*processes(), loop.kernel])
-    for problem in errors:
-        # pytest-timeout interrupts whatever is running, which says nothing about the plan.
-        if type(problem).__name__ == "Failed" and str(problem).startswith("Timeout"):
-            raise problem
+    _raise_runner_timeout(errors)
     return run
+
+
+def _raise_runner_timeout(errors: list[BaseException]) -> None:
+    """Pass on the error of pytest-timeout, which says nothing about the plan."""
+    for error in errors:
+        if type(error).__name__ == "Failed" and str(error).startswith("Timeout"):
+            raise error
 
 
 def _result(plan: Plan, errors: list[BaseException], injector: Injector, virtual_s: float) -> Run:
