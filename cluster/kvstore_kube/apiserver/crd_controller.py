@@ -9,6 +9,7 @@ from kvstore_kube.apiserver.registry import deleting, rules, writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
+from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd import custom_resources, established
@@ -25,7 +26,7 @@ logger = logging.getLogger(__name__)
 DEFINITIONS = BY_PLURAL["apiextensions.k8s.io", "v1", "customresourcedefinitions"]
 IDLE_S = 3600.0
 RECHECK_S = 0.5
-"""How often to retry a CRD that still has objects to delete, or whose update was rejected."""
+"""How often to retry a CRD that still has objects to delete, or whose update failed."""
 
 
 class _Definition:
@@ -77,6 +78,9 @@ class CustomResources:
                 if error.reason in {"NotFound", "Conflict"}:
                     continue  # changed concurrently: the next pass sees the change
                 logger.warning("cannot update a CRD: %s", error.message)  # rejected by admission
+                self._is_unfinished = True
+            except RpcError as failure:
+                logger.warning("cannot update a CRD: %s", failure)
                 self._is_unfinished = True
         self._serve()
 

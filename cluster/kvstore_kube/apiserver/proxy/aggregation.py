@@ -7,6 +7,7 @@ user in `X-Remote-*` headers, which the server trusts because of our front-proxy
 import asyncio
 import base64
 import json
+import logging
 import ssl
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -35,11 +36,14 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.user import AUTHENTICATED, LOOPBACK_USER, MASTERS, User
 from kvstore_kube.apiserver.service_resolver import NoBackend, OneAddress, backend
+from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, service_unavailable
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Kind, Resource, Subresource
+
+logger = logging.getLogger(__name__)
 
 API_SERVICES = BY_PLURAL["apiregistration.k8s.io", "v1", "apiservices"]
 USER_HEADER, GROUP_HEADER, EXTRA_PREFIX = "X-Remote-User", "X-Remote-Group", "X-Remote-Extra-"
@@ -145,7 +149,11 @@ class Aggregation:
             watcher = cache.watch(self._context.prefix(API_SERVICES), after=None)
             assert watcher is not None
             while not watcher.has_ended:
-                is_healthy = await self.refresh()
+                try:
+                    is_healthy = await self.refresh()
+                except RpcError as failure:
+                    logger.warning("cannot update an APIService: %s", failure)
+                    is_healthy = False
                 await watcher.take(AVAILABLE_PAUSE_S if is_healthy else UNAVAILABLE_PAUSE_S)
 
     async def refresh(self) -> bool:

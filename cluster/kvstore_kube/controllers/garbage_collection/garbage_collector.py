@@ -34,6 +34,7 @@ from kvstore_kube.kube_api.resource import Resource
 logger = logging.getLogger(__name__)
 
 _DISCOVER_EVERY_S = 30.0
+_VERIFY_EVERY_S = 10.0
 Discover = Callable[[], Awaitable[Sequence[Resource]]]
 _IGNORED = {("", "events"), ("events.k8s.io", "events")}
 
@@ -88,7 +89,7 @@ class GarbageCollector(Controller):
                 if {"delete", "list", "watch"} <= {*one.verbs}
                 and (one.group, one.plural) not in _IGNORED
             }
-            for key in set(self._followed) - set(wanted):
+            for key in sorted(self._followed.keys() - wanted.keys()):
                 self._followed.pop(key).cancel()
             self._resources = wanted
             for key, resource in wanted.items():
@@ -110,10 +111,10 @@ class GarbageCollector(Controller):
             change.old is not None and uid_of(change.old) != uid_of(change.new)
         ):
             assert change.old is not None, "a change of nothing"
-            for uid in self._graph.remove(uid_of(change.old)):
+            for uid in sorted(self._graph.remove(uid_of(change.old))):
                 self.enqueue(uid)
         if change.new is not None:
-            for uid in self._graph.put(resource, change.new):
+            for uid in sorted(self._graph.put(resource, change.new)):
                 self.enqueue(uid)
 
     async def reconcile(self, key: str) -> None:
@@ -126,7 +127,7 @@ class GarbageCollector(Controller):
             return
         live = await self._live(node.ref, node.uid)
         if live is None:
-            for uid in self._graph.remove(node.uid):
+            for uid in sorted(self._graph.remove(node.uid)):
                 self.enqueue(uid)
             return
         if is_deleting(live):
@@ -138,9 +139,17 @@ class GarbageCollector(Controller):
     async def _verify(self, node: Node) -> None:
         """Look up a virtual owner in the API server, and enqueue its dependents if it is gone."""
         ref = self._ref_of(*node.claimed)
-        if ref is None or await self._owner(ref, node.uid) is None:
-            for dependent in node.dependents:
-                self.enqueue(dependent)
+        if ref is None or await self._owner(ref, node.uid) is not None:
+            self._verify_later(node.uid)
+            return
+        for dependent in sorted(node.dependents):
+            self.enqueue(dependent)
+
+    def _verify_later(self, uid: str) -> None:
+        """Poll an owner until a monitor has seen it: if it goes before that, there is no event."""
+        node = self._graph.node(uid)
+        if node is not None and node.ref is None and any(node.claimed):
+            self.enqueue_after(uid, _VERIFY_EVERY_S)
 
     def _ref_of(self, api_version: str, kind: str, namespace: str, name: str) -> Ref | None:
         """Return the object that an ownerReference names, if its kind is served in any version."""
@@ -238,6 +247,7 @@ class GarbageCollector(Controller):
             )
             if ref is None:
                 found.solid.append(uid)  # its kind is not served now, but it may exist
+                self._verify_later(uid)
                 continue
             if ref.resource.is_namespaced and not namespace:
                 self._warn_invalid_namespace(dependent, owner)
@@ -253,6 +263,7 @@ class GarbageCollector(Controller):
                 found.waiting.append(uid)
             else:
                 found.solid.append(uid)
+                self._verify_later(uid)
         return found
 
     def _warn_invalid_namespace(self, dependent: JsonObject, owner: JsonObject) -> None:
