@@ -98,7 +98,8 @@ class Store:
     def replace(self, values: Iterable[JsonObject]) -> list[Change]:
         """Replace the contents with `values`, and return the resulting changes."""
         wanted: Mapping[str, JsonObject] = {key_of(value): value for value in values}
-        gone = [change for key in set(self._objects) - set(wanted) if (change := self.remove(key))]
+        missing = sorted(self._objects.keys() - wanted.keys())
+        gone = [change for key in missing if (change := self.remove(key))]
         changes = [self.put(value) for value in wanted.values()]
         return gone + [change for change in changes if _differs(change)]
 

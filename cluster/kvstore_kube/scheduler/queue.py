@@ -95,7 +95,7 @@ class SchedulingQueue:
     def changed(self, now: float) -> None:
         """Unpark all pods after a cluster event."""
         self._changed_while_taken = True
-        for key in list(self._parked):
+        for key in sorted(self._parked):
             self._unpark(key, now)
 
     def next_due(self) -> float | None:
@@ -129,6 +129,6 @@ class SchedulingQueue:
             _, key = heapq.heappop(self._backing_off)
             if key in self._pods and not self._pods[key].is_ready and key not in self._taken:
                 self._make_ready(key)
-        for key in list(self._parked):
+        for key in sorted(self._parked):
             if self._pods[key].parked_at + _PARKED_MAX_S <= now:
                 self._unpark(key, now)

@@ -193,7 +193,8 @@ class Watchers:
     """
 
     def __init__(self) -> None:
-        self._fields: dict[str, tuple[Callable[[Entry], str], dict[str, set[Watcher]]]] = {}
+        self._fields: dict[str, tuple[Callable[[Entry], str], dict[str, dict[Watcher, None]]]] = {}
+        """The innermost are ordered sets, so that a simulation replays."""
 
     def __iter__(self) -> Iterator[Watcher]:
         for _, by_value in self._fields.values():
@@ -204,13 +205,13 @@ class Watchers:
         """Add a watcher."""
         field, value, value_of = watcher.wanted
         _, by_value = self._fields.setdefault(field, (value_of, {}))
-        by_value.setdefault(value, set()).add(watcher)
+        by_value.setdefault(value, {})[watcher] = None
 
     def discard(self, watcher: Watcher) -> None:
         """Remove a watcher if present, and drop the index of a field that no watcher uses."""
         field, value, value_of = watcher.wanted
         _, by_value = self._fields.get(field, (value_of, {}))
-        by_value.get(value, set()).discard(watcher)
+        by_value.get(value, {}).pop(watcher, None)
         if not by_value.get(value):
             by_value.pop(value, None)
         if not by_value:
@@ -222,9 +223,9 @@ class Watchers:
         entries = [one for one in (change.previous, change.entry) if one is not None]
         for value_of, by_value in self._fields.values():
             try:
-                values = {value_of(entry) for entry in entries}
+                values = {value_of(entry): None for entry in entries}
             except Exception:  # a malformed object: each watch reports that itself
-                values = set(by_value)
+                values = dict.fromkeys(by_value)
             for value in values:
                 found += by_value.get(value, ())
         return found

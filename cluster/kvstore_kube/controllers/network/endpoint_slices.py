@@ -243,7 +243,7 @@ class EndpointSliceController(Controller):
         await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(one)))
 
     def _pod_changed(self, change: Change) -> None:
-        for key in services_of(change, self._services):
+        for key in sorted(services_of(change, self._services)):
             self.enqueue(key)
 
     def _slice_changed(self, change: Change) -> None:

@@ -162,7 +162,7 @@ class EndpointsController(Controller):
                 raise
 
     def _pod_changed(self, change: Change) -> None:
-        for key in services_of(change, self._services):
+        for key in sorted(services_of(change, self._services)):
             self.enqueue(key)
 
 

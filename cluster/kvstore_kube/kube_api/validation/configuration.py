@@ -43,7 +43,7 @@ def _key_errors(obj: JsonObject, *fields: str) -> list[FieldError]:
 
 def _config_map(obj: JsonObject) -> list[FieldError]:
     errors = _key_errors(obj, "data", "binaryData")
-    both = object_at(obj, "data").keys() & object_at(obj, "binaryData").keys()
+    both = sorted(object_at(obj, "data").keys() & object_at(obj, "binaryData").keys())
     return errors + [
         invalid("data", key, f"duplicate of key present in binaryData: {key}") for key in both
     ]
