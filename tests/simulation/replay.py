@@ -16,6 +16,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
 from kvstore.simulation import Fault, Plan, PlannedFault, Run, simulate
@@ -37,16 +38,18 @@ def compare(scenarios: Sequence[str], seeds: range, members: int = 3) -> list[tu
     """Return what the two processes report for each seed. The two halves must be equal."""
     command = [sys.executable, "-m", "tests.simulation.replay", *scenarios]
     command += [f"--seeds={seeds.start}:{seeds.stop}", f"--members={members}"]
-    reports = []
-    for hash_seed, order in (("1", "forward"), ("2", "backward")):
+
+    def reports(hash_seed: str, order: str) -> list[dict]:
         printed = subprocess.run(
             [*command, f"--order={order}"],
             env=os.environ | {"PYTHONHASHSEED": hash_seed},
             stdout=subprocess.PIPE,
             check=True,
         ).stdout
-        reports.append(sorted(map(json.loads, printed.splitlines()), key=lambda one: one["seed"]))
-    return list(zip(*reports, strict=True))
+        return sorted(map(json.loads, printed.splitlines()), key=lambda one: one["seed"])
+
+    with ThreadPoolExecutor() as pool:
+        return list(zip(*pool.map(reports, ("1", "2"), ("forward", "backward")), strict=True))
 
 
 def _report(scenarios: Sequence[str], seeds: Sequence[int], members: int) -> None:

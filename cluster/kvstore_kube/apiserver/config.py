@@ -67,6 +67,8 @@ class Config:
     """
     is_open: bool = False
     """Whether authentication and authorization are disabled, for tests without certificates."""
+    is_minimal: bool = False
+    """Whether to start faster by creating no default roles, APIServices or flow control levels."""
     allows_all: bool = False
     """Whether every authenticated user may do everything."""
     accepts_anonymous: bool = True

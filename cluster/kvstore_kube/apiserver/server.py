@@ -138,9 +138,8 @@ class ApiServer:
         async with self._client, asyncio.TaskGroup() as tasks:
             following = tasks.create_task(self.context.cache.run())
             await self.context.cache.is_ready.wait()
-            await bootstrap.ensure(
-                self.context, chain(bootstrap.namespaces(), default_roles.objects())
-            )
+            roles = () if self.config.is_minimal else default_roles.objects()
+            await bootstrap.ensure(self.context, chain(bootstrap.namespaces(), roles))
             await bootstrap.ensure(
                 self.context, bootstrap.objects(self.context.service_network, self.config.port)
             )
@@ -164,15 +163,13 @@ class ApiServer:
                 self.context, self.config.advertised_host or self.config.host, self.port
             )
             await publish_client_cas(self.context, self.config)
+            rest = chain(
+                default_roles.objects_of_controllers(),
+                bootstrap.api_services(),
+                default_levels.objects(),
+            )
             completing = tasks.create_task(
-                bootstrap.complete(
-                    self.context,
-                    chain(
-                        default_roles.objects_of_controllers(),
-                        bootstrap.api_services(),
-                        default_levels.objects(),
-                    ),
-                )
+                bootstrap.complete(self.context, () if self.config.is_minimal else rest)
             )
             try:
                 yield
@@ -200,14 +197,15 @@ class ApiServer:
             )
 
         return web.Server(
-            self._handle,
+            self.handle,
             request_factory=make,
             access_log=None,
             max_line_size=LINE_BYTES_MAX,
             max_field_size=LINE_BYTES_MAX,
         )
 
-    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Serve one request."""
         flow: dict[str, str] = {}
         response = await self._respond(request, flow)
         if not response.prepared:

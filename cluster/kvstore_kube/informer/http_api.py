@@ -1,6 +1,7 @@
 """The HTTP implementation of `Api`."""
 
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 from types import TracebackType
 from typing import Self
 from urllib.parse import quote
@@ -78,9 +79,10 @@ class HttpApi:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        for session in (self._requests, self._watches, self._leases):
-            if session is not None:
-                await session.close()
+        async with AsyncExitStack() as closing:  # closes all of them, even if canceled meanwhile
+            for session in (self._requests, self._watches, self._leases):
+                if session is not None:
+                    closing.push_async_callback(session.close)
 
     async def get(self, ref: Ref, subresource: str = "") -> JsonObject:
         """Return one object."""

@@ -5,7 +5,7 @@ import secrets
 import socket
 from pathlib import Path
 
-_PROC = Path("/proc")
+PROC = Path("/proc")
 _START_TIME = 19
 """The index of the start time among the fields after the command name in `/proc/PID/stat`."""
 
@@ -28,12 +28,12 @@ def has_ended(identity: str) -> bool:
 def _here(pid: int) -> str:
     """Return a process ID that, unlike a pid, is never reused; empty without /proc."""
     try:
-        boot = (_PROC / "sys/kernel/random/boot_id").read_text().strip()
-        namespace = (_PROC / "self/ns/pid").stat().st_ino
+        boot = (PROC / "sys/kernel/random/boot_id").read_text().strip()
+        namespace = (PROC / "self/ns/pid").stat().st_ino
     except OSError:
         return ""
     try:
-        fields = (_PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
+        fields = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except OSError:
         return f"{boot}.{namespace}.{pid}.ended"
     is_dead = fields[0] in "ZX"
