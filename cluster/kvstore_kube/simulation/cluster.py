@@ -73,9 +73,9 @@ async def start_cluster(
     await cluster.api.list(NAMESPACES)
     run = partial(run_component, world, cluster.connection)
     if names:
-        _start_service(world, "controllers", partial(run, "kube-controller-manager", names))
+        _ = _start_service(world, "controllers", partial(run, "kube-controller-manager", names))
     if scheduler:
-        _start_service(world, "scheduler", partial(run, "default-scheduler", ()))
+        _ = _start_service(world, "scheduler", partial(run, "default-scheduler", ()))
     return cluster
 
 
@@ -195,7 +195,7 @@ class SimulatedCluster:
             if not value:
                 true_since = world.now
             elif world.now - true_since >= stable_for:
-                return value  # type: ignore[return-value]
+                return value
             if not value and world.now - calm_since >= timeout:
                 waited = f"after {timeout:g} virtual seconds without a fault"
                 if failure is None:

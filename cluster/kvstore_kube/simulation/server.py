@@ -38,7 +38,7 @@ class SimulatedServer(ApiServer):
         except web.HTTPRequestEntityTooLarge:
             return error_response(request, bodies.too_large(bodies.BODY_BYTES_MAX))
         except ConnectionError:
-            socket = None
+            socket, body = None, b""
         if not isinstance(socket, SimSocket):
             return web.Response(status=HTTPStatus.BAD_REQUEST)  # the client is gone
         info = read(request.method, request.rel_url.raw_path, request.query)
