@@ -38,7 +38,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD := etcd=$$(tools/build_etcd.sh etcd benchmark || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
 endif
 
-.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak sim-mistakes sim-recipes chaos mutants verdicts power-cuts small-disks upgrade clean
+.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -126,6 +126,14 @@ sim-mistakes: $(READY) ## Search for users' typical mistakes, and run their corr
 sim-recipes: $(READY) ## Run all recipes of the client under simulated faults (SEEDS=100)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.recipes --seeds 0:$(SEEDS) --jobs $(JOBS)
+
+REPLAYED := $(addprefix tests.simulation.controllers., \
+  mistakes:named_child mistakes:two_replicas mistakes:finalizer mistakes:versioned_update \
+  built_in:collected_children built_in:deployment built_in:all_controllers)
+
+sim-replay: $(READY) ## Check that simulated runs replay in another process (SEEDS=100)
+	@$(COMPILE)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.replay $(REPLAYED) --seeds 0:$(SEEDS)
 
 chaos: $(READY) ## Inject faults into a real cluster and check its history (MINUTES=1, SEED=n, ETCD=1)
 	@$(COMPILE)

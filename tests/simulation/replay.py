@@ -17,21 +17,9 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from random import Random
 
-from kvstore.simulation import Fault, Plan, PlannedFault, Run, simulate
-
-
-def random_plan(seed: int, calm: Run) -> Plan:
-    """Return a plan with up to five faults, triggered by the requests of a run without any."""
-    rng = Random(seed)
-    faults = []
-    for _ in range(rng.randint(0, 5)):
-        kind, trigger = rng.choice(list(calm.kinds)), rng.choice(calm.triggers)
-        delay_s = 0.0 if kind in Fault.REQUESTS else rng.choice((0.0, 0.02, 0.3))
-        duration_s = rng.choice((0.0, 0.1, 1.0, 4.0, 12.0))
-        faults.append(PlannedFault(kind, trigger.worker, trigger.request, delay_s, duration_s))
-    return Plan(seed, tuple(faults))
+from kvstore.simulation import Run, simulate
+from kvstore.simulation.planning import Planner
 
 
 def compare(scenarios: Sequence[str], seeds: range, members: int = 3) -> list[tuple[dict, dict]]:
@@ -59,7 +47,7 @@ def _report(scenarios: Sequence[str], seeds: Sequence[int], members: int) -> Non
         name = scenarios[seed % len(scenarios)]
         if name not in calm:
             calm[name] = simulate(tests[name], members=members)
-        run = simulate(tests[name], random_plan(seed, calm[name]), members=members)
+        run = simulate(tests[name], Planner(calm[name]).plan(seed), members=members)
         report = {
             "seed": seed,
             "scenario": name,
