@@ -22,8 +22,10 @@ class Page(NamedTuple):
     alone: str
     lock: str
     hasty: str
-    counter: str = ""
-    """Examples from the guides of released versions."""
+    application: str = ""
+    model: str = ""
+    threads: str = ""
+    """The guides of released versions lack some of these."""
 
 
 @pytest.fixture(params=editions("docs/guides/testing.md"))
@@ -45,9 +47,10 @@ def test_clusters_are_context_managers_without_pytest(page: Page) -> None:
 
 
 def test_the_documented_tests_pass(page: Page, pytester: pytest.Pytester) -> None:
-    pytester.makepyfile(test_page=page.fixtures + page.lock + page.counter)
+    further = [text for text in (page.application, page.model, page.threads) if text]
+    pytester.makepyfile(test_page="".join([page.fixtures, page.lock, *further]))
     result = pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=280)
-    result.assert_outcomes(passed=4 if page.counter else 3)
+    result.assert_outcomes(passed=3 + len(further))
 
 
 @pytest.mark.timeout(900)
@@ -63,8 +66,8 @@ def test_the_hasty_lock_is_caught(page: Page, pytester: pytest.Pytester) -> None
     result.stdout.fnmatch_lines(
         [
             "*NotConsistent*",
-            "*holds  strictly serializable (revisions)*",
             "*violated  lock safety: lock 'lock' is held by both * and *",
+            "*holds  strictly serializable (revisions)*",
             "*timeline: *timeline.html",
             "*FAILED*test_a_hasty_lock*",
         ]

@@ -31,6 +31,15 @@ class Writes(ConsistencyTest):
         self.begin("ann", lambda client: client.put(self.prefix + "k", "v"))
 
 
+class WritesWithBothClients(Writes):
+    expected_errors = ()
+
+    @rule()
+    def write(self) -> None:
+        super().write()
+        self.begin_async("bob", lambda client: client.put(self.prefix + "k", "w"))
+
+
 @pytest.fixture(scope="module")
 def with_users() -> Iterator[Cluster]:
     with Cluster(1, flags=("--bcrypt-cost=4",), user=(USER, PASSWORD)) as cluster:
@@ -73,11 +82,13 @@ def test_it_fails_if_its_rules_make_no_call(with_users: Cluster) -> None:
 
 
 def test_workers_log_in_as_the_given_user(with_users: Cluster) -> None:
-    run_consistency_test(Writes, with_users.endpoints, settings=FEW, user=USER, password=PASSWORD)
+    run_consistency_test(
+        WritesWithBothClients, with_users.endpoints, settings=FEW, user=USER, password=PASSWORD
+    )
 
 
 def test_workers_log_in_as_the_user_of_their_cluster(with_users: Cluster) -> None:
-    run_consistency_test(Writes, with_users, settings=FEW)
+    run_consistency_test(WritesWithBothClients, with_users, settings=FEW)
 
 
 def test_workers_connect_with_the_given_certificates(tmp_path: Path) -> None:
@@ -94,6 +105,6 @@ def test_workers_connect_with_the_given_certificates(tmp_path: Path) -> None:
     member.start()
     try:
         member.wait_for_log(READY_LINE)
-        run_consistency_test(Writes, url, settings=FEW, tls=tls)
+        run_consistency_test(WritesWithBothClients, url, settings=FEW, tls=tls)
     finally:
         member.kill()

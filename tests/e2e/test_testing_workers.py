@@ -11,9 +11,10 @@ import pytest
 from hypothesis import settings
 from hypothesis.stateful import initialize, invariant, rule
 
-from kvstore.check import Model, Operation, Verdict, check, read_history
-from kvstore.client import AsyncClient, Client, ModRevision, Put, Version, prefix
-from kvstore.testing import Cluster, RecordingClient
+from kvstore.base.errors import LeaseNotFound
+from kvstore.check import Model, Operation, Outcome, Verdict, check, read_history
+from kvstore.client import AsyncClient, Client, ClientClosed, ModRevision, Put, Version, prefix
+from kvstore.testing import Cluster, RecordingClient, SharedRecorder
 from kvstore.testing.stateful import (
     SETTINGS,
     ConsistencyTest,
@@ -90,6 +91,30 @@ def test_the_client_of_the_recording_client_is_recorded_too(target: Target) -> N
     run_consistency_test(doing(act), target, settings=ONE)
 
 
+def test_a_call_that_is_refused_after_it_has_written_has_an_unknown_outcome(store: Cluster) -> None:
+    def write_and_fail() -> None:
+        client.put("k", "1")
+        client.put("k", "2", lease=404)
+
+    recorder = SharedRecorder()
+    with RecordingClient(store.client(), recorder, "ann") as client:
+        for make in (write_and_fail, lambda: client.put("k", "3", lease=404)):
+            with pytest.raises(LeaseNotFound):
+                client.call("update", {}, make)
+    outcomes = [o.outcome for o in recorder.history().operations if o.kind == "update"]
+    assert outcomes == [Outcome.UNKNOWN, Outcome.REFUSED]
+
+
+def test_the_wrapped_client_is_not_recorded_but_is_closed_with_it(store: Cluster) -> None:
+    recorder, plain = SharedRecorder(), store.client()
+    with RecordingClient(plain, recorder, "ann") as client:
+        plain.put("plain", "")
+        client.namespace("inside/").within(30).put("k", "")
+    assert [o.arguments["key"] for o in recorder.history().operations] == ["inside/k"]
+    with pytest.raises(ClientClosed):
+        plain.get("plain")
+
+
 def test_only_the_named_checks_run(store: Cluster) -> None:
     def act(client: RecordingClient, key: str) -> None:
         client.call("write", {"value": "1"}, lambda: client.client.put(key, "1"))
@@ -159,6 +184,20 @@ def test_a_planted_fault_is_found_among_recipes(
         with pytest.raises(NotConsistent, match="violated  strictly serializable") as raised:
             run_consistency_test(doing(act), store if target is store else endpoint, settings=ONE)
     assert check(kept_history(raised.value)).verdict is Verdict.VIOLATED
+
+
+def test_a_write_that_a_retry_applied_twice_is_explained(
+    store: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def act(client: Client, key: str) -> None:
+        client.txn(success=[Put(key, "unanswered")], idempotent=True)
+        found = client.get(key)
+        assert found is not None
+        assert found.version == 2
+
+    with faulty_store(store.endpoints[0]) as endpoint:
+        monkeypatch.setattr(Cluster, "endpoints", [endpoint])
+        run_consistency_test(doing(act), store, settings=ONE)
 
 
 # --- the test's own assertions

@@ -16,7 +16,7 @@ SOME = settings(SETTINGS, max_examples=4, stateful_step_count=10, database=None)
 @pytest.mark.parametrize("is_shared", [False, True], ids=["cluster", "endpoints"])
 @pytest.mark.parametrize("server", ["kvstore", "etcd"])
 def test_a_correct_store_is_never_accused(server: str, *, is_shared: bool) -> None:
-    with Cluster(3, program=etcd() if server == "etcd" else KVSTORED) as cluster:
+    with Cluster(3, program=etcd() if server == "etcd" else KVSTORED, flags=()) as cluster:
 
         class Busy(BusyWorkersUnderFaults):
             faulty = cluster

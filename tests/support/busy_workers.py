@@ -30,6 +30,7 @@ WORKERS = ("ann", "bob", "cyd", "dan")
 ACTIONS = [action for action in Action if action is not Action.OBSERVE]
 """An observer would wait forever if nobody campaigns."""
 KEYS = prefix("k/")
+_ROUNDS_MAX = 20
 
 
 def every_request(client: Client) -> None:
@@ -106,12 +107,22 @@ class BusyWorkersUnderFaults(BusyWorkers):
     faulty: ClassVar[Cluster]
     """The cluster under the test, also if that is given only its endpoints."""
 
-    @rule(fault=st.sampled_from(["kill", "pause", "partition"]))
-    def lose_the_leader(self, fault: str) -> None:
+    @initialize()
+    def until_every_action_has_succeeded(self) -> None:
+        """Under faults and with short timeouts, a recipe might otherwise never get to its end."""
+        for seed in range(_ROUNDS_MAX):
+            for action in ACTIONS:
+                for party in range(0 if self.outcomes[action, "ok"] else plan.PARTIES):
+                    self.blocking(f"{action} {party}", action, seed)
+            self.settle()
+
+    @rule(fault=st.sampled_from(["kill", "pause", "partition"]), actions=st.permutations(ACTIONS))
+    def lose_the_leader(self, fault: str, actions: list[Action]) -> None:
         leader = self.faulty.leader()
         for number, worker in enumerate(WORKERS):
             self.requests(worker)
-            self.with_asyncio(worker, Action.ADD, number)
+            self.with_asyncio(f"{worker} 2", actions[number], number)
+            self.blocking(f"{worker} 3", actions[-number], number)
         getattr(self.faulty, fault)(leader)
         self.faulty.leader(other_than=leader)
         self.do("fay", lambda client: client.put(self.prefix + "after", fault))
@@ -120,6 +131,6 @@ class BusyWorkersUnderFaults(BusyWorkers):
     @rule()
     def compact(self) -> None:
         def act(client: Client) -> None:
-            client.compact(max(client.range("k").header.revision - 20, 1))
+            client.compact(max(client.range(self.prefix).header.revision - 20, 1))
 
         self.begin("fay", act)

@@ -14,6 +14,7 @@ class _Proxy(grpc.GenericRpcHandler):
     def __init__(self, channel: grpc.Channel) -> None:
         self._channel = channel
         self._kv = rpc_pb2_grpc.KVStub(channel)
+        self._unanswered: set[bytes] = set()
 
     def service(self, handler_call_details: Any) -> Any:
         path = handler_call_details.method
@@ -24,6 +25,13 @@ class _Proxy(grpc.GenericRpcHandler):
                 if (planted := self._planted(path, request)) is not None:
                     yield planted
                     return
+                requests = iter([request])
+            if path == "/etcdserverpb.KV/Txn":
+                request = next(requests)
+                if b"unanswered" in request and request not in self._unanswered:
+                    self._unanswered.add(request)
+                    self._kv.Txn(rpc_pb2.TxnRequest.FromString(request))
+                    context.abort(grpc.StatusCode.UNAVAILABLE, "the response was lost")
                 requests = iter([request])
             call = self._channel.stream_stream(path)(requests)
             context.add_callback(call.cancel)
@@ -49,10 +57,11 @@ class _Proxy(grpc.GenericRpcHandler):
 
 @contextlib.contextmanager
 def faulty_store(endpoint: str) -> Iterator[str]:
-    """Yield an endpoint in front of `endpoint`, with two faults.
+    """Yield an endpoint in front of `endpoint`, with faults.
 
     A read of a key that ends in `stale` returns its first version. A put of the value `lost` is
-    acknowledged with a new revision, but not applied.
+    acknowledged with a new revision, but not applied. A transaction that mentions `unanswered` is
+    applied but gets no response the first time, which a correct store may do as well.
     """
     with grpc.insecure_channel(endpoint) as channel, ThreadPoolExecutor(32) as threads:
         server = grpc.server(threads, handlers=[_Proxy(channel)])
