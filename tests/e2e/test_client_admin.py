@@ -335,9 +335,11 @@ def test_a_member_joins_takes_the_lead_and_is_defragmented(program: Program) -> 
             assert client.status().leader == member.member_id
         client.defragment(newcomer.endpoint)
         cluster.members[1].kill()
-        with pytest.raises(Unavailable):
-            client.within(0.3).defragment(newcomer.endpoint)  # no other member takes its place
-        assert client.status().header.member_id == founder.member_id
+        # On the old connection, the request might be sent before its loss is noticed.
+        with Client(client.endpoints, timing=PATIENT) as fresh:
+            with pytest.raises(Unavailable):
+                fresh.within(0.3).defragment(newcomer.endpoint)  # no other member takes its place
+            assert fresh.status().header.member_id == founder.member_id
 
 
 def test_a_context_connects_both_clients_with_mutual_tls(tmp_path: Path) -> None:
