@@ -63,9 +63,14 @@ class AsyncChannel:
         """In a forked child, do nothing: the connections belong to the parent's event loop."""
 
     def _usable(self) -> "_Connection | None":
-        if self._connections and not self._connections[-1].calls.is_closing:
-            return self._connections[-1]
-        return None
+        if not self._connections or (connection := self._connections[-1]).calls.is_closing:
+            return None
+        if connection.loop is not asyncio.get_running_loop():
+            raise RuntimeError(
+                "this AsyncClient is connected in another event loop, such as that of an earlier "
+                "asyncio.run(): use `async with AsyncClient(...)` in each loop, or a Client"
+            )
+        return connection
 
     async def _ensure_connected(self, timeout_s: float | None) -> "_Connection":
         connect_timeout_s = min(timeout_s or self._timing.timeout_s, self._timing.connect_timeout_s)
@@ -188,11 +193,11 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self, timing: Timing) -> None:
         self.calls = Http2Calls(COMMON_HEADERS)
-        self._loop = asyncio.get_running_loop()
-        self.has_opened: asyncio.Future[Exception | None] = self._loop.create_future()
+        self.loop = asyncio.get_running_loop()
+        self.has_opened: asyncio.Future[Exception | None] = self.loop.create_future()
         """Resolves to None on the server's SETTINGS frame, or to the connection error."""
         self.is_lost = False
-        self.keepalive = Keepalive(self.calls, timing, now=self._loop.time())
+        self.keepalive = Keepalive(self.calls, timing, now=self.loop.time())
         self._transport: asyncio.Transport | None = None
         self._is_flushing = False
         self._watchdog: asyncio.TimerHandle | None = None
@@ -202,7 +207,7 @@ class _Connection(asyncio.Protocol):
         self._check_keepalive()
 
     def data_received(self, data: bytes) -> None:
-        self.keepalive.received_at = self._loop.time()
+        self.keepalive.received_at = self.loop.time()
         try:
             self.calls.receive_data(data)
         except ProtocolError as error:
@@ -219,7 +224,7 @@ class _Connection(asyncio.Protocol):
         """Schedule one write of all pending data for the end of this loop iteration."""
         if not self._is_flushing:
             self._is_flushing = True
-            self._loop.call_soon(self._flush)
+            self.loop.call_soon(self._flush)
 
     def lose(
         self, text: str, code: Code = Code.UNAVAILABLE, *, error: Exception | None = None
@@ -245,9 +250,9 @@ class _Connection(asyncio.Protocol):
 
     def _check_keepalive(self) -> None:
         try:
-            wait_s = self.keepalive.check(self._loop.time())
+            wait_s = self.keepalive.check(self.loop.time())
         except TimeoutError as error:
             self.lose(str(error), error=error)
         else:
-            self._watchdog = self._loop.call_later(wait_s, self._check_keepalive)
+            self._watchdog = self.loop.call_later(wait_s, self._check_keepalive)
             self._flush()

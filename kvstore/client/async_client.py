@@ -8,7 +8,7 @@ from weakref import WeakKeyDictionary
 from kvstore.client.async_admin import AsyncAdmin
 from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
-from kvstore.client.operations import Comparison
+from kvstore.client.operations import Comparison, listed
 from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
 from kvstore.client.recipes.async_cache import AsyncCache
 from kvstore.client.recipes.async_commit import AsyncCommitter, AsyncMarkerLeases
@@ -188,7 +188,8 @@ class AsyncClient(AsyncAdmin):
         """
         retries = AsyncRetries(self.clock, timeout)
         committer = self._committer(markers)
-        return await AsyncTransaction.run(committer, function, tuple(conditions), retries)
+        conditions = tuple(listed(conditions, "conditions"))
+        return await AsyncTransaction.run(committer, function, conditions, retries)
 
     def counter(
         self, key: Text, *, timeout: float | None = TIMEOUT_S, markers: Text = DEFAULT_PREFIX

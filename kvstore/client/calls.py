@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from kvstore.client import decoding, values
 from kvstore.client.keys import Keys, Text
+from kvstore.client.namespacing import add_prefix
 from kvstore.client.operations import (
     Comparison,
     Delete,
@@ -92,6 +93,14 @@ def _is_local(request: Message) -> bool:
             return all(operation.request_range.serializable for operation in operations)
         case _:
             return False
+
+
+def prefixed(call: Call[Reply, Result_co], prefix: bytes) -> Call[Reply, Result_co]:
+    """Return a copy of `call` that addresses the keys under `prefix`."""
+    request = type(call.request)()
+    request.CopyFrom(call.request)
+    add_prefix(request, prefix)
+    return replace(call, request=request)
 
 
 def idempotent(call: Call[Reply, Result_co]) -> Call[Reply, Result_co]:

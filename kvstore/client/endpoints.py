@@ -9,7 +9,7 @@ no leader), or is declared idempotent.
 import contextlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Self
 
@@ -27,6 +27,7 @@ from kvstore.client.errors import (
     token_is_stale,
     was_never_sent,
 )
+from kvstore.client.operations import require_seconds
 from kvstore.client.values import ClusterMember
 
 Metadata = tuple[tuple[str, str | bytes], ...]
@@ -57,11 +58,24 @@ class Tls:
     ca: bytes | None = None
     """The CA bundle. None selects the system's CAs, or grpcio's bundled ones where it is used."""
     certificate: bytes | None = None
-    key: bytes | None = None
+    key: bytes | None = field(default=None, repr=False)
     server_name: str | None = None
     """The name to verify in the server's certificate; by default, the endpoint's host."""
     verifies: bool = True
     """If false, accept any server certificate (insecure)."""
+
+    def __post_init__(self) -> None:
+        """Reject a path in place of PEM, and half of a key pair, on which grpcio would abort."""
+        for name in ("ca", "certificate", "key"):
+            if isinstance(value := getattr(self, name), str | Path):
+                raise TypeError(
+                    f"{name} takes PEM bytes, not {type(value).__name__}: "
+                    "for a path, use Tls.from_files"
+                )
+        if bool(self.certificate) != bool(self.key):
+            raise ValueError(
+                "mutual TLS needs both a certificate and its key, which may be the same file"
+            )
 
     @classmethod
     def from_files(
@@ -77,6 +91,7 @@ class Tls:
 
         Raises:
             OSError: a file cannot be read.
+            ValueError: only one of `certificate` and `key` is given.
         """
         return cls(
             ca=Path(ca).read_bytes() if ca else None,
@@ -105,7 +120,10 @@ class Timing:
     """Take the endpoints from the cluster's member list this often. None keeps the given ones."""
 
     def __post_init__(self) -> None:
-        """Reject an interval that would flood the cluster with requests."""
+        """Reject what is not a number, and an interval that would flood the cluster."""
+        for one in fields(self):
+            if (value := getattr(self, one.name)) is not None or one.default is not None:
+                require_seconds(value, one.name)
         if self.member_list_interval_s is not None and not self.member_list_interval_s > 0:
             raise ValueError("member_list_interval_s must be positive, or None to turn it off")
 
@@ -166,10 +184,18 @@ class Endpoint:
 
 
 def split_endpoints(endpoints: str | Sequence[str]) -> Sequence[str]:
-    """Split a comma-separated string of endpoints; return a sequence unchanged."""
+    """Split a comma-separated string of endpoints; a sequence has one endpoint per item."""
     if isinstance(endpoints, str):
         return [one for one in endpoints.split(",") if one.strip()]
+    endpoints = list(endpoints)
+    for one in endpoints:
+        _require_type(one, str, 'an endpoint is a string such as "host:2379"')
     return endpoints
+
+
+def _require_type(value: object, kind: type, rule: str) -> None:
+    if not isinstance(value, kind):
+        raise TypeError(f"{rule}, not {type(value).__name__}")
 
 
 class Rotation:
@@ -381,6 +407,9 @@ class ConnectionState:
         timing: Timing,
         clock: Clock,
     ) -> None:
+        _require_type(timing, Timing, "timing must be a Timing, such as Timing(timeout_s=5)")
+        if tls is not None:
+            _require_type(tls, Tls, "tls must be a Tls, such as Tls() or Tls.from_files(ca=...)")
         self.clock = clock
         self.timing = timing
         self.rotation = Rotation([Endpoint.parse(e, tls=tls is not None) for e in endpoints])

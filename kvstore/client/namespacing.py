@@ -1,25 +1,11 @@
 """Adds a namespace's prefix to the keys of requests, and removes it from those of responses."""
 
 from collections.abc import Iterable
-from dataclasses import replace
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
-from kvstore.client.calls import Call
 from kvstore.wire.pb import auth_pb2, kv_pb2, rpc_pb2
-
-Reply = TypeVar("Reply", bound=Message)
-Result = TypeVar("Result")
-
-
-def prefixed(call: Call[Reply, Result], prefix: bytes) -> Call[Reply, Result]:
-    """Return a copy of `call` that addresses the keys under `prefix`."""
-    request = type(call.request)()
-    request.CopyFrom(call.request)
-    add_prefix(request, prefix)
-    return replace(call, request=request)
 
 
 def add_prefix(request: Message, prefix: bytes) -> None:

@@ -12,9 +12,10 @@ For example:
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from operator import index
-from typing import Literal, Protocol, SupportsIndex, TypeVar, get_args
+from typing import Literal, Protocol, SupportsFloat, SupportsIndex, TypeVar, get_args
 
 from kvstore.client.keys import Keys, Text, encoded, on_the_wire
+from kvstore.client.namespacing import add_prefix
 from kvstore.wire.pb import rpc_pb2
 
 _Result = rpc_pb2.Compare.CompareResult
@@ -49,6 +50,14 @@ def integer(value: object, what: str) -> int:
     return index(value)
 
 
+def require_seconds(value: object, what: str) -> None:
+    """Raise TypeError unless `value` is a number."""
+    if not isinstance(value, float | int | SupportsFloat):
+        raise TypeError(
+            f"{what} must be a number of seconds, not {type(value).__name__} ({value!r:.40})"
+        )
+
+
 def lease_id_of(lease: LeaseId) -> int:
     """Return the ID in a lease argument.
 
@@ -64,6 +73,8 @@ class Comparison:
     """A transaction condition, such as `Version("k") == 0`. On a range, all keys must meet it."""
 
     message: rpc_pb2.Compare
+    namespace: bytes | None = None
+    """The prefix that the keys are relative to, whichever client sends it. None is the sender's."""
 
     def __bool__(self) -> bool:
         """Reject truth testing, because `a and b` or `if a` would silently drop a condition.
@@ -295,41 +306,53 @@ def delete_request(delete: Delete) -> rpc_pb2.DeleteRangeRequest:
     return rpc_pb2.DeleteRangeRequest(key=key, range_end=range_end, prev_kv=delete.previous)
 
 
-def txn_request(txn: Txn) -> rpc_pb2.TxnRequest:
+def txn_request(txn: Txn, namespace: bytes | None = None) -> rpc_pb2.TxnRequest:
+    """Return the request: with full keys if the sender's `namespace` is given, else as written."""
     return rpc_pb2.TxnRequest(
-        compare=[_comparison(one) for one in _listed(txn.compare, "compare")],
-        success=[_operation(one) for one in _listed(txn.success, "success")],
-        failure=[_operation(one) for one in _listed(txn.failure, "failure")],
+        compare=[_comparison(one, namespace) for one in listed(txn.compare, "compare")],
+        success=[_operation(one, namespace) for one in listed(txn.success, "success")],
+        failure=[_operation(one, namespace) for one in listed(txn.failure, "failure")],
     )
 
 
-def _listed(items: Iterable[_Item], name: str) -> Iterable[_Item]:
+def listed(items: Iterable[_Item], name: str) -> Iterable[_Item]:
+    """Return the argument `name`, or raise TypeError if it is a single item."""
     if isinstance(items, str | bytes) or not hasattr(items, "__iter__"):
         raise TypeError(f"{name} must be a list, not {type(items).__name__}: put it in brackets")
     return items
 
 
-def _comparison(comparison: object) -> rpc_pb2.Compare:
+def _comparison(comparison: object, namespace: bytes | None) -> rpc_pb2.Compare:
     if not isinstance(comparison, Comparison):
         raise TypeError(
             'compare takes conditions such as Version("k") == 0 or Value("k") == "v", '
             f"not {type(comparison).__name__}"
         )
-    return comparison.message
+    if namespace is not None and comparison.namespace is not None:
+        namespace = comparison.namespace
+    if not namespace:
+        return comparison.message
+    message = rpc_pb2.Compare()
+    message.CopyFrom(comparison.message)
+    add_prefix(message, namespace)
+    return message
 
 
-def _operation(operation: object) -> rpc_pb2.RequestOp:
+def _operation(operation: object, namespace: bytes | None) -> rpc_pb2.RequestOp:
     match operation:
         case Put():
-            return rpc_pb2.RequestOp(request_put=put_request(operation))
+            message = rpc_pb2.RequestOp(request_put=put_request(operation))
         case Get():
-            return rpc_pb2.RequestOp(request_range=get_request(operation))
+            message = rpc_pb2.RequestOp(request_range=get_request(operation))
         case Delete():
-            return rpc_pb2.RequestOp(request_delete_range=delete_request(operation))
+            message = rpc_pb2.RequestOp(request_delete_range=delete_request(operation))
         case Txn():
-            return rpc_pb2.RequestOp(request_txn=txn_request(operation))
+            return rpc_pb2.RequestOp(request_txn=txn_request(operation, namespace))
         case _:
             raise TypeError(
                 "success and failure take Put, Get, Delete and Txn objects, "
                 f"not {type(operation).__name__}"
             )
+    if namespace:
+        add_prefix(message, namespace)
+    return message

@@ -360,5 +360,5 @@ def load_tls(*, ca: str, certificate: str, key: str, verifies: bool = True) -> T
             message = f"{', '.join(files)}: not valid PEM, or the certificate and key do not match"
         raise InvalidSettings(message, is_bad_argument=True) from problem
     except ValueError as problem:
-        raise InvalidSettings(f"{ca}: no PEM certificate found", is_bad_argument=True) from problem
+        raise InvalidSettings(f"{certificate or key}: {problem}", is_bad_argument=True) from problem
     return tls

@@ -8,7 +8,7 @@ from weakref import WeakKeyDictionary
 
 from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
-from kvstore.client.operations import Comparison
+from kvstore.client.operations import Comparison, listed
 from kvstore.client.recipes.markers import DEFAULT_PREFIX
 from kvstore.client.recipes.mirror import CacheChange
 from kvstore.client.recipes.per_process import PerProcess
@@ -187,7 +187,8 @@ class Client(Admin):
         """
         retries = Retries(self.clock, timeout)
         committer = self._committer(markers)
-        return Transaction.run(committer, function, tuple(conditions), retries)
+        conditions = tuple(listed(conditions, "conditions"))
+        return Transaction.run(committer, function, conditions, retries)
 
     def counter(
         self, key: Text, *, timeout: float | None = TIMEOUT_S, markers: Text = DEFAULT_PREFIX

@@ -6,7 +6,7 @@ import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import NoReturn, Self, TypeVar
 
 from google.protobuf.message import Message
 
@@ -24,9 +24,12 @@ from kvstore.client.operations import (
     Operation,
     Put,
     SortTarget,
+    Txn,
     integer,
     lease_id_of,
     put_request,
+    require_seconds,
+    txn_request,
 )
 from kvstore.client.paging import Pager
 from kvstore.client.sync_connection import Connection
@@ -73,6 +76,16 @@ class Keyspace:
         """Cleanups that take a timeout, in the order of registration. Copies share them."""
         self._origin = weakref.ref(self)
         """The client that `within` and `namespace` derived this one from, or this one."""
+
+    def __copy__(self) -> Self:
+        """Return a client that shares these connections."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
+        return other
+
+    def __reduce__(self) -> NoReturn:
+        """Reject pickling, as for an argument of a process pool's task."""
+        raise TypeError("a client cannot be pickled: create a client in the other process")
 
     def __enter__(self) -> Self:
         """Return the client, without connecting. A closed client is usable again."""
@@ -141,6 +154,7 @@ class Keyspace:
 
     def within(self, timeout_s: float) -> Self:
         """Return a client that shares these connections but times out after `timeout_s` seconds."""
+        require_seconds(timeout_s, "a timeout")
         other = copy.copy(self)
         other._timeout_s = timeout_s  # noqa: SLF001  # the same class
         return other
@@ -170,9 +184,12 @@ class Keyspace:
         """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
         if not self._key_prefix:
             return self._connection.exchange(call, self._timeout_s)
-        call = namespacing.prefixed(call, self._key_prefix)
+        return self._exchange_prefixed(calls.prefixed(call, self._key_prefix))
+
+    def _exchange_prefixed(self, call: Call[Reply, Result]) -> Reply:
         reply = self._connection.exchange(call, self._timeout_s)
-        namespacing.remove_prefix(reply, self._key_prefix)
+        if self._key_prefix:
+            namespacing.remove_prefix(reply, self._key_prefix)
         return reply
 
     # --- keys ---
@@ -341,8 +358,11 @@ class Keyspace:
             RequestRefused: a branch writes a key twice or has too many operations, or an operation
                 fails as the method of the same name would. Nothing is written.
         """
-        call = calls.txn(compare, success, failure)
-        return self._run(calls.idempotent(call) if idempotent else call)
+        # Prefixed part by part, because a fence such as `lock.held` has a namespace of its own.
+        call = calls.txn_call(txn_request(Txn(compare, success, failure), self._key_prefix))
+        if idempotent:
+            call = calls.idempotent(call)
+        return call.decode(self._exchange_prefixed(call))
 
     def compact(self, revision: int, *, physical: bool = False) -> values.Header:
         """Discard the history before a revision, and return the response header.
@@ -375,13 +395,15 @@ class Keyspace:
 
         Args:
             keys: one key or a range, as for `range`.
-            start_revision: the first revision to report; 0 for changes from now on.
+            start_revision: the first revision to report; 0 for the changes after it is entered.
             previous: include the previous key-value pair in each event.
             progress_notify: have the server send periodic empty batches (see `batches`).
             no_puts: filter out put events.
             no_deletes: filter out delete events.
             timeout: an iteration raises `TimeoutError` after waiting this many seconds for an item.
         """
+        if timeout is not None:
+            require_seconds(timeout, "timeout")
         options = WatchOptions(
             start_revision=integer(start_revision, "start_revision"),
             previous=previous,

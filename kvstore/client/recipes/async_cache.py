@@ -13,6 +13,7 @@ from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.async_runtime import AsyncBackground, AsyncSignal
 from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.keys import Text, encoded
+from kvstore.client.operations import integer
 from kvstore.client.recipes.async_retries import TIMEOUT_S, TRANSIENT, AsyncRetries
 from kvstore.client.recipes.lock_errors import WaitTimeout
 from kvstore.client.recipes.mirror import CacheChange, Listing, Mirror, Subscription
@@ -118,6 +119,8 @@ class AsyncCache(Mirror):
         Raises:
             WaitTimeout: the time is up.
         """
+        if revision is not None:
+            revision = integer(revision, "revision")
         deadline = Deadline(self._client.clock, timeout)
         updated = AsyncSignal()
         subscription = Subscription(updated.set, keeps_changes=False)

@@ -3,6 +3,7 @@
 import inspect
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from types import TracebackType
 from typing import Literal, Self
@@ -10,7 +11,7 @@ from typing import Literal, Self
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.async_runtime import finish
 from kvstore.client.keys import Text
-from kvstore.client.operations import Comparison
+from kvstore.client.operations import Comparison, integer
 from kvstore.client.recipes.async_wait_queue import AsyncQueueEntry
 from kvstore.client.recipes.lock_errors import LockLost
 from kvstore.client.recipes.queueing import (
@@ -33,7 +34,7 @@ class AsyncHolder:
             raise TypeError("on_lost must be a plain function; a coroutine can use wait_lost()")
         self._client = client
         self._role = role
-        self._ttl = ttl
+        self._ttl = integer(ttl, "ttl")
         self._on_lost = on_lost
         self._state_lock = threading.RLock()  # a signal handler may call `cancel`
         self._current: AsyncQueueEntry | None = None
@@ -44,7 +45,7 @@ class AsyncHolder:
     @property
     def held(self) -> Comparison:
         """A condition for `txn` that holds until the latest acquisition is released or lost."""
-        return still_exists(self._latest().own)
+        return replace(still_exists(self._latest().own), namespace=self._client.key_prefix)
 
     @property
     def token(self) -> int:

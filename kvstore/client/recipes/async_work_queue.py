@@ -3,6 +3,7 @@
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar
@@ -46,7 +47,7 @@ class AsyncJob:
         """The item's position in the queue. It is the same for every delivery."""
         self.deliveries: int = claim.deliveries
         """How often the item has been claimed, including this time."""
-        self.held: Comparison = claim.held
+        self.held: Comparison = replace(claim.held, namespace=committer.client.key_prefix)
         """The condition that the claim has not ended, to fence writes with."""
         self._committer = committer
         self._keys = claim.keys

@@ -18,7 +18,15 @@ from typing import Final
 
 from kvstore.base.clock import Clock
 from kvstore.client.keys import Keys, Text, encoded, prefix
-from kvstore.client.operations import Comparison, CreateRevision, Get, ModRevision, Put, Txn
+from kvstore.client.operations import (
+    Comparison,
+    CreateRevision,
+    Get,
+    ModRevision,
+    Put,
+    Txn,
+    require_seconds,
+)
 from kvstore.client.recipes.lock_errors import RecipeConflict
 from kvstore.client.values import Event, KeyValue
 
@@ -49,7 +57,10 @@ class Deadline:
 
 def checked_timeout(timeout: float | None) -> float | None:
     """Return `timeout`, or raise ValueError if it is negative or NaN."""
-    if timeout is not None and not timeout >= 0:
+    if timeout is None:
+        return None
+    require_seconds(timeout, "timeout")
+    if not timeout >= 0:
         raise ValueError(f"timeout is {timeout}: pass seconds, 0 to try once, or None for no limit")
     return timeout
 

@@ -11,6 +11,7 @@ from typing import Final, Self
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.client import keys
 from kvstore.client.keys import Text, encoded
+from kvstore.client.operations import integer
 from kvstore.client.recipes.lock_errors import WaitTimeout
 from kvstore.client.recipes.mirror import CacheChange, Listing, Mirror, Subscription
 from kvstore.client.recipes.queueing import Deadline, checked_timeout, shown
@@ -117,6 +118,8 @@ class Cache(Mirror):
         Raises:
             WaitTimeout: the time is up.
         """
+        if revision is not None:
+            revision = integer(revision, "revision")
         deadline = Deadline(self._client.clock, timeout)
         updated = Signal()
         subscription = Subscription(updated.set, keeps_changes=False)

@@ -4,12 +4,13 @@
 import inspect
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from types import TracebackType
 from typing import Literal, Self
 
 from kvstore.client.keys import Text
-from kvstore.client.operations import Comparison
+from kvstore.client.operations import Comparison, integer
 from kvstore.client.recipes.lock_errors import LockLost
 from kvstore.client.recipes.queueing import (
     Deadline,
@@ -34,7 +35,7 @@ class Holder:
             raise TypeError("on_lost must be a plain function; a coroutine can use wait_lost()")
         self._client = client
         self._role = role
-        self._ttl = ttl
+        self._ttl = integer(ttl, "ttl")
         self._on_lost = on_lost
         self._state_lock = threading.RLock()  # a signal handler may call `cancel`
         self._current: QueueEntry | None = None
@@ -45,7 +46,7 @@ class Holder:
     @property
     def held(self) -> Comparison:
         """A condition for `txn` that holds until the latest acquisition is released or lost."""
-        return still_exists(self._latest().own)
+        return replace(still_exists(self._latest().own), namespace=self._client.key_prefix)
 
     @property
     def token(self) -> int:

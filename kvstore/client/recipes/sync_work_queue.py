@@ -4,6 +4,7 @@
 import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar
@@ -47,7 +48,7 @@ class Job:
         """The item's position in the queue. It is the same for every delivery."""
         self.deliveries: int = claim.deliveries
         """How often the item has been claimed, including this time."""
-        self.held: Comparison = claim.held
+        self.held: Comparison = replace(claim.held, namespace=committer.client.key_prefix)
         """The condition that the claim has not ended, to fence writes with."""
         self._committer = committer
         self._keys = claim.keys

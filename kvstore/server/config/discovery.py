@@ -64,7 +64,9 @@ class DiscoverySettings:
         return bool(self.endpoints or self.domain)
 
     def problems(self) -> list[str]:
-        """Return all problems, with etcd's messages."""
+        """Return all problems, with etcd's messages where it has one."""
         if bool(self.endpoints) != bool(self.token):
             return ["both --discovery-token and --discovery-endpoints must be set"]
+        if self.endpoints and bool(self.certificate) != bool(self.key):
+            return ["both --discovery-cert and --discovery-key must be set"]
         return []

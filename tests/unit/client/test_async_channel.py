@@ -170,3 +170,10 @@ async def test_a_finished_stream_is_freed_without_the_garbage_collector() -> Non
             assert kept() is None
         finally:
             gc.enable()
+
+
+async def test_a_call_from_another_event_loop_is_rejected() -> None:
+    async with connected() as (channel, _):
+        await channel.stream(PATH)
+        with pytest.raises(RuntimeError, match="connected in another event loop"):
+            await asyncio.to_thread(asyncio.run, call(channel))

@@ -9,6 +9,7 @@ import pytest
 from kvstore.client import (
     EVERYTHING,
     AsyncClient,
+    AsyncTransaction,
     ClientClosed,
     Compacted,
     Delete,
@@ -195,5 +196,31 @@ def test_a_closed_client_raises_until_it_is_entered_again() -> None:
                 await use
         async with client:
             assert await view.get("a") is not None
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("holder", ["", "a/", "a/b/", "c/"])
+@pytest.mark.parametrize("writer", ["", "a/"])
+def test_a_fence_means_the_same_in_every_namespace(holder: str, writer: str) -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        holding, writing = client.namespace(holder), client.namespace(writer)
+
+        async def write(tx: AsyncTransaction) -> None:
+            tx.put("transact", "v")
+
+        await holding.queue("queue").put("item")
+        async with holding.lock("lock") as lock, await holding.queue("queue").get() as job:
+            fences = [lock.held, job.held]
+            nested = Txn([*fences, Version("k") == 0], [Put("nested", "v"), Get("nested")])
+            result: Any = await writing.txn(fences, [Put("k", "v"), nested])
+            assert keys(result[1][1]) == [b"nested"]
+            assert await writing.txn([*fences, Value("k") == "v"])
+            await writing.transact(write, conditions=fences)
+        for fence in fences:
+            assert not await writing.txn([fence])
+        written = {f"{writer}{key}".encode() for key in ("k", "nested", "transact")}
+        assert written <= store.contents().keys()
 
     simulate(scenario)

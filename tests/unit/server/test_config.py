@@ -198,6 +198,9 @@ def test_incomplete_or_conflicting_bootstrap_flags_are_refused() -> None:
     service = ["--discovery-token=x", "--discovery-endpoints=127.0.0.1:1"]
     (found,) = problems(*service, "--initial-cluster=default=http://localhost:2380")
     assert found.startswith("multiple discovery or bootstrap flags are set. Choose one of")
+    assert problems(*service, "--discovery-cert=c.pem") == [
+        "both --discovery-cert and --discovery-key must be set"
+    ]
     config = load([*service, "--discovery-user=me:secret"], {})
     assert config.cluster.discovery.password == "secret"
     assert "secret" not in json.dumps(config.shown())

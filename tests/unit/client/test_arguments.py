@@ -1,0 +1,78 @@
+"""Ordinary mistakes in a client's arguments fail at once, with an error that names them."""
+
+import copy
+import pickle
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kvstore.client import AsyncClient, Client, InvalidSettings, Timing, Tls, Version
+from tests.support.virtual_store import VirtualStore, simulate
+
+NOWHERE = "unix:/nonexistent"
+
+
+@pytest.mark.parametrize("half", ["certificate", "key"])
+def test_half_of_a_key_pair_is_rejected(half: str) -> None:
+    """grpcio would abort the process."""
+    settings: dict[str, Any] = {half: b"PEM"}
+    with pytest.raises(ValueError, match="both a certificate and its key"):
+        Tls(**settings)
+
+
+@pytest.mark.parametrize("variable", ["ETCDCTL_CERT", "ETCDCTL_KEY"])
+def test_half_of_a_key_pair_in_the_environment_is_rejected(variable: str, tmp_path: Path) -> None:
+    (file := tmp_path / "half.pem").write_text("PEM")
+    environment = {"HOME": str(tmp_path), "ETCDCTL_ENDPOINTS": NOWHERE, variable: str(file)}
+    with pytest.raises(InvalidSettings, match=r"half\.pem: .*both a certificate and its key"):
+        Client.from_env(environment=environment)
+
+
+def test_the_private_key_stays_out_of_logs() -> None:
+    assert "secret" not in repr(Tls(certificate=b"PEM", key=b"secret"))
+
+
+MISTAKES: dict[str, Callable[[Any], object]] = {
+    "ca takes PEM bytes, not str: for a path, use Tls.from_files": lambda wrong: Tls(ca=wrong),
+    "tls must be a Tls": lambda wrong: Client(NOWHERE, tls=wrong),
+    "timing must be a Timing": lambda wrong: Client(NOWHERE, timing=wrong),
+    "timeout_s must be a number of seconds": lambda wrong: Timing(timeout_s=wrong),
+    "a timeout must be a number of seconds": lambda wrong: Client(NOWHERE).within(wrong),
+    "^timeout must be a number": lambda wrong: Client(NOWHERE).watch("k", timeout=wrong),
+    "^timeout must be a number of": lambda wrong: Client(NOWHERE).lock("k", timeout=wrong),
+    "ttl must be an int": lambda wrong: Client(NOWHERE).lock("k", ttl=wrong),
+}
+
+
+@pytest.mark.parametrize("message", MISTAKES)
+def test_an_argument_of_the_wrong_type_is_named(message: str) -> None:
+    with pytest.raises(TypeError, match=message):
+        MISTAKES[message]("5")
+
+
+def test_a_port_is_not_an_endpoint() -> None:
+    address: Any = ("host.invalid", 1)
+    with pytest.raises(TypeError, match='such as "host:2379", not int'):
+        Client(address)
+
+
+def test_mistakes_in_transact_and_catch_up_are_named() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client: Any = store.client()
+        with pytest.raises(TypeError, match="conditions must be a list"):
+            await client.transact(lambda tx: tx.get("k"), conditions=Version("k") == 0)
+        async with client.cache("k") as cache:
+            with pytest.raises(TypeError, match="revision must be an int, not PutResult"):
+                await cache.catch_up(await client.put("k", "v"))
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_client_says_why_it_cannot_be_pickled(kind: type[Client | AsyncClient]) -> None:
+    client = kind(NOWHERE).namespace("a/")
+    with pytest.raises(TypeError, match="create a client in the other process"):
+        pickle.dumps(client)
+    assert copy.copy(client).key_prefix == b"a/"
