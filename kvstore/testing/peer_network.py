@@ -125,11 +125,8 @@ class PeerNetwork:
             relay.add_done_callback(lambda _: connection.close())
 
     async def _relay(self, connection: socket.socket, port: int, target: str) -> None:
-        inode = _socket_inode(port)
-        if inode is None:
-            return  # the peer has already disconnected
-        source = self._owner(inode)
-        if source == target:
+        source = self._source(port)
+        if source is None or source == target:
             return
         # Members that joined later are unknown here, and are never blocked.
         there = self._open.get((source, target), self._never_cut)
@@ -153,14 +150,32 @@ class PeerNetwork:
                     pump.cancel()
                 await asyncio.gather(*pumps, return_exceptions=True)
 
-    def _owner(self, inode: str) -> str:
-        """Return the member whose process owns the socket, or "" if none does."""
+    def _source(self, port: int) -> str | None:
+        """Return the member that connects from `port`: "" if none does, None if it has left."""
+        inode = _socket_inode(port)
+        if inode is None:
+            return None
         wanted = f"socket:[{inode}]"
         for name in self._names:
             pid = self._pid_of(name)
             if pid is not None and wanted in _descriptors(pid):
                 return name
         return ""
+
+
+class ClientNetwork(PeerNetwork):
+    """Proxies between one client and the members.
+
+    They need no lookup in /proc, which is too slow for a client that reconnects in a loop.
+    """
+
+    def __init__(self, client: str, members: Iterable[str]) -> None:
+        """Listen for every member; all connections count as those of `client`."""
+        super().__init__([client, *members], lambda _: None)
+        self._client = client
+
+    def _source(self, port: int) -> str:
+        return self._client
 
 
 async def _pump(
@@ -194,12 +209,10 @@ async def _connected(*address: Any, **options: Any) -> AsyncIterator[_Streams]:
 def _socket_inode(port: int) -> str | None:
     """Return the inode of the established socket with the local `port` on loopback."""
     local = f"0100007F:{port:04X}"
-    # grpcio connects to an IPv4 address through an IPv6 socket.
-    for table in filter(Path.exists, (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))):
-        for line in table.read_text().splitlines()[1:]:
-            columns = line.split()
-            if columns[1].endswith(local) and columns[9] != "0":
-                return columns[9]
+    for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
+        columns = line.split()
+        if columns[1] == local and columns[9] != "0":
+            return columns[9]
     return None
 
 

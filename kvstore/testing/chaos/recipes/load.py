@@ -23,7 +23,7 @@ from kvstore.testing.chaos.recipes.sync_worker import Worker
 from kvstore.testing.chaos.schedule import FaultKind
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.errors import MemberDidNotStart
-from kvstore.testing.peer_network import PeerNetwork
+from kvstore.testing.peer_network import ClientNetwork
 from kvstore.testing.recorded_watch import RecordedWatch
 from kvstore.testing.recording import SharedRecorder
 from kvstore.testing.waiting import wait_until
@@ -62,11 +62,8 @@ class RecipeLoad:
             for number, order in enumerate((endpoints, endpoints[::-1]), start=1)
         ]
         self._members = [member.name for member in cluster.members]
-        self._network = PeerNetwork(
-            [*self._members, *map(plan.process_name, _PROCESSES)],
-            lambda name: next((one.pid for one in self._processes if one.name == name), None),
-        )
-        """Between the workers and the members."""
+        self._networks: dict[str, ClientNetwork] = {}
+        """The network between each process and the members."""
         self._leader_tracker = LeaderTracker(cluster, self.recorder)
         self._calm = threading.Event()
         self._counts = {"stalls": 0, "client cuts": 0, "revocations": 0, "compactions": 0}
@@ -80,7 +77,6 @@ class RecipeLoad:
         """Run the workers during `happens`; then heal, let them recover, and stop them."""
         with contextlib.ExitStack() as stack:
             stack.enter_context(self._client)
-            stack.callback(self._network.close)
             self._leader_tracker.start()
             stack.callback(self._leader_tracker.stop)
             for watch in self._watches:
@@ -111,17 +107,19 @@ class RecipeLoad:
         return [*self.recorder.history().operations, *self._operations]
 
     def _start_processes(self, stack: contextlib.ExitStack) -> None:
-        self._network.start(
-            {one.name: int(one.endpoint.rpartition(":")[2]) for one in self._cluster.members}
-        )
-        endpoints = [f"127.0.0.1:{self._network.ports[name]}" for name in self._members]
+        ports = {one.name: int(one.endpoint.rpartition(":")[2]) for one in self._cluster.members}
         for number in _PROCESSES:
+            name = plan.process_name(number)
+            network = self._networks[name] = ClientNetwork(name, self._members)
+            stack.callback(network.close)
+            network.start(ports)
+            endpoints = [f"127.0.0.1:{network.ports[member]}" for member in self._members]
             first = number % len(endpoints)
             process = WorkerProcess(
                 number,
                 self._seed,
                 [*endpoints[first:], *endpoints[:first]],
-                self._cluster.directory / f"{plan.process_name(number)}.log",
+                self._cluster.directory / f"{name}.log",
                 self._operations.append,
             )
             stack.callback(process.close)
@@ -174,9 +172,9 @@ class RecipeLoad:
         """Hold back a process's requests, its responses or both, and deliver them late."""
         name, kind = rng.choice(self._processes).name, rng.choice(_CUTS)
         band = self.recorder.begin("fault", kind.value, name)
-        self._network.cut(cut_directions(kind, name, [name, *self._members]))
+        self._networks[name].cut(cut_directions(kind, name, [name, *self._members]))
         self._calm.wait(rng.uniform(*_CUT_S))
-        self._network.heal()
+        self._networks[name].heal()
         self.recorder.end(band)
         self._counts["client cuts"] += 1
 

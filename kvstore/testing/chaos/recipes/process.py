@@ -67,7 +67,6 @@ class WorkerProcess:
                 stderr=log,
                 start_new_session=True,
             )
-        self.pid = self._process.pid
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
