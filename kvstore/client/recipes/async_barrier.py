@@ -25,6 +25,7 @@ from kvstore.client.recipes.queueing import (
     Verdict,
     Wait,
     checked_timeout,
+    checked_ttl,
     shown,
 )
 from kvstore.client.values import KeyValue, RangeResult
@@ -109,7 +110,7 @@ class AsyncBarrier:
     ) -> None:
         self._client = client
         self._role = Party(name, parties)
-        self._ttl = ttl
+        self._ttl = checked_ttl(ttl)
         self._timeout = checked_timeout(timeout)
 
     @property

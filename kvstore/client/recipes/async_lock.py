@@ -11,7 +11,7 @@ from typing import Literal, Self
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.async_runtime import finish
 from kvstore.client.keys import Text
-from kvstore.client.operations import Comparison, integer
+from kvstore.client.operations import Comparison
 from kvstore.client.recipes.async_wait_queue import AsyncQueueEntry
 from kvstore.client.recipes.lock_errors import LockLost
 from kvstore.client.recipes.queueing import (
@@ -20,6 +20,7 @@ from kvstore.client.recipes.queueing import (
     Reader,
     Role,
     checked_timeout,
+    checked_ttl,
     still_exists,
 )
 
@@ -34,7 +35,7 @@ class AsyncHolder:
             raise TypeError("on_lost must be a plain function; a coroutine can use wait_lost()")
         self._client = client
         self._role = role
-        self._ttl = integer(ttl, "ttl")
+        self._ttl = checked_ttl(ttl)
         self._on_lost = on_lost
         self._state_lock = threading.RLock()  # a signal handler may call `cancel`
         self._current: AsyncQueueEntry | None = None

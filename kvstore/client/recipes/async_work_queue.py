@@ -12,12 +12,12 @@ from kvstore.base.errors import Compacted, KvstoreError, LeaseNotFound, OutcomeU
 from kvstore.client.async_lease import AsyncLease
 from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.keys import Text, encoded
-from kvstore.client.operations import Comparison, Delete, Operation, Txn, integer
+from kvstore.client.operations import Comparison, Delete, Operation, Txn
 from kvstore.client.recipes.async_commit import AsyncCommitter
 from kvstore.client.recipes.async_retries import TIMEOUT_S, TRANSIENT, AsyncRetries
 from kvstore.client.recipes.async_transaction import AsyncTransaction
 from kvstore.client.recipes.lock_errors import WaitTimeout
-from kvstore.client.recipes.queueing import Deadline, shown
+from kvstore.client.recipes.queueing import Deadline, checked_ttl, shown
 from kvstore.client.recipes.state_errors import ClaimLost, ConditionFailed
 from kvstore.client.recipes.work_items import (
     CHOICES_MAX,
@@ -158,7 +158,7 @@ class AsyncWorkQueue:
         self._client = committer.client
         self._committer = committer
         self._layout = layout
-        self._ttl = integer(ttl, "ttl")
+        self._ttl = checked_ttl(ttl)
         self._window = Window()
 
     async def put(self, value: Text, *, timeout: float | None = TIMEOUT_S) -> None:

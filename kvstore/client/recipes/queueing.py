@@ -25,6 +25,7 @@ from kvstore.client.operations import (
     ModRevision,
     Put,
     Txn,
+    integer,
     require_seconds,
 )
 from kvstore.client.recipes.lock_errors import RecipeConflict
@@ -63,6 +64,16 @@ def checked_timeout(timeout: float | None) -> float | None:
     if not timeout >= 0:
         raise ValueError(f"timeout is {timeout}: pass seconds, 0 to try once, or None for no limit")
     return timeout
+
+
+def checked_ttl(ttl: int) -> int:
+    """Return `ttl`, or raise if it is not positive: the server would grant its shortest lease."""
+    if (seconds := integer(ttl, "ttl")) < 1:
+        raise ValueError(
+            f"ttl is {ttl}: pass how many seconds the others wait after this process has died."
+            " The lease is renewed for as long as it runs"
+        )
+    return seconds
 
 
 def _checked_count(count: int, what: str) -> int:

@@ -15,6 +15,7 @@ from kvstore.client.recipes.queueing import (
     Verdict,
     Wait,
     checked_timeout,
+    checked_ttl,
     shown,
 )
 from kvstore.client.recipes.sync_lock import Holder
@@ -108,7 +109,7 @@ class Barrier:
     ) -> None:
         self._client = client
         self._role = Party(name, parties)
-        self._ttl = ttl
+        self._ttl = checked_ttl(ttl)
         self._timeout = checked_timeout(timeout)
 
     @property

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Literal, Self
 
 from kvstore.client.keys import Text
-from kvstore.client.operations import Comparison, integer
+from kvstore.client.operations import Comparison
 from kvstore.client.recipes.lock_errors import LockLost
 from kvstore.client.recipes.queueing import (
     Deadline,
@@ -18,6 +18,7 @@ from kvstore.client.recipes.queueing import (
     Reader,
     Role,
     checked_timeout,
+    checked_ttl,
     still_exists,
 )
 from kvstore.client.recipes.sync_wait_queue import QueueEntry
@@ -35,7 +36,7 @@ class Holder:
             raise TypeError("on_lost must be a plain function; a coroutine can use wait_lost()")
         self._client = client
         self._role = role
-        self._ttl = integer(ttl, "ttl")
+        self._ttl = checked_ttl(ttl)
         self._on_lost = on_lost
         self._state_lock = threading.RLock()  # a signal handler may call `cancel`
         self._current: QueueEntry | None = None

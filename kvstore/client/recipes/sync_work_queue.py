@@ -11,9 +11,9 @@ from typing import Self, TypeVar
 
 from kvstore.base.errors import Compacted, KvstoreError, LeaseNotFound, OutcomeUnknown
 from kvstore.client.keys import Text, encoded
-from kvstore.client.operations import Comparison, Delete, Operation, Txn, integer
+from kvstore.client.operations import Comparison, Delete, Operation, Txn
 from kvstore.client.recipes.lock_errors import WaitTimeout
-from kvstore.client.recipes.queueing import Deadline, shown
+from kvstore.client.recipes.queueing import Deadline, checked_ttl, shown
 from kvstore.client.recipes.state_errors import ClaimLost, ConditionFailed
 from kvstore.client.recipes.sync_commit import Committer
 from kvstore.client.recipes.sync_retries import TIMEOUT_S, TRANSIENT, Retries
@@ -155,7 +155,7 @@ class WorkQueue:
         self._client = committer.client
         self._committer = committer
         self._layout = layout
-        self._ttl = integer(ttl, "ttl")
+        self._ttl = checked_ttl(ttl)
         self._window = Window()
 
     def put(self, value: Text, *, timeout: float | None = TIMEOUT_S) -> None:

@@ -76,3 +76,10 @@ def test_a_client_says_why_it_cannot_be_pickled(kind: type[Client | AsyncClient]
     with pytest.raises(TypeError, match="create a client in the other process"):
         pickle.dumps(client)
     assert copy.copy(client).key_prefix == b"a/"
+
+
+@pytest.mark.parametrize("ttl", [0, -3, None])
+@pytest.mark.parametrize("recipe", ["lock", "election", "gate", "queue"])
+def test_a_recipe_needs_a_positive_ttl(recipe: str, ttl: Any) -> None:
+    with Client("store.invalid:1") as client, pytest.raises(ValueError, match=f"ttl is {ttl}"):
+        getattr(client, recipe)("name", ttl=ttl)
