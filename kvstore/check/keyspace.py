@@ -265,12 +265,34 @@ def _record(key: str, value: KeyValue, *, keys_only: bool = False) -> Fields:
     }
 
 
+_RESPONSE_FIELDS = frozenset({"prev_kv", "kvs", "count", "deleted", "succeeded", "responses"})
+
+
+def _is_other_branch(recorded: Fields, computed: Fields) -> bool:
+    """Whether a txn's recorded responses are those of other kinds of requests."""
+    if "responses" not in recorded:
+        return False
+    return any(
+        isinstance(one, Mapping)
+        and isinstance(other, Mapping)
+        and bool(other and one.keys() & _RESPONSE_FIELDS)
+        and one.keys().isdisjoint(other)
+        for one, other in zip(
+            items(recorded, "responses"), items(computed, "responses"), strict=False
+        )
+    )
+
+
 def agrees(recorded: Json, computed: Json) -> bool:
     """Whether every field that is both recorded and computed has the same value."""
     if isinstance(recorded, Mapping):
-        return isinstance(computed, Mapping) and all(
-            name not in computed or agrees(value, computed[name])
-            for name, value in recorded.items()
+        return (
+            isinstance(computed, Mapping)
+            and all(
+                name not in computed or agrees(value, computed[name])
+                for name, value in recorded.items()
+            )
+            and ("succeeded" in recorded or not _is_other_branch(recorded, computed))
         )
     if isinstance(recorded, Sequence) and not isinstance(recorded, str):
         return (

@@ -83,8 +83,12 @@ def _searched(history: History, budget: Budget) -> Finding:
     if blind == operations:
         return finding
     if not any(_compares_revisions(operation.arguments) for operation in blind):
+        # This model has no history, whose observations of revisions would constrain it.
         by_values = linearizable(
-            blind, model, budget, lambda o: described(history.operations[o.index])
+            blind,
+            EtcdModel(History(start_keys=history.start_keys)),
+            budget,
+            lambda o: described(history.operations[o.index]),
         )
         if by_values.verdict is Verdict.VIOLATED:
             return by_values

@@ -166,9 +166,7 @@ class Store(Spec):
 
     def shows(self, recorded: Any, result: Any) -> bool:
         if isinstance(recorded, dict) and isinstance(result, dict):
-            return all(
-                self.shows(recorded[name], result[name]) for name in recorded.keys() & result
-            )
+            return all(self.shows(recorded[name], result.get(name, REJECTED)) for name in recorded)
         if isinstance(recorded, list) and isinstance(result, list):
             return len(recorded) == len(result) and all(map(self.shows, recorded, result))
         return recorded == result

@@ -62,6 +62,13 @@ def test_verdicts_match_brute_force(name: str) -> None:
     assert counts["violated"] > counts["outside the check"]
 
 
+@pytest.mark.parametrize(
+    ("name", "seed"), [("etcd", 3403), ("etcd, no revisions", 846), ("etcd, unknown start", 2819)]
+)
+def test_rare_histories_match_brute_force(name: str, seed: int) -> None:
+    compared(name, seed)
+
+
 def test_a_failing_part_is_a_violation_of_which_no_operation_can_be_relaxed() -> None:
     def fails(tried: History, required: set[int]) -> bool:
         # To brute force, a relaxed operation is one that is left out, or may take effect late.
