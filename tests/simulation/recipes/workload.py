@@ -50,7 +50,7 @@ class Workload:
             try:
                 await self.turn(client, worker)
             finally:
-                self.busy.append((f"w{worker}", began, self.world.now))
+                self.busy.append((self.world.loop.current_process.name, began, self.world.now))
 
     def history(self) -> dict[int, Writes]:
         """Return the revisions that wrote to the namespace, with keys as its clients see them."""

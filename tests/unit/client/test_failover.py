@@ -95,8 +95,7 @@ def test_a_write_on_a_frozen_member_is_sent_once_and_the_next_one_goes_elsewhere
 def test_a_read_that_blocks_its_member_for_most_of_the_timeout_still_succeeds() -> None:
     async def scenario(store: VirtualStore) -> None:
         async with two_ways(store) as (client, first, _):
-            (link,) = store._links[first]
-            link.server._last_arrival = store.clock.monotonic() + 9
+            store.hold_responses(first, 9)
             fates = iter([Fate.SERVED])
             store.fate_of = lambda name, _: (
                 next(fates, Fate.APPLIED_SILENTLY) if name == "Range" else Fate.SERVED

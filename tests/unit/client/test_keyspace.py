@@ -23,7 +23,7 @@ from kvstore.client import (
     from_key,
     prefix,
 )
-from tests.support.virtual_loop import cancel_at
+from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import VirtualStore, simulate, sweep
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kvstore.client import LeaseNotFound, LeaseOf, OutcomeUnknown, Put, RequestRefused
-from tests.support.virtual_loop import cancel_at
+from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import Fate, VirtualStore, simulate, sweep
 
 

@@ -23,8 +23,8 @@ from kvstore.client import (
     WaitCanceled,
     WaitTimeout,
 )
-from tests.support.virtual_loop import cancel_at
-from tests.support.virtual_store import Fate, Faults, VirtualStore, simulate, sweep
+from tests.support.cancellation import cancel_at
+from tests.support.virtual_store import Fate, VirtualStore, simulate, sweep
 
 SOON_S = 0.5
 """Many round trips, and far less than the interval between two renewals."""
@@ -403,7 +403,7 @@ def test_a_cancellation_at_any_await_leaves_nothing_behind(recipe: str) -> None:
 @pytest.mark.parametrize("recipe", [*WAITS, "gate"])
 def test_an_unknown_outcome_of_any_request_is_resolved(recipe: str, fate: Fate) -> None:
     async def scenario(store: VirtualStore, served: int) -> bool:
-        async with store.faults(Faults([Fate.SERVED] * served + [fate])):
+        async with store.faults(*[Fate.SERVED] * served, fate):
             await contend(store, recipe, use(store.client(), recipe))
             requests = sum(store.counts[name] for name in ("Txn", "Range", "LeaseGrant"))
         assert store.contents() == {}
@@ -497,7 +497,7 @@ async def test_a_delayed_proclamation_does_not_undo_a_later_one(
     store.late_s = lambda: 5.0
     async with client.election("q") as election:
         await election.campaign("a")
-        async with store.faults(Faults([Fate.APPLIED_LATE])):
+        async with store.faults(Fate.APPLIED_LATE):
             await election.proclaim("b")
             await election.proclaim("c")
         assert store.contents() == {election.key: b"c"}

@@ -1,13 +1,12 @@
-"""The harness of the recipes' property tests injects the faults that it claims to."""
+"""The harness of the client's tests injects the faults that it claims to."""
 
 import asyncio
-import contextlib
 
 import pytest
 
-from kvstore.client import OutcomeUnknown, RpcError, prefix
-from tests.support.virtual_loop import cancel_at
-from tests.support.virtual_store import Fate, Faults, Incident, VirtualStore, simulate, sweep
+from kvstore.client import OutcomeUnknown, prefix
+from tests.support.cancellation import cancel_at
+from tests.support.virtual_store import Fate, VirtualStore, simulate, sweep
 
 
 @pytest.mark.parametrize(
@@ -22,7 +21,7 @@ from tests.support.virtual_store import Fate, Faults, Incident, VirtualStore, si
 def test_each_fate_leaves_the_outcome_unknown(fate: Fate, at_once: bool, in_the_end: bool) -> None:
     async def scenario(store: VirtualStore) -> None:
         store.late_s = lambda: 5.0
-        async with store.faults(Faults([fate])):
+        async with store.faults(fate):
             with pytest.raises(OutcomeUnknown):
                 await store.client().put("k", "v")
             assert bool(store.contents()) == at_once
@@ -47,21 +46,6 @@ def test_a_lease_expires_while_its_client_is_cut_off_and_the_costs_are_counted()
         assert [store.counts[n] for n in ("events", "keys scanned", "index scanned")] == [2, 1, 2]
 
     simulate(scenario)
-
-
-def test_the_seed_determines_the_run() -> None:
-    async def scenario(store: VirtualStore) -> object:
-        async def write(name: str) -> None:
-            client = store.client()
-            for _ in range(20):
-                with contextlib.suppress(RpcError):
-                    await client.put("k", name)
-
-        async with store.faults(Faults(list(Fate), [(0.01, each) for each in Incident])):
-            await asyncio.gather(write("a"), write("b"))
-        return list(store.history()), store.clock.monotonic()
-
-    assert simulate(scenario, 1) == simulate(scenario, 1) != simulate(scenario, 2)
 
 
 def test_a_sweep_cancels_before_and_after_each_effect() -> None:

@@ -2,11 +2,9 @@
 
 import asyncio
 import gc
-from collections.abc import Iterable
 from unittest import mock
 
 import pytest
-from hypothesis import given, settings
 
 from kvstore.client import (
     AsyncCache,
@@ -17,14 +15,10 @@ from kvstore.client import (
     WaitTimeout,
 )
 from kvstore.wire.pb import rpc_pb2
-from tests.support.virtual_loop import cancel_at
+from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import (
-    EXAMPLES,
     Fate,
-    Faults,
     VirtualStore,
-    fault_plans,
-    seeds,
     simulate,
     sweep,
 )
@@ -40,65 +34,6 @@ async def write(store: VirtualStore, changes: dict[bytes, bytes | None]) -> int:
     ]
     assert isinstance(await store.call("KV/Txn", rpc_pb2.TxnRequest(success=operations)), bytes)
     return store.revision
-
-
-def replayed(changes: Iterable[CacheChange]) -> dict[bytes, bytes]:
-    """Return the state that `changes` build. Each must be real, and follow from the one before."""
-    state: dict[bytes, bytes] = {}
-    for change in changes:
-        assert change.previous == state.pop(change.key, None) != change.value
-        if change.value is not None:
-            state[change.key] = change.value
-    return state
-
-
-@settings(max_examples=EXAMPLES)
-@given(fault_plans(), seeds)
-def test_a_cache_is_always_the_store_at_one_revision_and_reports_every_difference(
-    plan: Faults, seed: int
-) -> None:
-    async def scenario(store: VirtualStore) -> None:
-        rng, keys = store.rng, [b"c/%02d" % number for number in range(40)]
-        called: list[CacheChange] = []
-        iterated: list[CacheChange] = []
-        await write(store, dict.fromkeys(keys, b"first"))  # more than one page
-        cache = store.client().cache("c/", on_change=called.append)
-
-        async def keep_writing() -> None:
-            for step in range(30):
-                chosen = rng.sample([*keys[:4], *keys[-4:], b"outside"], rng.randint(1, 3))
-                await write(store, {key: rng.choice([None, b"%d" % step]) for key in chosen})
-                if rng.random() < 0.1:
-                    store.reset_connections()
-                if rng.random() < 0.2:
-                    await store.compact()
-                await asyncio.sleep(rng.choice([0, 0, 0.01, 0.5]))
-
-        async def read_slowly() -> None:
-            async for change in cache.changes(initial=True):
-                iterated.append(change)
-                await asyncio.sleep(rng.choice([0, 0, 0.1]))
-
-        async with asyncio.TaskGroup() as group:
-            writer = group.create_task(keep_writing())
-            async with cache:
-                group.create_task(read_slowly())
-                snapshots = [cache.snapshot()]
-                async with store.faults(plan):
-                    while not writer.done():
-                        await asyncio.sleep(rng.choice([0.002, 0.1]))
-                        snapshots.append(cache.snapshot())
-                        assert replayed(called) == snapshots[-1]
-                await cache.catch_up(await write(store, {b"outside": b"last"}))
-                assert cache == store.contents(b"c/")
-                await asyncio.sleep(4.5)
-                assert cache.is_connected
-        assert replayed(called) == replayed(iterated) == store.contents(b"c/")
-        assert [each.revision for each in snapshots] == sorted(each.revision for each in snapshots)
-        expected = {at: store.contents(b"c/", at) for at in {each.revision for each in snapshots}}
-        assert all(each == expected[each.revision] for each in snapshots)
-
-    simulate(scenario, seed)
 
 
 def test_a_cache_canceled_anywhere_stops_and_refuses_reads() -> None:

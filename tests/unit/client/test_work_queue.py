@@ -5,29 +5,21 @@ import contextlib
 from collections import Counter
 
 import pytest
-from hypothesis import given, settings
 
 from kvstore.client import (
-    AsyncJob,
     AsyncTransaction,
     AsyncWorkQueue,
     ClaimLost,
     ClientClosed,
-    OutcomeUnknown,
     Put,
-    Unavailable,
     WaitTimeout,
     prefix,
 )
 from kvstore.client.recipes import work_items
 from kvstore.wire.pb import rpc_pb2
-from tests.support.virtual_loop import cancel_at
+from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import (
-    EXAMPLES,
-    Faults,
     VirtualStore,
-    fault_plans,
-    seeds,
     simulate,
     sweep,
 )
@@ -51,94 +43,6 @@ async def fill(store: VirtualStore, count: int) -> None:
     queue = store.client().queue("q")
     for number in range(count):
         await queue.put(str(number))
-
-
-class Workers:
-    """Producers and consumers that record what the queue has told them."""
-
-    def __init__(self, store: VirtualStore) -> None:
-        self.store = store
-        self.rng = store.rng
-        self.allowed: dict[bytes, set[int]] = {}
-        """How often each value may have been stored."""
-        self.acknowledged: set[tuple[bytes, bytes]] = set()
-        self.refused: set[tuple[bytes, bytes]] = set()
-
-    async def produce(self, name: bytes) -> None:
-        queue = self.store.client().queue("q")
-        for value in (b"%s%d" % (name, number) for number in range(4)):
-            await asyncio.sleep(self.rng.choice([0, 0, 0.1]))
-            try:
-                await queue.put(value, timeout=self.rng.choice([0, 30, 30]))
-                self.allowed[value] = {1}
-            except (WaitTimeout, Unavailable, OutcomeUnknown) as error:
-                self.allowed[value] = {0, int(isinstance(error, OutcomeUnknown))}
-
-    async def consume(self, *, is_reliable: bool) -> None:
-        """An unreliable consumer may time out, or give up on an item and never come back."""
-        queue = self.store.client().queue("q", ttl=3)
-        with contextlib.suppress(LookupError):
-            while True:
-                timeout = None if is_reliable else self.rng.choice([0.2, None])
-                with contextlib.suppress(WaitTimeout, Unavailable, OutcomeUnknown):
-                    async with await queue.get(timeout) as job:
-                        if not is_reliable and self.rng.random() < 0.3:
-                            await asyncio.sleep(self.rng.choice([0, 10]))
-                            raise LookupError
-                        await self._process(job)
-
-    async def _process(self, job: AsyncJob) -> None:
-        if self.rng.random() < 0.15:
-            await self.store.revoke(job._lease.lease_id)
-        await asyncio.sleep(self.rng.choice([0, 0, 0.5]))
-        key, receipt = b"done/" + job.value, b"%d" % job.deliveries
-
-        async def record(tx: AsyncTransaction) -> None:
-            tx.put(key, receipt)
-
-        try:
-            await (job.ack(Put(key, receipt)) if self.rng.random() < 0.5 else job.transact(record))
-            self.acknowledged.add((key, receipt))
-        except (ClaimLost, Unavailable):
-            self.refused.add((key, receipt))
-
-
-@settings(max_examples=EXAMPLES)
-@given(fault_plans(), seeds)
-def test_every_item_is_stored_once_and_acknowledged_once(plan: Faults, seed: int) -> None:
-    async def scenario(store: VirtualStore) -> None:
-        workers = Workers(store)
-        allowed = workers.allowed
-        async with asyncio.TaskGroup() as group:
-            consumers = [group.create_task(workers.consume(is_reliable=not n)) for n in range(3)]
-            async with store.faults(plan):
-                await asyncio.gather(workers.produce(b"a"), workers.produce(b"b"))
-                await asyncio.sleep(3)
-            async with asyncio.timeout(60):  # the consumers that wait must be woken
-                while store.contents(b"q/items/"):  # noqa: ASYNC110
-                    await asyncio.sleep(1)
-            for consumer in consumers:
-                consumer.cancel()
-
-        puts = [kv for _, writes in store.history() for kv in writes.values() if kv]
-        items = sorted((kv for kv in puts if kv.key.startswith(b"q/items/")), key=lambda kv: kv.key)
-        done = [(kv.key, kv.value) for kv in puts if kv.key.startswith(b"done/")]
-        stored = Counter(kv.value for kv in items)
-        assert all(stored[value] in counts for value, counts in allowed.items())
-        assert Counter(key.removeprefix(b"done/") for key, _ in done) == stored
-        assert workers.acknowledged <= set(done) - workers.refused
-        first_claims = [kv.key[-20:] for kv in puts if b"/tries/" in kv.key and kv.version == 1]
-        for name in (b"a", b"b"):
-            own = [kv for kv in items if kv.value.startswith(name) and allowed[kv.value] == {1}]
-            assert [kv.value for kv in own] == sorted(kv.value for kv in own)
-            numbers = [kv.key[-20:] for kv in own]
-            assert [number for number in first_claims if number in numbers] == numbers
-        assert not store.contents(b"q/tries/")
-
-    with pytest.MonkeyPatch.context() as patch:  # so that a few items reach the edges
-        patch.setattr(work_items, "_FLOOR_LAG", 0)
-        patch.setattr(work_items, "_LOOKAHEAD", 1)
-        simulate(scenario, seed)
 
 
 @pytest.mark.parametrize("arrives_s", [0, 0.5], ids=["backlog", "idle"])

@@ -2,15 +2,11 @@
 
 import asyncio
 import contextlib
-from functools import partial
 
 import pytest
-from hypothesis import given, settings
 
 from kvstore.client import (
     EVERYTHING,
-    AsyncClient,
-    AsyncCounter,
     AsyncTransaction,
     ConditionFailed,
     LeaseNotFound,
@@ -22,15 +18,10 @@ from kvstore.client import (
     prefix,
 )
 from kvstore.wire.pb import rpc_pb2
-from tests.support.virtual_loop import cancel_at
+from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import (
-    EXAMPLES,
     Fate,
-    Faults,
-    Incident,
     VirtualStore,
-    fault_plans,
-    seeds,
     simulate,
     sweep,
 )
@@ -54,93 +45,6 @@ def next_commits_meet(store: VirtualStore, *fates: Fate) -> None:
         return next(waiting, Fate.SERVED) if is_commit else Fate.SERVED
 
     store.fate_of = fate_of
-
-
-class Callers:
-    """Each call logs the stamp of its attempt, so the history shows when it was applied."""
-
-    def __init__(self, store: VirtualStore) -> None:
-        self.rng = store.rng
-        self.seen: dict[bytes, dict[bytes, bytes | None]] = {}
-        self.outcomes: dict[bytes, bytes | Exception] = {}
-
-    async def work(self, client: AsyncClient, worker: int) -> None:
-        for name in (b"log/%d/%d" % (worker, number) for number in range(4)):
-            timeout = self.rng.choice([0, 30, 30])
-            try:
-                function = partial(self._attempt, name)
-                self.outcomes[name] = await client.transact(function, timeout=timeout)
-            except (WaitTimeout, Unavailable, OutcomeUnknown) as error:
-                self.outcomes[name] = error
-
-    async def _attempt(self, name: bytes, tx: AsyncTransaction) -> bytes:
-        rng = self.rng
-        keys = rng.sample(KEYS, rng.randint(0, 3))
-        reads = dict(zip(keys, await asyncio.gather(*map(tx.get, keys)), strict=True))
-        if rng.random() < 0.4:
-            found = await tx.range(prefix("d/"))
-            assert all(found.get(key) == value for key, value in reads.items())
-            reads = {key: found.get(key) for key in KEYS}
-        stamp = b"%d" % len(self.seen)
-        self.seen[stamp] = reads
-        if rng.random() < 0.5:
-            tx.put(rng.choice(KEYS), stamp)
-        else:
-            tx.delete(rng.choice(KEYS))
-        tx.put(name, stamp)
-        return stamp
-
-
-@settings(max_examples=EXAMPLES)
-@given(fault_plans(), seeds)
-def test_each_transaction_is_applied_once_to_the_state_that_it_read(
-    plan: Faults, seed: int
-) -> None:
-    async def scenario(store: VirtualStore) -> None:
-        callers, shared = Callers(store), store.client()
-        async with store.faults(plan):
-            await asyncio.gather(*map(callers.work, [shared, shared, store.client()], range(3)))
-
-        states = [store.contents(b"d/", at) for at in range(store.revision + 1)]
-        for reads in callers.seen.values():  # also those of attempts that were not committed
-            assert any(reads == {key: state.get(key) for key in reads} for state in states)
-        history = [writes for _, writes in store.history()]
-        for name, outcome in callers.outcomes.items():
-            commits = [kv for writes in history if (kv := writes.get(name))]
-            if isinstance(outcome, bytes):
-                assert [kv.value for kv in commits] == [outcome]
-            else:
-                assert len(commits) <= isinstance(outcome, OutcomeUnknown), outcome
-            for kv in commits:
-                reads, before = callers.seen[kv.value], states[kv.mod_revision - 1]
-                assert reads == {key: before.get(key) for key in reads}
-
-    simulate(scenario, seed)
-
-
-@settings(max_examples=EXAMPLES)
-@given(fault_plans(Incident.CONNECTIONS_RESET, Incident.COMPACTION, Incident.CLIENT_CUT_OFF), seeds)
-def test_a_counter_counts_every_addition_once_and_no_outcome_stays_unknown(
-    plan: Faults, seed: int
-) -> None:
-    async def scenario(store: VirtualStore) -> None:
-        shared, other = (store.client().counter("n", timeout=None) for _ in range(2))
-        steps: list[tuple[int, int]] = []
-
-        async def work(counter: AsyncCounter) -> None:
-            for _ in range(3):
-                amount = store.rng.randint(1, 9)
-                value = await counter.add(amount)
-                steps.append((value - amount, value))
-
-        async with store.faults(plan):
-            await asyncio.gather(*map(work, [shared, shared, shared, other]))
-        steps.sort()
-        total = await other.get()
-        assert [*(before for before, _ in steps), total] == [0, *(after for _, after in steps)]
-        assert store.contents(b"n") == {b"n": b"%d" % total}
-
-    simulate(scenario, seed)
 
 
 @pytest.mark.parametrize("fate", [Fate.SERVED, Fate.RESPONSE_LOST, Fate.APPLIED_LATE])
