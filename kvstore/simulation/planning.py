@@ -22,7 +22,8 @@ _SEED_MAX = 2**20 - 1
 _SMALL_SEEDS = 3
 _DURATIONS_S = (0.0, 0.1, 1.0, 4.0, 12.0)
 """The longest exceeds the client's default timeout."""
-_FALLING_BEHIND = Fault.DISCONNECT_WORKER | Fault.PAUSE_WORKER | Fault.MEMBERS | Fault.STALL_WATCH
+_STOPS = Fault.DISCONNECT_WORKER | Fault.PAUSE_WORKER
+_FALLING_BEHIND = _STOPS | Fault.MEMBERS | Fault.STALL_WATCH
 """After these a worker may need history, so they often come with a compaction."""
 
 
@@ -62,12 +63,14 @@ class Planner:
         self._durations = [*durations, *durations[-2:]]
         # By worker, so that one that only watches gets as many faults as a busy one.
         workers: dict[int, list[tuple[Trigger, float]]] = {}
-        next_at_s: dict[int, float] = {}
+        following: dict[int, Trigger] = {}
         for trigger in reversed(calm.triggers):
-            quiet_s = next_at_s.get(trigger.worker, calm.virtual_s) - trigger.at_s
-            next_at_s[trigger.worker] = trigger.at_s
-            copies = [(trigger, quiet_s)] * (2 if trigger.is_write else 1)
-            workers.setdefault(trigger.worker, []).extend(copies)
+            after = following.get(trigger.worker)
+            following[trigger.worker] = trigger
+            quiet_s = (after.at_s if after else calm.virtual_s) - trigger.at_s
+            # Most bugs are at a write, or between a write and the read that it depends on.
+            weight = 2 if trigger.is_write or (after and after.is_write) else 1
+            workers.setdefault(trigger.worker, []).extend([(trigger, quiet_s)] * weight)
         self._workers = [workers[number][::-1] for number in sorted(workers)]
 
     def plan(self, seed: int) -> Plan:
@@ -77,7 +80,8 @@ class Planner:
     def draw(self, rng: Random) -> tuple[PlannedFault, ...]:
         """Return the faults of one plan."""
         faults: list[PlannedFault] = []
-        for _ in range(rng.choice(self._counts)):
+        # Rather many: a needless fault costs one run while shrinking.
+        for _ in range(max(rng.choices(self._counts, k=2))):
             faults.append(self._after(faults[-1], rng) if faults else self._anywhere(rng))
         return tuple(faults)
 
@@ -100,12 +104,14 @@ class Planner:
 
     def _at(self, worker: int, request: int, delay_s: float, rng: Random) -> PlannedFault:
         kind = rng.choice(self._kinds)
+        # A worker that stops only for a moment is no different from a slow network.
+        durations = self._durations[2:] if kind in _STOPS else self._durations
         return PlannedFault(
             kind,
             worker,
             request,
             0.0 if kind in Fault.REQUESTS else delay_s,
-            0.0 if kind is Fault.EXPIRE_LEASE else rng.choice(self._durations),
+            0.0 if kind is Fault.EXPIRE_LEASE else rng.choice(durations),
             hits_leader=kind in Fault.MEMBERS and rng.choice((False, True)),
         )
 
