@@ -134,6 +134,7 @@ REPLAYED := $(addprefix tests.simulation.controllers., \
 sim-replay: $(READY) ## Check that simulated runs replay in another process (SEEDS=100)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.replay $(REPLAYED) --seeds 0:$(SEEDS)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.replay tests.simulation.mistakes:any_of_them --seeds 0:$(SEEDS)
 
 chaos: $(READY) ## Inject faults into a real cluster and check its history (MINUTES=1, SEED=n, ETCD=1)
 	@$(COMPILE)
