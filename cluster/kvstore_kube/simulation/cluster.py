@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import logging
+import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import ExitStack
 from functools import cache, partial
@@ -319,6 +320,7 @@ class _TimelineHandler(logging.Handler):
         error = record.exc_info[1] if record.exc_info else None
         if error is None or not self._world.loop.current_process.is_alive:
             return
-        self._world.log(wording.one_line(f"{record.getMessage()}: {error!r}"))
+        text = re.sub(r" at 0x[0-9a-f]+", "", repr(error))  # addresses differ between runs
+        self._world.log(wording.one_line(f"{record.getMessage()}: {text}"))
         if isinstance(error, AssertionError):
             self._world.loop.failed(error)

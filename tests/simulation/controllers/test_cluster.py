@@ -5,13 +5,14 @@ from functools import partial
 from itertools import pairwise
 
 import pytest
+from aiohttp import web
 
 from kvstore.simulation import Fault, simulate
 from kvstore_kube.apiserver.crd_controller import DEFINITIONS
 from kvstore_kube.controllers.catalogue import UnknownControllers
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable
 from kvstore_kube.informer.http_api import HttpApi
-from kvstore_kube.informer.resources import CONFIG_MAPS, LEASES
+from kvstore_kube.informer.resources import CONFIG_MAPS, LEASES, resource
 from kvstore_kube.kube_api.crd.definition import is_established
 from kvstore_kube.simulation import start_cluster
 from tests.simulation.controllers import built_in
@@ -134,7 +135,7 @@ def test_an_exception_in_reconcile_is_shown_and_a_failed_assertion_fails_the_tes
     class Broken(WidgetController):
         async def reconcile(self, key):
             assert self.queue.failures(key) == 0, "the second call"
-            raise KeyError("spec")
+            raise KeyError(object())
 
     async def test(world):
         kube = await start_cluster(world, crds=[WIDGET_CRD], controllers="")
@@ -144,7 +145,7 @@ def test_an_exception_in_reconcile_is_shown_and_a_failed_assertion_fails_the_tes
 
     run = simulate(test, members=1)
     assert "the second call" in str(run.error)
-    assert "reconcile failed: KeyError('spec')" in [entry.text for entry in run.timeline]
+    assert "reconcile failed: KeyError(<object object>)" in [entry.text for entry in run.timeline]
 
 
 def test_until_does_not_count_the_time_of_a_fault():
@@ -157,6 +158,41 @@ def test_until_does_not_count_the_time_of_a_fault():
         assert await kube.until(partial(kube.api.list, CONFIG_MAPS), stable_for=0.2)
 
     passes(test)
+
+
+def test_a_worker_serves_an_admission_webhook():
+    async def review(request):
+        uid = (await request.json())["request"]["uid"]
+        response = {"uid": uid, "allowed": False, "status": {"message": "not today"}}
+        head = {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview"}
+        return web.json_response(head | {"response": response})
+
+    async def serve():
+        runner = web.ServerRunner(web.Server(review))
+        await runner.setup()
+        await web.TCPSite(runner, "hook.invalid", 443).start()
+        await asyncio.Event().wait()
+
+    async def test(world):
+        kube = await start_cluster(world, controllers="")
+        kube.start(serve)
+        rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
+        hook = {
+            "name": "hook.example.com",
+            "clientConfig": {"url": "https://hook.invalid/"},
+            "rules": [rule | {"operations": ["CREATE"]}],
+            "matchConditions": [{"name": "a", "expression": "object.metadata.name == 'a'"}],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+        }
+        hooks = resource("admissionregistration.k8s.io/v1", "validatingwebhookconfigurations")
+        await kube.api.create(hooks, {"metadata": {"name": "hook"}, "webhooks": [hook]})
+        await asyncio.sleep(0.1)
+        await kube.api.create(CONFIG_MAPS, config_map("b"))
+        with pytest.raises(ApiError, match="not today"):
+            await kube.api.create(CONFIG_MAPS, config_map("a"))
+
+    assert passes(test) == passes(test)
 
 
 def test_misuse_is_explained():
