@@ -130,7 +130,7 @@ class Injector:
         )
         if number <= self._healed_workers:
             entry = self.log(sender.name, text)
-            entry.is_background = any(sender is service.process for service in self.services)
+            entry.is_background = any(sender in each.incarnations for each in self.services)
             return entry, None
         self._requests[number] += 1
         request = self._requests[number]
