@@ -277,6 +277,7 @@ def _is_other_branch(recorded: Fields, computed: Fields) -> bool:
         and isinstance(other, Mapping)
         and bool(other and one.keys() & _RESPONSE_FIELDS)
         and one.keys().isdisjoint(other)
+        and not ("kvs" in one and "count" in other)  # a get with count_only
         for one, other in zip(
             items(recorded, "responses"), items(computed, "responses"), strict=False
         )
@@ -292,7 +293,7 @@ def agrees(recorded: Json, computed: Json) -> bool:
                 name not in computed or agrees(value, computed[name])
                 for name, value in recorded.items()
             )
-            and ("succeeded" in recorded or not _is_other_branch(recorded, computed))
+            and not _is_other_branch(recorded, computed)
         )
     if isinstance(recorded, Sequence) and not isinstance(recorded, str):
         return (

@@ -63,7 +63,13 @@ def test_verdicts_match_brute_force(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "seed"), [("etcd", 3403), ("etcd, no revisions", 846), ("etcd, unknown start", 2819)]
+    ("name", "seed"),
+    [
+        ("etcd", 3403),
+        ("etcd, no revisions", 846),
+        ("etcd, unknown start", 2819),
+        ("etcd, unknown start", 2158),
+    ],
 )
 def test_rare_histories_match_brute_force(name: str, seed: int) -> None:
     compared(name, seed)
