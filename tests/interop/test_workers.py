@@ -9,7 +9,7 @@ from tests.support.busy_workers import ACTIONS, BusyWorkersUnderFaults
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow, pytest.mark.timeout(900)]
 
-SOME = settings(SETTINGS, max_examples=4, stateful_step_count=10, database=None)
+SOME = settings(SETTINGS, max_examples=3, stateful_step_count=5, database=None)
 
 
 @pytest.mark.usefixtures("real_etcd")

@@ -1,5 +1,7 @@
 """A consistency test whose workers use the whole client: every request, watches and all recipes."""
 
+import itertools
+import random
 from collections import Counter
 from typing import ClassVar
 
@@ -30,7 +32,8 @@ WORKERS = ("ann", "bob", "cyd", "dan")
 ACTIONS = [action for action in Action if action is not Action.OBSERVE]
 """An observer would wait forever if nobody campaigns."""
 KEYS = prefix("k/")
-_ROUNDS_MAX = 20
+FAULTS = ("kill", "pause", "partition")
+_ATTEMPTS_MAX = 20
 
 
 def every_request(client: Client) -> None:
@@ -107,22 +110,27 @@ class BusyWorkersUnderFaults(BusyWorkers):
     faulty: ClassVar[Cluster]
     """The cluster under the test, also if that is given only its endpoints."""
 
-    @initialize()
-    def until_every_action_has_succeeded(self) -> None:
-        """Under faults and with short timeouts, a recipe might otherwise never get to its end."""
-        for seed in range(_ROUNDS_MAX):
-            for action in ACTIONS:
-                for party in range(0 if self.outcomes[action, "ok"] else plan.PARTIES):
-                    self.blocking(f"{action} {party}", action, seed)
-            self.settle()
+    @initialize(seed=st.integers(0, 1000))
+    def everything(self, seed: int) -> None:
+        """Repeat each action until it has succeeded, which under faults it might never do.
 
-    @rule(fault=st.sampled_from(["kill", "pause", "partition"]), actions=st.permutations(ACTIONS))
+        Few run at a time, because the members' proxies share this process with the workers.
+        """
+        for action, attempt in itertools.product(ACTIONS, range(_ATTEMPTS_MAX)):
+            if not self.outcomes[action, "ok"]:
+                for party, worker in enumerate(WORKERS[: plan.PARTIES]):
+                    self.blocking(worker, action, seed + attempt + party)
+                self.settle()
+        # Hypothesis turns rules off at random, but every example should have a fault.
+        self.lose_the_leader(FAULTS[seed % len(FAULTS)], random.Random(seed).sample(ACTIONS, 8))
+
+    @rule(fault=st.sampled_from(FAULTS), actions=st.permutations(ACTIONS))
     def lose_the_leader(self, fault: str, actions: list[Action]) -> None:
         leader = self.faulty.leader()
         for number, worker in enumerate(WORKERS):
-            self.requests(worker)
-            self.with_asyncio(f"{worker} 2", actions[number], number)
-            self.blocking(f"{worker} 3", actions[-number], number)
+            self.with_asyncio(worker, actions[number], number)
+            self.blocking(worker, actions[-1 - number], number)
+        self.requests("eve")
         getattr(self.faulty, fault)(leader)
         self.faulty.leader(other_than=leader)
         self.do("fay", lambda client: client.put(self.prefix + "after", fault))
