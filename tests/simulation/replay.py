@@ -17,6 +17,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from kvstore.simulation import Run, simulate
 from kvstore.simulation.planning import Planner
@@ -31,6 +32,7 @@ def compare(scenarios: Sequence[str], seeds: range, members: int = 3) -> list[tu
         printed = subprocess.run(
             [*command, f"--order={order}"],
             env=os.environ | {"PYTHONHASHSEED": hash_seed},
+            cwd=Path(__file__).parents[2],
             stdout=subprocess.PIPE,
             check=True,
         ).stdout
