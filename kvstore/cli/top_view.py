@@ -138,6 +138,8 @@ class View:
             case "p" | " ":
                 self.is_paused = not self.is_paused
             case "?" | "h":
+            case _:
+                pass
                 self._shows_help = not self._shows_help
 
     def screen(self, width: int, height: int) -> str:

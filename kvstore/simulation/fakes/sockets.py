@@ -64,7 +64,7 @@ class NetworkLoop(VirtualLoop):
             host, port = destination
         return await self._connect(protocol_factory, _address(host, port))
 
-    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:  # type: ignore[override]
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:
         """Resolve a name to itself: the names that servers listen on are the addresses here."""
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
 
