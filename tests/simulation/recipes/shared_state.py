@@ -269,3 +269,4 @@ class Cache(Workload):
     async def finish(self, client: AsyncClient) -> None:
         async with client.cache("c/") as cache:
             assert cache == self.contents(b"c/")
+            assert cache.is_connected

@@ -89,6 +89,9 @@ async def play(world: World, workloads: Sequence[Workload], workers: int) -> Non
         async with world.client() as client, asyncio.TaskGroup() as group:
             for each in workloads:
                 group.create_task(each.work(client.namespace(each.prefix), number))
+        await asyncio.sleep(0.01)
+        running = [task for task in world.loop.current_process.tasks if not task.done()]
+        assert running == [asyncio.current_task()], "a task was left running"
 
     for each in workloads:
         await each.prepare(own.namespace(each.prefix))
