@@ -138,9 +138,9 @@ class View:
             case "p" | " ":
                 self.is_paused = not self.is_paused
             case "?" | "h":
+                self._shows_help = not self._shows_help
             case _:
                 pass
-                self._shows_help = not self._shows_help
 
     def screen(self, width: int, height: int) -> str:
         """Return at most `height` lines of at most `width` characters, with ANSI styles."""
