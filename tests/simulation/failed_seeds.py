@@ -18,4 +18,4 @@ MEMBERS = (
     9616,  # a response to an earlier incarnation reported the wrong lease as expired
 )
 
-RECIPES: tuple[int, ...] = ()
+RECIPES = (54,)  # a marker's lease was revoked, so the counter could not learn an outcome

@@ -22,7 +22,7 @@ from kvstore.client import (
     WaitTimeout,
     prefix,
 )
-from kvstore.simulation import World
+from kvstore.simulation import Fault, World
 from tests.simulation.recipes.workload import TTL, Workload
 
 KEYS = [b"d/a", b"d/b", b"d/c"]
@@ -96,7 +96,7 @@ class Count(Workload):
     def __init__(self, world: World, turns: int) -> None:
         super().__init__(world, turns)
         self.results: dict[int, int | None] = {}
-        """By amount; None while it is under way, or if its worker was killed."""
+        """By amount; None while it is under way, or if its worker never learned the result."""
 
     async def turn(self, client: AsyncClient, worker: int) -> None:
         counter = client.counter("n", timeout=None)
@@ -104,8 +104,13 @@ class Count(Workload):
         async def add() -> None:
             amount = 4 ** len(self.results)  # counted twice, it would set a bit that nobody has
             self.results[amount] = None
-            self.results[amount] = await counter.add(amount)
-            self.counts["completed"] += 1
+            try:
+                self.results[amount] = await counter.add(amount)
+                self.counts["completed"] += 1
+            except OutcomeUnknown:
+                # Revoking the lease of its marker deletes the only evidence of a commit.
+                if all(each.kind is not Fault.EXPIRE_LEASE for each in self.world.injector.fired):
+                    raise
 
         await asyncio.sleep(self.rng.choice([0, 0, 0.3]))
         await asyncio.gather(*(add() for _ in range(self.rng.choice([1, 1, 3]))))
