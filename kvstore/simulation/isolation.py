@@ -17,6 +17,7 @@ import socket
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cache
@@ -40,6 +41,8 @@ _REFUSED_EVENTS = {
     ),
 }
 _READS_MAX = 200_000
+_ORIGIN_FRAMES = 3
+"""Enough to see a call through the plain functions that return the client's coroutines."""
 _WRITING = os.O_WRONLY | os.O_RDWR
 _STATE = "would carry state from one run to the next. Keep the data in memory or in the store"
 
@@ -173,7 +176,9 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         return
     what = _REFUSED_EVENTS.get(event)
     if event == "open" and arguments[2] & _WRITING and arguments[0] != os.devnull:
-        what = f"writing to the file {arguments[0]} {_STATE}"
+        # A log is never read back, and its handler may open it at any record.
+        if sys._getframe(1).f_globals is not vars(logging):  # noqa: SLF001  # documented
+            what = f"writing to the file {arguments[0]} {_STATE}"
     elif event == "sqlite3.connect" and arguments[0] != ":memory:":
         what = f"the database file {arguments[0]} {_STATE}"
     if what is not None and (run := _current()) is not None and not _is_importing():
@@ -211,6 +216,33 @@ def clock_detector(failed: Callable[[BaseException], None]) -> Callable[[Any, st
     return profile
 
 
+def _report_forgotten_awaits(loop: VirtualLoop, undo: contextlib.ExitStack) -> None:
+    """Fail the run if a coroutine is dropped by the line that created it.
+
+    Python only warns, so a test that lacks an `await` would pass without having run that code.
+    Other coroutines that never start, such as those of a canceled task, remain warnings.
+    """
+    hook = "_warn_unawaited_coroutine"  # the interpreter calls it with the coroutine
+    warn = getattr(warnings, hook)
+
+    def dropped(coroutine: Any) -> None:
+        frame = sys._getframe().f_back  # noqa: SLF001  # documented
+        if frame is not None and _current() is not None and loop.current_process.is_alive:
+            path, line = frame.f_code.co_filename, frame.f_lineno
+            if (path, line, frame.f_code.co_name) in (coroutine.cr_origin or ()):
+                what = f"{coroutine.__qualname__}() was never awaited, at {path}:{line}"
+                loop.failed(RuntimeError(f"{what}. Add `await`"))
+                return
+        warn(coroutine)
+
+    undo.callback(setattr, warnings, hook, warn)
+    setattr(warnings, hook, dropped)
+    undo.callback(
+        sys.set_coroutine_origin_tracking_depth, sys.get_coroutine_origin_tracking_depth()
+    )
+    sys.set_coroutine_origin_tracking_depth(_ORIGIN_FRAMES)
+
+
 @contextlib.contextmanager
 def isolated(loop: VirtualLoop, seed: int) -> Iterator[None]:
     """Replace the clocks and RNGs, and refuse real I/O, in this thread during the block."""
@@ -230,6 +262,7 @@ def isolated(loop: VirtualLoop, seed: int) -> Iterator[None]:
         for owner, attribute, replacement in aiohttp_client.patches():
             undo.callback(setattr, owner, attribute, getattr(owner, attribute))
             setattr(owner, attribute, replacement)
+        _report_forgotten_awaits(loop, undo)
         undo.callback(random.setstate, random.getstate())
         random.seed(f"{seed}/random")
         # The collector would run finalizers at times that depend on earlier runs.

@@ -10,6 +10,7 @@ import os
 import shlex
 import tempfile
 import traceback
+import warnings
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, overload
@@ -18,7 +19,7 @@ from kvstore.simulation import timeline
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
 from kvstore.simulation.faults import Fault, Plan
 from kvstore.simulation.planning import plans, shrink
-from kvstore.simulation.world import TIME_LIMIT_S, Run, simulate
+from kvstore.simulation.world import TIME_LIMIT_S, Run, World, simulate
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
@@ -80,6 +81,7 @@ def simulated(  # noqa: PLR0913  # keyword-only options
         signature = inspect.signature(test)
         if not inspect.iscoroutinefunction(test) or "world" not in signature.parameters:
             raise TypeError(f"@simulated needs `async def {test.__name__}(world, ...)`")
+        position = list(signature.parameters).index("world")
         outer = signature.replace(
             parameters=[each for each in signature.parameters.values() if each.name != "world"]
         )
@@ -87,18 +89,19 @@ def simulated(  # noqa: PLR0913  # keyword-only options
         @functools.wraps(test)
         def run_test(*args: Any, **kwargs: Any) -> None:
             __tracebackhide__ = True
-            arguments = outer.bind(*args, **kwargs).arguments
-            run = functools.partial(
-                simulate,
-                lambda world: test(world=world, **arguments),
-                members=members,
-                time_limit=time_limit,
-            )
+
+            def call(world: World) -> Awaitable[None]:
+                # Not bound to the signature: a decorator such as mock.patch adds arguments.
+                if len(args) > position:
+                    return test(*args[:position], world, *args[position:], **kwargs)
+                return test(*args, world=world, **kwargs)
+
+            run = functools.partial(simulate, call, members=members, time_limit=time_limit)
             if replayed := os.environ.get(REPLAY_VARIABLE):
-                _raise_if_failed(run(replayed, detect_real_clocks=True), run)
+                _replay(Plan.parse(replayed), run, detect_real_clocks=True)
                 return
             for plan in pinned:
-                _raise_if_failed(run(plan), run)
+                _replay(plan, run, detect_real_clocks=False)
             calm = _run_calmly(run, needs_requests=bool(faults))
             name = f"{test.__module__}.{test.__qualname__}"
             strategy = plans(calm, faults, max_faults, time_limit)
@@ -115,6 +118,18 @@ def _seeds(default: int) -> int:
     if not text.isdecimal():
         raise ValueError(f"{SEEDS_VARIABLE} is a number of runs, not {text!r}")
     return int(text)
+
+
+def _replay(plan: Plan, run: Callable[..., Run], *, detect_real_clocks: bool) -> None:
+    __tracebackhide__ = True
+    result = run(plan, detect_real_clocks=detect_real_clocks)
+    _raise_if_failed(result, run)
+    if missed := [str(fault) for fault in plan.faults if fault not in result.plan.faults]:
+        warnings.warn(
+            f"the plan '{plan}' passed, but {' and '.join(missed)} did not occur: the worker sent"
+            " fewer requests, or the run ended first. Update the plan or remove it",
+            stacklevel=1,
+        )
 
 
 def _run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
@@ -177,8 +192,12 @@ def _raise_if_failed(result: Run | None, run: Callable[..., Run]) -> None:
     if result is None or result.error is None:
         return
     error = result.error
-    # pytest.skip() and pytest.xfail() raise these, and pytest need not be installed.
-    if isinstance(error, NotSimulated) or type(error).__name__ in {"Skipped", "XFailed"}:
+    # Skipping a test and pytest.xfail() raise these, and pytest need not be installed.
+    if isinstance(error, NotSimulated) or type(error).__name__ in {
+        "Skipped",
+        "SkipTest",
+        "XFailed",
+    }:
         raise error
     _check_replay(result, run(result.plan, detect_real_clocks=True))
     raise SimulationFailed(_report(result), result.plan) from error

@@ -32,7 +32,7 @@ class Worker(Generic[Result]):
         self.name = name
         self.incarnations: list[Process] = []
         self._loop = loop
-        self._job = job
+        self.job = job
         self._rng = rng
         self._log = log
         self._result: asyncio.Future[Result | None] = loop.create_future()
@@ -58,12 +58,17 @@ class Worker(Generic[Result]):
 
     def stop(self) -> None:
         """End the worker as a kill does, without a restart."""
+        if not self.process.is_paused:  # else a task may not have had the chance to await it
+            try:
+                raise_unretrieved(self.process)
+            except BaseException as error:  # fails the run
+                self._loop.failed(error)
         self._end(None)
 
     # --- faults; each returns a function that ends it
 
     def kill(self) -> Callable[[], None]:
-        if inspect.iscoroutine(self._job):
+        if inspect.iscoroutine(self.job):
             self._end(None)
         else:
             self._loop.kill(self.process)
@@ -95,7 +100,7 @@ class Worker(Generic[Result]):
         self.incarnations.append(process)
         # Otherwise the first worker would always be ahead of the second.
         self._loop.sim.after(self._rng.uniform(0.0, _START_S_MAX), self.pause())
-        job = self._job
+        job = self.job
         coroutine = job if inspect.iscoroutine(job) else _call(job)
         task = self._loop.create_task(coroutine, name=self.name, context=process.context.copy())
         task.add_done_callback(
@@ -122,7 +127,13 @@ class Worker(Generic[Result]):
 
 
 async def _call(function: Any) -> Any:
-    return await function()
+    awaitable = function()
+    if not inspect.isawaitable(awaitable):
+        raise TypeError(
+            f"a job is a coroutine or an async function, but this one returned"
+            f" {type(awaitable).__name__}. Define it with `async def`"
+        )
+    return await awaitable
 
 
 def raise_unretrieved(process: Process) -> None:

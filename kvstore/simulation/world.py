@@ -79,6 +79,11 @@ class World:
         """
         if not (inspect.iscoroutine(job) or callable(job)):
             raise TypeError(f"a job is a coroutine or an async function, not {type(job).__name__}")
+        if inspect.iscoroutine(job) and any(job is each.job for each in self.injector.workers):
+            raise ValueError(
+                f"the coroutine {job.__qualname__}() is already a worker's job, and can run only"
+                " once. Call the function for each worker, or pass the function itself"
+            )
         number = len(self.injector.workers) + 1
         worker = Worker(
             self.loop,

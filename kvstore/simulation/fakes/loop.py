@@ -97,7 +97,13 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                     continue
                 ready, self._ready = self._ready, []
                 for handle, process in ready:
-                    self._run(handle, process)
+                    try:
+                        self._run(handle, process)
+                    except SystemExit as error:  # ends a simulated process, not the test runner
+                        if not process.is_user_code:
+                            raise
+                        if process.is_alive:
+                            self.failed(error)
                 spins += 1
                 sim.run(sim.now + (_ITERATION_S if spins < _SPINS_MAX else _SPINNING_ITERATION_S))
         finally:
@@ -262,7 +268,8 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def default_exception_handler(self, context: dict[str, Any]) -> None:
         # The other reports come from finalizers, such as that of an unclosed HTTP session.
-        if "handle" in context:
+        # Newer versions of `start_server` report a handler's exception with its transport.
+        if "exception" in context and ("handle" in context or "transport" in context):
             self.failed(context["exception"])
 
     def get_exception_handler(self) -> Any:

@@ -150,7 +150,12 @@ class _Server(asyncio.AbstractServer):
         """Do nothing: it serves from the start."""
 
     async def serve_forever(self) -> None:
-        await self._closed.wait()
+        """Raise CancelledError once the server is closed. Canceling this call closes it."""
+        try:
+            await self._closed.wait()
+        finally:
+            self.close()
+        raise asyncio.CancelledError
 
     def close(self) -> None:
         self._closed.set()
@@ -183,6 +188,8 @@ class SimSocket(asyncio.Transport):
         """Received chunks. An empty one is the end of the stream."""
         self._last_arrival = 0.0
         self._has_lost_data = False
+        self._has_sent_eof = False
+        self._has_read_eof = False
         loop.sockets_of(process)[self] = None
 
     def open(self, factory: Callable[[], Any]) -> None:
@@ -194,6 +201,8 @@ class SimSocket(asyncio.Transport):
     # --- sending
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
+        if self._has_sent_eof:
+            raise RuntimeError("Cannot call write() after write_eof()")
         if data and not self._is_closed:
             (self.tap or self.send)(bytes(data))
 
@@ -204,6 +213,7 @@ class SimSocket(asyncio.Transport):
         return True
 
     def write_eof(self) -> None:
+        self._has_sent_eof = True
         self.send(b"")
 
     def close(self) -> None:
@@ -243,9 +253,17 @@ class SimSocket(asyncio.Transport):
         return self._has_lost_data
 
     def arrive(self, data: bytes) -> None:
-        if not self._is_closed and not self._is_cut:
+        if self._is_closed:
+            if data:  # TCP answers with a reset, which is how a writer learns that nobody reads
+                sim = self._loop.sim
+                sim.at(max(self._last_arrival, sim.now), self.peer.reset_by_peer)
+        elif not self._is_cut:
             self._unread.append(data)
             self._loop.call_soon(self._read, context=self._context)
+
+    def reset_by_peer(self) -> None:
+        if not self._is_closed:
+            self.peer_closed(ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"))
 
     def peer_closed(self, error: Exception | None) -> None:
         if not (self.process.is_disconnected or self.peer.process.is_disconnected):
@@ -255,8 +273,10 @@ class SimSocket(asyncio.Transport):
         while self._unread and self._is_reading and not self._is_closed:
             if data := self._unread.pop(0):
                 self._protocol.data_received(data)
-            elif not self._protocol.eof_received():
-                self.close()
+            elif not self._has_read_eof:
+                self._has_read_eof = True
+                if not self._protocol.eof_received():
+                    self.close()
 
     def _read_to_end(self, error: Exception | None) -> None:
         if error is None and not self._has_lost_data and not self._is_closed:

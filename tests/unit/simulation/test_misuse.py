@@ -1,0 +1,106 @@
+"""Ordinary mistakes in a simulated test fail it clearly, and ordinary test tools work in it."""
+
+import asyncio
+import contextlib
+import gc
+import logging
+import sys
+import unittest
+import warnings
+from unittest import mock
+
+import pytest
+
+from kvstore.simulation import Fault, simulate, simulated
+
+once = simulated(members=1, seeds=0, faults=Fault.NONE)
+
+
+def error_of(test):
+    return simulate(test, members=1).error
+
+
+async def crash(*_):
+    raise KeyError("lost")
+
+
+async def forget_to_await_a_request(world):
+    world.client().put("k", "v")
+
+
+async def forget_to_await_the_workers(world):
+    world.run(crash)
+
+
+@pytest.mark.parametrize("test", [forget_to_await_a_request, forget_to_await_the_workers])
+def test_a_forgotten_await_fails_the_run(test):
+    line = test.__code__.co_firstlineno + 1
+    assert f"never awaited, at {__file__}:{line}" in str(error_of(test))
+
+
+def test_a_coroutine_of_a_task_that_is_canceled_before_it_starts_is_only_a_warning():
+    async def test(world):
+        task = asyncio.create_task(asyncio.wait_for(crash(), 1))
+        task.cancel()
+        await asyncio.wait([task])
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", RuntimeWarning)
+        assert error_of(test) is None
+        gc.collect()
+
+
+def test_a_plain_function_and_a_repeated_coroutine_are_explained():
+    async def repeat(world):
+        job = asyncio.sleep(1)
+        await world.run(job, job)
+
+    assert "`async def`" in str(error_of(lambda world: world.run(lambda: 3)))
+    assert "can run only once" in str(error_of(repeat))
+
+
+def test_a_worker_that_exits_fails_the_run_and_not_the_test_runner():
+    async def give_up():
+        sys.exit(3)
+
+    assert repr(error_of(lambda world: world.run(give_up))) == "SystemExit(3)"
+
+
+def test_stopping_a_worker_does_not_hide_its_failed_task():
+    async def serve():
+        asyncio.ensure_future(crash())  # noqa: RUF006
+        await asyncio.Event().wait()
+
+    async def test(world):
+        worker = world.start(serve)
+        await asyncio.sleep(1)
+        worker.stop()
+
+    assert isinstance(error_of(test), KeyError)
+
+
+def test_a_plan_whose_fault_does_not_occur_is_reported():
+    async def test(world):
+        await world.run(world.client().put("k", "v"))
+
+    with pytest.warns(UserWarning, match=r"but lose_response@1\.2 did not occur"):
+        simulated(members=1, seeds=0, replay="0 compact@1.1/1 lose_response@1.2")(test)()
+
+
+def test_unittest_can_skip_and_patch():
+    class Case(unittest.TestCase):
+        @once
+        @mock.patch("os.getlogin")
+        async def test(self, getlogin, world):
+            self.skipTest(f"{type(getlogin).__name__}, {type(world).__name__}")
+
+    assert [reason for _, reason in Case("test").run().skipped] == ["MagicMock, World"]
+
+
+def test_a_log_file_may_be_opened_during_a_run(tmp_path):
+    async def test(world):
+        with contextlib.closing(logging.FileHandler(tmp_path / "log", delay=True)) as handler:
+            handler.handle(logging.makeLogRecord({"msg": "hello"}))
+
+    assert error_of(test) is None
+    assert (tmp_path / "log").read_text() == "hello\n"
