@@ -176,7 +176,7 @@ class Compacted(RequestRefused):
     def __init__(self, compact_revision: int = 0) -> None:
         super().__init__(f"{compact_revision=}" if compact_revision else "")
         self.compact_revision = compact_revision
-        """The oldest revision that remains; 0 if unknown. Servers tell only a watch."""
+        """The oldest revision that remains; 0 if unknown. Servers report it only to watches."""
 
 
 class FutureRevision(RequestRefused):

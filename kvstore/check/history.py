@@ -185,7 +185,7 @@ class History:
 
     @property
     def has_evidence(self) -> bool:
-        """Whether the store answered at all; if not, every store could have produced this."""
+        """Whether the store responded at all; if not, every store could have produced this."""
         return any(o.outcome is Outcome.OK for o in self.operations) or any(
             watch.responses for watch in self.watches
         )

@@ -145,17 +145,17 @@ class View:
     def screen(self, width: int, height: int) -> str:
         """Return at most `height` lines of at most `width` characters, with ANSI styles."""
         footer = _wrapped("press q to quit, s to sort, p to pause, ? for help", width, indent=0)
-        room = max(height - len(footer) - 1, 1)
+        rows_max = max(height - len(footer) - 1, 1)
         if self._shows_help:
             lines = [line for text in _HELP for line in _wrapped(text, width, indent=7)]
         else:
             lines = [*_wrapped(self._summary(), width), "", *self._table(width)]
             if notes := self._notes(width):
                 lines += ["", *notes]
-            if len(lines) + 1 + len(_CHARTED) <= room:
+            if len(lines) + 1 + len(_CHARTED) <= rows_max:
                 lines += ["", *self._chart(width)]
-        if len(lines) > room:
-            lines[room - 1 :] = [f"({len(lines) - room + 1} more lines)"[:width]]
+        if len(lines) > rows_max:
+            lines[rows_max - 1 :] = [f"({len(lines) - rows_max + 1} more lines)"[:width]]
         return "\n".join([*lines, "", *(click.style(line, dim=True) for line in footer)][:height])
 
     def _summary(self) -> str:

@@ -18,7 +18,7 @@ from kvstore.client.async_runtime import AsyncBackground, AsyncMutex, AsyncSigna
 from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD, Call, Effect
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import DEADLINE_EXCEEDED, AttemptFailed, ClientClosed, error_of
-from kvstore.client.liveness import PROBE_METHOD, Health, health_of, patience_s
+from kvstore.client.liveness import PROBE_METHOD, Health, health_of, probe_after_s
 from kvstore.wire.pb import rpc_pb2
 
 SNAPSHOT_METHOD = "/etcdserverpb.Maintenance/Snapshot"
@@ -79,7 +79,7 @@ class AsyncConnection(AsyncBaseConnection):
         try:
             wait_s = deadline - monotonic()
             if len(self.rotation.endpoints) > 1 and not call.endpoint:
-                wait_s = min(wait_s, patience_s(self.timing))
+                wait_s = min(wait_s, probe_after_s(self.timing))
             if await stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
                 return call.reply_type.FromString(stream.call.reply())
             reply = await self._overdue(call, {endpoint: stream}, deadline, metadata)
@@ -158,7 +158,7 @@ class AsyncConnection(AsyncBaseConnection):
         if probe is None:
             return None
         end, age_s = probe.stream.call.end, monotonic() - probe.sent_at
-        if end is not None and age_s > patience_s(self.timing):
+        if end is not None and age_s > probe_after_s(self.timing):
             self._probes.pop(endpoint, None)
             return None
         health = health_of(end, age_s=age_s, silent_s=probe.stream.silent_s, timing=self.timing)

@@ -12,7 +12,7 @@ from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD
 from kvstore.client.endpoints import Reconnection
 from kvstore.client.errors import AttemptFailed, ClientClosed, WatchTimeout, error_of
 from kvstore.client.keys import Keys
-from kvstore.client.liveness import patience_s
+from kvstore.client.liveness import probe_after_s
 from kvstore.client.values import Event, WatchBatch
 from kvstore.client.watching import PROGRESS_REQUEST, UnreadEvents, WatchOptions, WatchProgress
 from kvstore.wire.pb import rpc_pb2
@@ -242,7 +242,7 @@ class AsyncWatch:
             WATCH_METHOD, metadata=(REQUIRE_LEADER, *reconnection.metadata)
         )
         stream.send(self._progress.create_request().SerializeToString())
-        wait_s = patience_s(connection.timing)
+        wait_s = probe_after_s(connection.timing)
         while not self._is_closed and not self._progress.is_created:
             if await stream.wait(for_end=False, timeout_s=min(wait_s, deadline - monotonic())):
                 await self._receive(stream)

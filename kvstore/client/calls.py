@@ -37,7 +37,7 @@ Result_co = TypeVar("Result_co", covariant=True)
 
 WATCH_METHOD = "/etcdserverpb.Watch/Watch"
 REQUIRE_LEADER = ("hasleader", "true")
-"""Metadata that makes a member without a leader reject a call, or end a stream, at once."""
+"""Metadata that makes a member without a leader reject a call, or end a stream."""
 _NEED_LEADER = (
     "/etcdserverpb.KV/",
     "/etcdserverpb.Auth/",

@@ -43,7 +43,7 @@ _INTERRUPTIONS = frozenset(("raft proposal dropped", "context deadline exceeded"
 """What etcd reports with the code UNKNOWN if its leader changes or does not respond."""
 PAUSE_S_MIN = 0.025
 _ELECTION_PAUSE_S_MAX = 0.1
-"""Members that have no leader are asked this often, so that a call ends soon after an election."""
+"""Members without a leader are retried this often, so that a call ends soon after an election."""
 PAUSE_S_MAX = 1.0
 TOKEN_RENEWALS_MAX = 8
 """Limits a stream's consecutive logins. A change of users or roles can invalidate a new token."""
@@ -432,8 +432,8 @@ class ConnectionState:
     def timeout_after(self, failure: str, timeout_s: float) -> float:
         """Return a call's timeout after a failure: shorter if the cluster was never reached."""
         short_s = self.timing.first_connect_timeout_s
-        is_patient = self.has_connected or timeout_s != self.timing.timeout_s
-        if short_s is None or is_patient or not could_not_connect(failure):
+        may_wait = self.has_connected or timeout_s != self.timing.timeout_s
+        if short_s is None or may_wait or not could_not_connect(failure):
             return timeout_s
         return min(short_s, timeout_s)
 

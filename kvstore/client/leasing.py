@@ -86,7 +86,7 @@ class BaseLease:
         return self._lease_id
 
     def on_lost(self, callback: Callable[[], object]) -> Callable[[], None]:
-        """Have `callback` called once if the lease is lost; at once if that has happened.
+        """Have `callback` called once if the lease is lost; immediately if that has happened.
 
         It runs in the background thread or task, so it should not block. If the lease runs out, it
         is called before another client can see that. It is not called when the block ends.

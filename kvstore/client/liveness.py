@@ -25,13 +25,13 @@ class Health(Enum):
     SILENT = 3
 
 
-def patience_s(timing: Timing) -> float:
+def probe_after_s(timing: Timing) -> float:
     """Return how long a call waits before its member is probed; also the probes' interval."""
     return timing.connect_timeout_s / 4
 
 
 def health_of(end: Status | None, *, age_s: float, silent_s: float, timing: Timing) -> Health:
-    """Judge a probe by its status, its age, and the time since the member last sent anything."""
+    """Assess a probe by its status, its age, and the time since the member last sent anything."""
     if end is not None:
         return Health.LEADERLESS if has_no_leader(end.text) else Health.PRESUMED_WELL
     is_silent = min(age_s, silent_s) >= timing.connect_timeout_s / 2
@@ -52,7 +52,7 @@ class Keepalive:
         """Queue a ping if one is due, and return the seconds until the next check.
 
         Raises:
-            TimeoutError: the last ping was not answered.
+            TimeoutError: the last ping was not acknowledged.
         """
         timing = self._timing
         if self._pinged_at is not None and self.received_at <= self._pinged_at:

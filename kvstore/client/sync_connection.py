@@ -16,7 +16,7 @@ from kvstore.client import calls
 from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD, Call, Effect
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import DEADLINE_EXCEEDED, AttemptFailed, ClientClosed, error_of
-from kvstore.client.liveness import PROBE_METHOD, Health, health_of, patience_s
+from kvstore.client.liveness import PROBE_METHOD, Health, health_of, probe_after_s
 from kvstore.client.sync_base_connection import BaseConnection
 from kvstore.client.sync_channel import Channel, Stream, open_channel
 from kvstore.client.sync_runtime import Background, Mutex, Signal, monotonic
@@ -80,7 +80,7 @@ class Connection(BaseConnection):
         try:
             wait_s = deadline - monotonic()
             if len(self.rotation.endpoints) > 1 and not call.endpoint:
-                wait_s = min(wait_s, patience_s(self.timing))
+                wait_s = min(wait_s, probe_after_s(self.timing))
             if stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
                 return call.reply_type.FromString(stream.call.reply())
             reply = self._overdue(call, {endpoint: stream}, deadline, metadata)
@@ -159,7 +159,7 @@ class Connection(BaseConnection):
         if probe is None:
             return None
         end, age_s = probe.stream.call.end, monotonic() - probe.sent_at
-        if end is not None and age_s > patience_s(self.timing):
+        if end is not None and age_s > probe_after_s(self.timing):
             self._probes.pop(endpoint, None)
             return None
         health = health_of(end, age_s=age_s, silent_s=probe.stream.silent_s, timing=self.timing)

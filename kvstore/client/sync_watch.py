@@ -10,7 +10,7 @@ from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD
 from kvstore.client.endpoints import Reconnection
 from kvstore.client.errors import AttemptFailed, ClientClosed, WatchTimeout, error_of
 from kvstore.client.keys import Keys
-from kvstore.client.liveness import patience_s
+from kvstore.client.liveness import probe_after_s
 from kvstore.client.sync_channel import Stream
 from kvstore.client.sync_connection import CHECK_INTERVAL_S, Connection
 from kvstore.client.sync_runtime import Background, Home, Signal, monotonic
@@ -234,7 +234,7 @@ class Watch:
             WATCH_METHOD, metadata=(REQUIRE_LEADER, *reconnection.metadata)
         )
         stream.send(self._progress.create_request().SerializeToString())
-        wait_s = patience_s(connection.timing)
+        wait_s = probe_after_s(connection.timing)
         while not self._is_closed and not self._progress.is_created:
             if stream.wait(for_end=False, timeout_s=min(wait_s, deadline - monotonic())):
                 self._receive(stream)

@@ -163,11 +163,11 @@ def _check_quota(client: "Client", settings: Batch) -> None:
         status = client.exchange(calls.status())
     except PermissionDenied:
         return  # some versions of etcd show the status only to root
-    size, room = sum(map(_size, settings)), status.dbSizeQuota - status.dbSizeInUse
-    if status.dbSizeQuota > 0 and size > room:
+    size, free_bytes = sum(map(_size, settings)), status.dbSizeQuota - status.dbSizeInUse
+    if status.dbSizeQuota > 0 and size > free_bytes:
         raise Stop(
             Exit.ERROR,
-            f"the import needs at least {size} bytes, but the quota leaves {max(room, 0)}\n"
+            f"the import needs at least {size} bytes, but the quota leaves {max(free_bytes, 0)}\n"
             + _report(settings, 0, 0),
             why=SpaceExceeded.message,
         )

@@ -147,8 +147,8 @@ def _content(request: Any, response: Any, *, has_revisions: bool) -> dict[str, J
         case rpc_pb2.TxnResponse():
             branch = request.success if response.succeeded else request.failure
             responses = [
-                _content(_inside(asked), _inside(given), has_revisions=has_revisions)
-                for asked, given in zip(branch, response.responses, strict=False)
+                _content(_inside(requested), _inside(given), has_revisions=has_revisions)
+                for requested, given in zip(branch, response.responses, strict=False)
             ]
             return {"succeeded": response.succeeded, "responses": responses}
         case rpc_pb2.LeaseGrantResponse():

@@ -98,7 +98,7 @@ class JobStore(Store):
         self.multi_set([key], [value])
 
     def multi_set(self, keys: Sequence[str], values: Sequence[Text]) -> None:
-        """Write several keys, not necessarily at once."""
+        """Write several keys, not necessarily atomically."""
         with self._errors():
             self._job.set(list(zip(keys, values, strict=True)))
 

@@ -23,7 +23,7 @@ class Workspace:
         self._values: dict[bytes, bytes | None] = {}
 
     def knows(self, key: bytes) -> bool:
-        """Whether `value` can answer without another read."""
+        """Whether `value` needs no further read."""
         return key in self._values
 
     def value(self, key: bytes) -> bytes | None:

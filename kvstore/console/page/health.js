@@ -1,4 +1,4 @@
-// Judges a cluster's health from its overview (see kvstore/console/overview.py). Pure.
+// Assesses a cluster's health from its overview (see kvstore/console/overview.py). Pure.
 
 import { shownText } from "./bytes.js";
 

@@ -1,4 +1,4 @@
-"""Answers reflection requests from the descriptors of the generated messages."""
+"""Serves reflection requests from the descriptors of the generated messages."""
 
 from collections.abc import Collection, Iterator
 from typing import Final

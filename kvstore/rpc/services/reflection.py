@@ -49,7 +49,7 @@ class ReflectionService:
 
     @cached_property
     def _descriptors(self) -> "Descriptors":
-        # Most members are never asked, so they do not pay for this at startup.
+        # Most members get no such request, so they do not pay for this at startup.
         from kvstore.rpc.services.descriptors import Descriptors  # noqa: PLC0415
 
         return Descriptors({path.split("/")[1] for path in self._paths})

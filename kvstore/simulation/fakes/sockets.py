@@ -254,7 +254,7 @@ class SimSocket(asyncio.Transport):
 
     def arrive(self, data: bytes) -> None:
         if self._is_closed:
-            if data:  # TCP answers with a reset, which is how a writer learns that nobody reads
+            if data:  # TCP responds with a reset, which is how a writer learns that nobody reads
                 sim = self._loop.sim
                 sim.at(max(self._last_arrival, sim.now), self.peer.reset_by_peer)
         elif not self._is_cut:

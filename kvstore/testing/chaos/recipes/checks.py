@@ -1,4 +1,4 @@
-"""Judges a run: one finding per recipe, one for progress after the faults, and one for leaks."""
+"""Checks a run: one finding per recipe, one for progress after the faults, and one for leaks."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -33,8 +33,10 @@ def _check_exactly_once(
         yield Violation(f"{name} was {verb}, but never requested")
     for name, operation in operations.items():
         if applied[name] not in _TIMES_APPLIED[operation.outcome]:
-            told = f"its outcome is {operation.outcome.value}"
-            yield Violation(f"{name} was {verb} {applied[name]} times, and {told}", [operation])
+            outcome_text = f"its outcome is {operation.outcome.value}"
+            yield Violation(
+                f"{name} was {verb} {applied[name]} times, and {outcome_text}", [operation]
+            )
 
 
 def check_queue(evidence: Evidence) -> Iterator[Violation]:
