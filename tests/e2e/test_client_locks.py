@@ -250,16 +250,19 @@ def test_ctrl_c_in_any_request_leaves_the_queue(
 ) -> None:
     numbers = itertools.count(1)
 
-    class Interrupted(Client):
-        def exchange(self, call: Any) -> Any:
-            if next(numbers) != request_number:
-                return super().exchange(call)
-            if is_sent:
-                super().exchange(call)
-            raise KeyboardInterrupt
+    other = Client(endpoint)
+    exchange = other._connection.exchange
 
+    def interrupted(call: Any, timeout_s: float) -> Any:
+        if ".KV/" not in call.method or next(numbers) != request_number:
+            return exchange(call, timeout_s)
+        if is_sent:
+            exchange(call, timeout_s)
+        raise KeyboardInterrupt
+
+    other._connection.exchange = interrupted
     client.put("q/data", "so that the join does not mark the key")
-    with Interrupted(endpoint) as other, pytest.raises(KeyboardInterrupt), other.lock("q", 3600):
+    with other, pytest.raises(KeyboardInterrupt), other.lock("q", 3600):
         pass
     assert client.range(prefix("q/")).count == 1
 
