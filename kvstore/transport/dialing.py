@@ -53,6 +53,7 @@ class _Race(asyncio.Protocol):
         self._protocol = protocol
         self._winner: asyncio.Transport | None = None
         self._is_decided = False
+        self._is_winner_returned = False
         self._problems: list[Exception] = []
         self._ips: list[str] = []
         """All addresses that the name has resolved to so far, in the order of attempts."""
@@ -109,6 +110,13 @@ class _Race(asyncio.Protocol):
         except (OSError, ValueError) as problem:
             self._problems.append(problem)
             return None
+        except asyncio.CancelledError:
+            # uvloop has just closed this attempt's socket, without notifying its protocol. That
+            # cannot wait until the race has unwound: a write in between would raise.
+            if self._winner is not None and not self._is_winner_returned:
+                self._protocol.connection_lost(None)
+            raise
+        self._is_winner_returned |= transport is self._winner
         return transport
 
     async def _resolve(self) -> None:

@@ -22,9 +22,10 @@ from kvstore.server.config.settings import ListenConfig
 from kvstore.server.net.sockets import listening_sockets
 from kvstore.server.tls.contexts import TlsFiles
 from kvstore.server.tls_setup import make_tls
+from kvstore.transport.address import PeerAddress
 from kvstore.transport.connection import Connection, ControlEvent
 from kvstore.transport.session import Channel, HelloReceived, PeerIdentity, Refusal
-from kvstore.transport.sockets import PeerTls
+from kvstore.transport.sockets import PeerTls, dial
 from kvstore.transport.transport import PeerTransport
 from tests.support.ports import free_base_port
 from tests.support.tls_files import TlsFiles as CertificateFiles
@@ -448,3 +449,36 @@ async def test_a_transport_that_is_shutting_down_starts_no_dial() -> None:
         one.transport._dial_now(TWO)  # as when `two` connects at this moment
     assert task.cancelled()
     assert two.inbox.seen.empty()
+
+
+def test_a_dial_that_is_canceled_as_it_connects_is_never_written_to_afterwards() -> None:
+    """uvloop closes such a socket without notifying its protocol, and a write then raises."""
+
+    class Canceling(asyncio.Protocol):
+        transport: asyncio.Transport | None = None
+
+        def connection_made(self, transport: asyncio.Transport) -> None:
+            self.transport = transport
+            for task in asyncio.all_tasks():
+                if task is not main:
+                    task.cancel()
+
+        def connection_lost(self, exc: Exception | None) -> None:
+            self.transport = None
+
+    async def scenario() -> None:
+        nonlocal main
+        main = asyncio.current_task()
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            protocol = Canceling()
+            address = PeerAddress.of(f"http://127.0.0.1:{server.getsockname()[1]}")
+            dialing = asyncio.ensure_future(dial(address, None, protocol))
+            while not dialing.done():
+                await asyncio.sleep(0)
+                if protocol.transport is not None:
+                    protocol.transport.write(b"heartbeat")
+            assert dialing.cancelled()
+            assert protocol.transport is None
+
+    main = None
+    uvloop.run(scenario())
