@@ -66,11 +66,11 @@ etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
 wheel: $(READY) ## Build dist/*.whl for this Python, and test it in a fresh environment
 	@$(BIN)/python tools/try_wheel.py
 
-# Four workers keep two cores busy, because tests wait for servers half of the time. The slowest
+# Three workers keep two cores busy, because tests wait for servers half of the time. The slowest
 # tests are adjacent, so idle workers steal work.
 test: $(READY) ## Run the tests, then a subset again with the fast paths disabled
 	@$(COMPILE)
-	@$(WITH_COMPILED) $(BIN)/python -m pytest -n 4 --dist worksteal --durations 15
+	@$(WITH_COMPILED) $(BIN)/python -m pytest -n 3 --dist worksteal --durations 15
 	@KVSTORE_FAST_PATHS=off $(WITH_COMPILED) $(BIN)/python -m pytest -n 3 --dist worksteal $(SLOW_PATH_TESTS)
 
 check: $(READY) ## Check formatting, lint, types, layers, generated code and mypyc

@@ -335,8 +335,9 @@ def test_a_member_joins_takes_the_lead_and_is_defragmented(program: Program) -> 
             assert client.status().leader == member.member_id
         client.defragment(newcomer.endpoint)
         cluster.members[1].kill()
-        # On the old connection, the request might be sent before its loss is noticed.
-        with Client(client.endpoints, timing=PATIENT) as fresh:
+        # On the old connection, the request might be sent before its loss is noticed. grpcio
+        # shares connections between the clients of a process.
+        with Client(client.endpoints, timing=PATIENT, use_grpcio=False) as fresh:
             with pytest.raises(Unavailable):
                 fresh.within(0.3).defragment(newcomer.endpoint)  # no other member takes its place
             assert fresh.status().header.member_id == founder.member_id
