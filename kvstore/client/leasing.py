@@ -68,7 +68,7 @@ class BaseLease:
         self._clock = clock
         self._renewal = Renewal(0, granted_at=clock.monotonic())
         self._callbacks: dict[object, Callable[[], object]] = {}
-        """Whoever removes a callback from here calls it, so two threads never both do."""
+        """The thread that removes a callback calls it, so it is never called twice."""
         self._was_announced = False
 
     @property

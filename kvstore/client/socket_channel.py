@@ -220,7 +220,7 @@ class _Connection:
         self.lose(FORKED)
 
     def _run_actions(self) -> None:
-        # Whoever releases the lock checks again, so no action is left behind.
+        # The thread that releases the lock checks again, so no action is left behind.
         while self._actions and not self._lock.locked():
             with self._lock:
                 try:

@@ -44,7 +44,7 @@ class Fate(Enum):
     REQUEST_LOST = 1
     RESPONSE_LOST = 2
     APPLIED_LATE = 3
-    """Applied `VirtualStore.late_s()` after the caller was told of a timeout."""
+    """Applied `VirtualStore.late_s()` after the caller got a timeout."""
     APPLIED_SILENTLY = 4
     """Applied, while the caller waits for its own timeout."""
 

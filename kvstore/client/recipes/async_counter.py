@@ -28,7 +28,7 @@ class _Batcher:
     def __init__(self) -> None:
         self.committing = AsyncMutex()
         self.waiting: dict[_Addition, None] = {}
-        """An ordered set. Whoever removes an addition decides what becomes of it."""
+        """An ordered set. The caller that removes an addition decides its outcome."""
 
     def remove(self, addition: _Addition) -> bool:
         return self.waiting.pop(addition, addition) is None

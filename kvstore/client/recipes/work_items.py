@@ -16,7 +16,7 @@ are compacted. So consumers read only a window, from `floor` to a little past `h
 gaps where a producer failed, and concurrent producers fill them in any order.
 
 Idle consumers stand in line. The first watches the queue, and each of the others the one before
-it. The line only saves work: a claim is safe whoever makes it.
+it. The line only saves work: any consumer can claim safely.
 """
 
 from collections.abc import Sequence
