@@ -328,6 +328,11 @@ def test_a_member_joins_takes_the_lead_and_is_defragmented(program: Program) -> 
             return False
 
         wait_until(is_promoted, PATIENT.timeout_s, "the learner is not ready")
+        # An etcd member does not campaign until it has applied its own promotion, and the transfer
+        # then hangs until its deadline. A write through that member is applied after the promotion.
+        with Client(newcomer.endpoint, timing=PATIENT) as promoted:
+            wait_until(lambda: not promoted.status().is_learner, PATIENT.timeout_s, "no promotion")
+            promoted.put("k", "v")
         # The second transfer has to find a leader that is not among the client's endpoints.
         for member in (added, founder):
             client.move_leader(member.member_id)
