@@ -81,7 +81,7 @@ check: $(READY) ## Check formatting, lint, types, layers, generated code and myp
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_proto.py --check
 	@$(BIN)/python tools/generate_sync_client.py --check
-	@$(BIN)/python tools/compile_modules.py --check
+	@$(BIN)/python tools/compile_modules.py --check $(COMPILED_TREE)
 
 fix: $(READY) ## Format the code and apply the linter's fixes
 	@$(BIN)/ruff check --fix --exit-zero

@@ -5,9 +5,10 @@ them, the compiled extensions, which Python prefers. With this directory first o
 kvstore behaves the same but is 10 to 30% faster.
 
 The first build takes a minute. When a source changes, only the C files that differ are recompiled.
-`compile_modules.py --check` only verifies that mypyc accepts the sources.
+`compile_modules.py --check [DIRECTORY]` only verifies that mypyc accepts the sources.
 """
 
+import fcntl
 import hashlib
 import os
 import shutil
@@ -15,6 +16,7 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+from collections.abc import Callable
 from importlib import metadata
 from pathlib import Path
 
@@ -153,11 +155,24 @@ def build() -> None:
     )
 
 
-def main(directory: Path) -> None:
-    """Rebuild `directory` unless it is up to date."""
+def is_current(directory: Path, state: str) -> bool:
+    """Whether `directory` has a complete build of the sources with this hash."""
     stamp = directory / STAMP
+    return stamp.exists() and stamp.read_text() == state
+
+
+def check(directory: Path) -> None:
+    """Verify that mypyc accepts the sources. A current build in `directory` is proof enough."""
+    if not is_current(directory, state_of_sources()):
+        os.chdir(ROOT)
+        with tempfile.TemporaryDirectory() as scratch:
+            translate(scratch)
+
+
+def rebuild(directory: Path) -> None:
+    """Rebuild `directory` unless it is up to date."""
     state = state_of_sources()
-    if stamp.exists() and stamp.read_text() == state:
+    if is_current(directory, state):
         return
     clear(directory)
     if (missing := missing_toolchain()) is not None:
@@ -176,16 +191,23 @@ def main(directory: Path) -> None:
         )
     if done.returncode:
         sys.exit(f"{log.read_text()[-4000:]}\nkvstore could not be compiled; full log: {log}")
-    stamp.write_text(state)
+    (directory / STAMP).write_text(state)
+
+
+def main(action: Callable[[Path], None], directory: str = "build/compiled") -> None:
+    """Run `action` after any other build: `make test` may start while `make cluster` compiles."""
+    with Path(__file__).open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        action(Path(directory))
 
 
 if __name__ == "__main__":
-    match sys.argv[1]:
-        case "--build":
+    match sys.argv[1:]:
+        case ["--build"]:
             build()
-        case "--check":
-            os.chdir(ROOT)
-            with tempfile.TemporaryDirectory() as scratch:
-                translate(scratch)
-        case directory:
-            main(Path(directory))
+        case ["--check", *directories]:
+            main(check, *directories)
+        case [directory]:
+            main(rebuild, directory)
+        case _:
+            sys.exit(__doc__)

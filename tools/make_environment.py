@@ -7,6 +7,7 @@ This script runs on a bare Python 3.11. It uses uv if that is installed, otherwi
 parses the group itself, because pip supports dependency groups only since version 25.1.
 """
 
+import fcntl
 import operator
 import os
 import shlex
@@ -137,4 +138,7 @@ def _runs(*command: str) -> bool:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), *sys.argv[2:4])
+    # `make test` may start while `make cluster` is still installing.
+    with Path(__file__).open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        main(Path(sys.argv[1]), *sys.argv[2:4])
