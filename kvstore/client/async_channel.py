@@ -89,8 +89,20 @@ class AsyncChannel:
 
     async def _connect(self) -> "_Connection":
         """Connect, and wait for the server's SETTINGS frame."""
-        loop = asyncio.get_running_loop()
         connection = _Connection(self._timing)
+        try:
+            await self._dial(connection)
+            error = await connection.has_opened
+        except BaseException:
+            # On cancellation, uvloop closes a new socket without notifying its protocol.
+            connection.lose("the connection attempt was abandoned")
+            raise
+        if error is not None:
+            raise error
+        return connection
+
+    async def _dial(self, connection: "_Connection") -> None:
+        loop = asyncio.get_running_loop()
         if (path := self._endpoint.path) is not None:
             await loop.create_unix_connection(
                 lambda: connection, path, ssl=self._tls, server_hostname=self._server_name
@@ -103,14 +115,6 @@ class AsyncChannel:
                 ssl=self._tls,
                 server_hostname=self._server_name,
             )
-        try:
-            error = await connection.has_opened
-        except BaseException:
-            connection.lose("the connection attempt was canceled")
-            raise
-        if error is not None:
-            raise error
-        return connection
 
 
 def open_channel(endpoint: Endpoint, tls: Tls, timing: Timing, *, use_grpcio: bool) -> AsyncChannel:

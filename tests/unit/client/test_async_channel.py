@@ -2,11 +2,13 @@
 
 import asyncio
 import gc
+import socket
 import weakref
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 import pytest
+import uvloop
 
 from kvstore.base.errors import Code
 from kvstore.client.async_channel import AsyncChannel
@@ -177,3 +179,36 @@ async def test_a_call_from_another_event_loop_is_rejected() -> None:
         await channel.stream(PATH)
         with pytest.raises(RuntimeError, match="connected in another event loop"):
             await asyncio.to_thread(asyncio.run, call(channel))
+
+
+class TimerRecordingLoop(uvloop.Loop):
+    def __init__(self) -> None:
+        super().__init__()
+        self.timers: list[asyncio.TimerHandle] = []
+
+    def call_later(
+        self, delay: float, callback: Callable[..., object], *args: object, **options: object
+    ) -> asyncio.TimerHandle:
+        self.timers.append(super().call_later(delay, callback, *args, **options))
+        return self.timers[-1]
+
+
+@pytest.mark.parametrize("iterations", range(1, 7))
+def test_a_call_that_is_canceled_while_it_connects_leaves_no_timer(iterations: int) -> None:
+    """uvloop closes a socket that has just connected without notifying its protocol."""
+
+    async def cancel_a_call(address: str) -> None:
+        channel = AsyncChannel(Endpoint.parse(address, tls=False), Tls(), Timing())
+        calling = asyncio.ensure_future(call(channel))
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        calling.cancel()
+        await asyncio.wait([calling])
+        assert calling.cancelled()
+
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        asyncio.Runner(loop_factory=TimerRecordingLoop) as runner,
+    ):
+        runner.run(cancel_a_call(f"127.0.0.1:{silent.getsockname()[1]}"))
+        assert all(timer.cancelled() for timer in runner.get_loop().timers)
