@@ -159,7 +159,10 @@ class AsyncKeyspace:
         return self._timeout_s
 
     def within(self, timeout_s: float) -> Self:
-        """Return a client that shares these connections but times out after `timeout_s` seconds."""
+        """Return a client that shares these connections but times out after `timeout_s` seconds.
+
+        With 0 or less, its calls raise `Unavailable` and send nothing.
+        """
         require_seconds(timeout_s, "a timeout")
         other = copy.copy(self)
         other._timeout_s = timeout_s  # noqa: SLF001  # the same class

@@ -261,6 +261,8 @@ class Attempts:
         """Metadata sent with every attempt, and with the login before it."""
         if len(rotation.endpoints) > 1:
             self.extra_metadata = _FAILOVER_METADATA + ((REQUIRE_LEADER,) if needs_leader else ())
+        self.is_logging_in = False
+        """Whether the attempt is still at its login, so that its request has not been sent."""
         self.may_be_applied = False
         """Whether a request has been sent and not rejected."""
         self._effect = effect
@@ -289,7 +291,8 @@ class Attempts:
             return 0.0
         is_leaderless = has_no_leader(text) and REQUIRE_LEADER in self.extra_metadata
         error = error_of(code, text, is_write=False)
-        if not (is_leaderless or was_never_sent(code, text) or isinstance(error, RequestRefused)):
+        is_unsent = self.is_logging_in or was_never_sent(code, text)
+        if not (is_leaderless or is_unsent or isinstance(error, RequestRefused)):
             self.may_be_applied = True
         if not (is_leaderless or self._may_retry(error, code, text)):
             if code in {Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED}:
@@ -328,11 +331,8 @@ class Attempts:
             # Such writes release locks and settle outcomes, which must not fail in a burst.
             return self._effect is Effect.IDEMPOTENT
         is_transient = code is Code.UNAVAILABLE or text in _INTERRUPTIONS
-        return (
-            self._effect is not Effect.ONCE
-            and isinstance(error, errors.Unavailable)
-            and is_transient
-        )
+        is_repeatable = self._effect is not Effect.ONCE or self.is_logging_in
+        return is_repeatable and is_transient and isinstance(error, errors.Unavailable)
 
 
 class Reconnection:

@@ -9,8 +9,9 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock
+from kvstore.base.errors import Code
 from kvstore.client import calls
-from kvstore.client.calls import Call, Effect
+from kvstore.client.calls import Call
 from kvstore.client.endpoints import (
     Attempts,
     ConnectionState,
@@ -20,7 +21,13 @@ from kvstore.client.endpoints import (
     Timing,
     Tls,
 )
-from kvstore.client.errors import AttemptFailed, authentication_is_off, could_not_connect
+from kvstore.client.errors import (
+    DEADLINE_EXCEEDED,
+    AttemptFailed,
+    Failed,
+    authentication_is_off,
+    could_not_connect,
+)
 from kvstore.client.sync_runtime import Mutex
 
 Reply = TypeVar("Reply", bound=Message)
@@ -66,6 +73,8 @@ class BaseConnection(ConnectionState, ABC):
         Raises:
             RpcError: see `kvstore.client.errors`.
         """
+        if timeout_s <= 0:
+            raise Failed(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
         now = self.clock.monotonic
         attempts = Attempts(
             call.effect,
@@ -79,9 +88,7 @@ class BaseConnection(ConnectionState, ABC):
                 reply = self._attempt(call, attempts)
             except AttemptFailed as failure:
                 self.has_connected |= not could_not_connect(failure.text)
-                attempts.may_be_applied |= (
-                    failure.was_sent_elsewhere and call.effect is not Effect.ONCE
-                )
+                attempts.may_be_applied |= failure.was_sent_elsewhere and not attempts.is_logging_in
                 limit_s = self.timeout_after(failure.text, timeout_s)
                 pause_s = attempts.failed(failure.code, failure.text, now=now(), timeout_s=limit_s)
             else:
@@ -94,9 +101,11 @@ class BaseConnection(ConnectionState, ABC):
             attempts.needs_token = False
             self.forget_token(attempts.metadata)
         remaining_s = attempts.remaining_s(self.clock.monotonic())
+        attempts.is_logging_in = True
         attempts.metadata = self.metadata(
             attempts.endpoint, attempts.extra_metadata, timeout_s=remaining_s
         )
+        attempts.is_logging_in = False
         remaining_s = attempts.remaining_s(self.clock.monotonic())
         metadata = attempts.metadata + attempts.extra_metadata
         return self.send(call, attempts.endpoint, remaining_s, metadata)

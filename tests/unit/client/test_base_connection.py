@@ -1,4 +1,4 @@
-"""When the client logs in, and how concurrent calls share a login."""
+"""When the client logs in, how concurrent calls share a login, and which writes are never sent."""
 
 import threading
 from collections.abc import Iterator
@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 from kvstore.base.clock import SystemClock
-from kvstore.base.errors import Code, RequestRefused
+from kvstore.base.errors import Code, RequestRefused, Unavailable
 from kvstore.client import calls
 from kvstore.client.calls import Call
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing
@@ -16,6 +16,7 @@ from kvstore.client.sync_base_connection import BaseConnection, Reply, Result
 from kvstore.wire.pb import rpc_pb2
 
 THREADS = 8
+PUT = calls.put("k", "v", lease=0, previous=False)
 
 
 class Server(BaseConnection):
@@ -93,3 +94,49 @@ def test_a_supplied_token_is_never_renewed() -> None:
     with pytest.raises(RequestRefused, match="invalid auth token"):
         server.exchange(calls.leases(), 5.0)
     assert server.logins == 0
+
+
+class FailingLogins(Server):
+    """Fails the first logins with the given codes, and records the methods that it receives."""
+
+    def __init__(self, *codes: Code) -> None:
+        super().__init__(("root", "secret"))
+        self.codes = list(codes)
+        self.methods: list[str] = []
+
+    def send(
+        self,
+        call: Call[Reply, Result],
+        endpoint: Endpoint,
+        timeout_s: float,
+        metadata: Metadata = (),
+    ) -> Reply:
+        self.methods.append(call.method.rpartition("/")[2])
+        if self.codes:
+            raise AttemptFailed(self.codes.pop(0), "no response")
+        return super().send(call, endpoint, timeout_s, metadata)
+
+    def pause(self, seconds: float) -> None:
+        pass
+
+
+@pytest.mark.parametrize("timeout_s", [0, -1])
+def test_a_write_whose_time_is_already_up_is_not_sent(timeout_s: float) -> None:
+    server = FailingLogins()
+    with pytest.raises(Unavailable) as failure:
+        server.exchange(PUT, timeout_s)
+    assert failure.value.code is Code.DEADLINE_EXCEEDED
+    assert server.methods == []
+
+
+def test_a_write_whose_login_times_out_has_had_no_effect() -> None:
+    server = FailingLogins(Code.DEADLINE_EXCEEDED)
+    with pytest.raises(Unavailable):
+        server.exchange(PUT, 60.0)
+    assert server.methods == ["Authenticate"]
+
+
+def test_a_write_is_sent_after_its_interrupted_login_is_retried() -> None:
+    server = FailingLogins(Code.UNAVAILABLE)
+    server.exchange(PUT, 60.0)
+    assert server.methods == ["Authenticate", "Authenticate", "Put"]
