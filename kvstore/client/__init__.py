@@ -71,7 +71,6 @@ from kvstore.base.errors import (
     UserExists,
     UserNotFound,
 )
-from kvstore.client.endpoints import Timing, Tls
 from kvstore.client.errors import (
     ClientClosed,
     ConnectionFailed,
@@ -81,37 +80,6 @@ from kvstore.client.errors import (
     WatchTimeout,
 )
 from kvstore.client.keys import EVERYTHING, Keys, Text, between, from_key, prefix
-from kvstore.client.operations import (
-    Comparison,
-    CreateRevision,
-    Delete,
-    Get,
-    LeaseOf,
-    ModRevision,
-    Operation,
-    Put,
-    Txn,
-    Value,
-    Version,
-)
-from kvstore.client.recipes.lock_errors import LockLost, RecipeConflict, WaitCanceled, WaitTimeout
-from kvstore.client.recipes.state_errors import CacheFailed, ClaimLost, ConditionFailed
-from kvstore.client.values import (
-    Alarm,
-    ClusterMember,
-    DeleteResult,
-    Event,
-    GrantedLease,
-    Header,
-    KeyspaceHash,
-    KeyValue,
-    LeaseState,
-    MemberStatus,
-    PutResult,
-    RangeResult,
-    TxnResult,
-    WatchBatch,
-)
 
 if TYPE_CHECKING:
     from kvstore.client.admin_values import Access, AuthStatus, Membership, Permission, Role, User
@@ -119,6 +87,20 @@ if TYPE_CHECKING:
     from kvstore.client.async_lease import AsyncLease
     from kvstore.client.async_scan import AsyncScan
     from kvstore.client.async_watch import AsyncWatch
+    from kvstore.client.endpoints import Timing, Tls
+    from kvstore.client.operations import (
+        Comparison,
+        CreateRevision,
+        Delete,
+        Get,
+        LeaseOf,
+        ModRevision,
+        Operation,
+        Put,
+        Txn,
+        Value,
+        Version,
+    )
     from kvstore.client.past import Change
     from kvstore.client.profiles import InvalidSettings
     from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
@@ -128,7 +110,14 @@ if TYPE_CHECKING:
     from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
     from kvstore.client.recipes.async_transaction import AsyncTransaction
     from kvstore.client.recipes.async_work_queue import AsyncJob, AsyncWorkQueue
+    from kvstore.client.recipes.lock_errors import (
+        LockLost,
+        RecipeConflict,
+        WaitCanceled,
+        WaitTimeout,
+    )
     from kvstore.client.recipes.mirror import CacheChange, CacheSnapshot
+    from kvstore.client.recipes.state_errors import CacheFailed, ClaimLost, ConditionFailed
     from kvstore.client.recipes.sync_barrier import Barrier, Gate
     from kvstore.client.recipes.sync_cache import Cache, CacheChanges
     from kvstore.client.recipes.sync_counter import Counter
@@ -140,6 +129,22 @@ if TYPE_CHECKING:
     from kvstore.client.sync_lease import Lease
     from kvstore.client.sync_scan import Scan
     from kvstore.client.sync_watch import Watch
+    from kvstore.client.values import (
+        Alarm,
+        ClusterMember,
+        DeleteResult,
+        Event,
+        GrantedLease,
+        Header,
+        KeyspaceHash,
+        KeyValue,
+        LeaseState,
+        MemberStatus,
+        PutResult,
+        RangeResult,
+        TxnResult,
+        WatchBatch,
+    )
 
 __all__ = [
     "EVERYTHING",
@@ -263,53 +268,81 @@ __all__ = [
     "prefix",
 ]
 
-_LAZY_MODULES = {
-    "Access": "admin_values",
-    "AsyncBarrier": "recipes.async_barrier",
-    "AsyncCache": "recipes.async_cache",
-    "AsyncCacheChanges": "recipes.async_cache",
-    "AsyncClient": "async_client",
-    "AsyncCounter": "recipes.async_counter",
-    "AsyncElection": "recipes.async_election",
-    "AsyncGate": "recipes.async_barrier",
-    "AsyncJob": "recipes.async_work_queue",
-    "AsyncLease": "async_lease",
-    "AsyncLock": "recipes.async_lock",
-    "AsyncReadWriteLock": "recipes.async_lock",
-    "AsyncScan": "async_scan",
-    "AsyncTransaction": "recipes.async_transaction",
-    "AsyncWatch": "async_watch",
-    "AsyncWorkQueue": "recipes.async_work_queue",
-    "AuthStatus": "admin_values",
-    "Barrier": "recipes.sync_barrier",
-    "Cache": "recipes.sync_cache",
-    "CacheChange": "recipes.mirror",
-    "CacheChanges": "recipes.sync_cache",
-    "CacheSnapshot": "recipes.mirror",
-    "Change": "past",
-    "Client": "sync_client",
-    "Counter": "recipes.sync_counter",
-    "Election": "recipes.sync_election",
-    "Gate": "recipes.sync_barrier",
-    "InvalidSettings": "profiles",
-    "Job": "recipes.sync_work_queue",
-    "Lease": "sync_lease",
-    "Lock": "recipes.sync_lock",
-    "Membership": "admin_values",
-    "Permission": "admin_values",
-    "ReadWriteLock": "recipes.sync_lock",
-    "Role": "admin_values",
-    "Scan": "sync_scan",
-    "Transaction": "recipes.sync_transaction",
-    "User": "admin_values",
-    "Watch": "sync_watch",
-    "WorkQueue": "recipes.sync_work_queue",
+_LAZY_NAMES = {
+    "admin_values": ("Access", "AuthStatus", "Membership", "Permission", "Role", "User"),
+    "async_client": ("AsyncClient",),
+    "async_lease": ("AsyncLease",),
+    "async_scan": ("AsyncScan",),
+    "async_watch": ("AsyncWatch",),
+    "endpoints": ("Timing", "Tls"),
+    "operations": (
+        "Comparison",
+        "CreateRevision",
+        "Delete",
+        "Get",
+        "LeaseOf",
+        "ModRevision",
+        "Operation",
+        "Put",
+        "Txn",
+        "Value",
+        "Version",
+    ),
+    "past": ("Change",),
+    "profiles": ("InvalidSettings",),
+    "recipes.async_barrier": ("AsyncBarrier", "AsyncGate"),
+    "recipes.async_cache": ("AsyncCache", "AsyncCacheChanges"),
+    "recipes.async_counter": ("AsyncCounter",),
+    "recipes.async_election": ("AsyncElection",),
+    "recipes.async_lock": ("AsyncLock", "AsyncReadWriteLock"),
+    "recipes.async_transaction": ("AsyncTransaction",),
+    "recipes.async_work_queue": ("AsyncJob", "AsyncWorkQueue"),
+    "recipes.lock_errors": ("LockLost", "RecipeConflict", "WaitCanceled", "WaitTimeout"),
+    "recipes.mirror": ("CacheChange", "CacheSnapshot"),
+    "recipes.state_errors": ("CacheFailed", "ClaimLost", "ConditionFailed"),
+    "recipes.sync_barrier": ("Barrier", "Gate"),
+    "recipes.sync_cache": ("Cache", "CacheChanges"),
+    "recipes.sync_counter": ("Counter",),
+    "recipes.sync_election": ("Election",),
+    "recipes.sync_lock": ("Lock", "ReadWriteLock"),
+    "recipes.sync_transaction": ("Transaction",),
+    "recipes.sync_work_queue": ("Job", "WorkQueue"),
+    "sync_client": ("Client",),
+    "sync_lease": ("Lease",),
+    "sync_scan": ("Scan",),
+    "sync_watch": ("Watch",),
+    "values": (
+        "Alarm",
+        "ClusterMember",
+        "DeleteResult",
+        "Event",
+        "GrantedLease",
+        "Header",
+        "KeyspaceHash",
+        "KeyValue",
+        "LeaseState",
+        "MemberStatus",
+        "PutResult",
+        "RangeResult",
+        "TxnResult",
+        "WatchBatch",
+    ),
 }
+"""By module. Loading these on first use keeps protobuf and the transports out of commands that
+import only a part of this package, such as `contexts`."""
 
 
-def __getattr__(name: str) -> object:
-    """Import a transport's classes on first use."""
-    if name not in _LAZY_MODULES:
+def __dir__() -> list[str]:
+    """List the public names, including those that are not loaded yet."""
+    return sorted({*globals(), *__all__})
+
+
+if not TYPE_CHECKING:  # or type checkers would accept any misspelled name
+
+    def __getattr__(name: str) -> object:
+        """Import a class on first use."""
+        for module, names in _LAZY_NAMES.items():
+            if name in names:
+                found = globals()[name] = getattr(import_module(f"{__name__}.{module}"), name)
+                return found
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    found = globals()[name] = getattr(import_module(f"{__name__}.{_LAZY_MODULES[name]}"), name)
-    return found

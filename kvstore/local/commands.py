@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from kvstore.client.contexts import Contexts
 from kvstore.local import companion
 from kvstore.local.members import (
     LOCK_FILE,
@@ -251,8 +252,6 @@ def rm(directory: Path, *, yes: bool) -> None:
         _remove_folder(state.topology.tls_directory)
     for name in companion.remembered(directory):
         _remove_folder(directory / companion.short(name))
-    from kvstore.client.contexts import Contexts  # loads protobuf
-
     Contexts().remove_local(directory, state.topology.profile)
     for name in (companion.STATE_FILE, STATE_FILE, LOCK_FILE, PROFILE_FILE, LOG_FILE):
         directory.joinpath(name).unlink(missing_ok=True)

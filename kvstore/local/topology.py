@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from kvstore.client.contexts import local_name
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.rpc.http.host_whitelist import LOOPBACK_HOSTS
 
@@ -108,8 +109,6 @@ class Topology:
 
         To join a running cluster, pass its members, including this one, as `joined_cluster`.
         """
-        from kvstore.client.contexts import local_name  # loads protobuf
-
         cluster = ",".join(f"{other.name}={other.peer_url}" for other in self.members)
         return [
             f"--name={member.name}",

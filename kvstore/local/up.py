@@ -13,6 +13,7 @@ from pathlib import Path
 
 import click
 
+from kvstore.client.contexts import Contexts
 from kvstore.ctl.output.terminal import live_display
 from kvstore.local import companion
 from kvstore.local.members import (
@@ -110,8 +111,6 @@ def _run(
         if cluster.topology.is_tls:
             _make_certificates(cluster.topology)
         write_profile(cluster.topology)
-        from kvstore.client.contexts import Contexts  # loads protobuf
-
         Contexts().add_local(cluster.topology.directory, cluster.topology.profile)
         cluster.start()
         write_state(cluster.state(launcher_pid=os.getpid()))
