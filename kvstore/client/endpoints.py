@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from kvstore.base import errors
 from kvstore.base.clock import Clock
@@ -28,7 +28,9 @@ from kvstore.client.errors import (
     was_never_sent,
 )
 from kvstore.client.operations import require_seconds
-from kvstore.client.values import ClusterMember
+
+if TYPE_CHECKING:
+    from kvstore.client.values import ClusterMember
 
 Metadata = tuple[tuple[str, str | bytes], ...]
 """gRPC metadata (request headers)."""
@@ -218,7 +220,7 @@ class Rotation:
         self.current = endpoints[(index + 1) % len(endpoints)]
         return True
 
-    def follow(self, members: Sequence[ClusterMember]) -> None:
+    def follow(self, members: Sequence["ClusterMember"]) -> None:
         """Use the client URLs of the voting members, and then the endpoints that were given.
 
         Those stay because members may advertise addresses that this client cannot reach. A client
