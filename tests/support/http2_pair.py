@@ -15,6 +15,7 @@ from kvstore.wire.grpc.framing import PREFIX
 from kvstore.wire.grpc.replies import FREQUENT
 from kvstore.wire.http import HttpRequest, HttpResponse, Respond
 from kvstore.wire.http2.connection import ServerConnection
+from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.exchange import Http2Exchange
 from kvstore.wire.http2.fast import FastConnection
 from kvstore.wire.http2.request_head import RequestHead
@@ -240,3 +241,7 @@ class Http2Pair:
             response.is_ended = True
         elif isinstance(event, h2.events.StreamReset):
             response.reset_code = int(event.error_code)
+
+
+def goaway_code(pair: Http2Pair) -> ErrorCode | None:
+    return None if pair.goaway is None else ErrorCode(pair.goaway.error_code)

@@ -1,10 +1,8 @@
 """The connection state machine, driven by an `h2` client and by raw frames."""
 
 import pytest
-from h2.settings import SettingCodes
 
 from kvstore.base.limits import Limits
-from kvstore.wire.http2.connection import STREAM_WINDOW
 from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import (
     CONTINUATION,
@@ -33,6 +31,7 @@ from kvstore.wire.http2.frames import (
 from tests.support.http2_pair import (
     EchoService,
     Http2Pair,
+    goaway_code,
     grpc_headers,
     http_headers,
     message,
@@ -47,10 +46,6 @@ def pair() -> Http2Pair:
 
 def block(pair: Http2Pair, headers: list[tuple[str, str]]) -> bytes:
     return pair.client.encoder.encode(headers)
-
-
-def goaway_code(pair: Http2Pair) -> ErrorCode | None:
-    return None if pair.goaway is None else ErrorCode(pair.goaway.error_code)
 
 
 def test_a_unary_response_has_headers_message_and_trailers(pair: Http2Pair) -> None:
@@ -156,115 +151,6 @@ def test_a_lost_connection_aborts_every_stream(pair: Http2Pair) -> None:
     assert pair.service.streams[0].received_events == ["closed"]
     assert not pair.service.streams[0].call.is_open
     assert not pair.service.calls[0][0].is_open
-
-
-# --- flow control
-
-
-def test_a_reply_waits_for_the_windows_and_then_arrives_whole(pair: Http2Pair) -> None:
-    pair.service.responds_immediately = False
-    pair.acknowledges_data = False
-    response = pair.unary()
-    body = bytes(range(256)) * 1000
-    pair.service.calls[0][0].reply(body)
-    pair.exchange()
-    assert len(response.body) == 65_535
-    assert not response.is_ended
-    pair.acknowledges_data = True
-    pair.client.increment_flow_control_window(1 << 20)
-    pair.client.increment_flow_control_window(1 << 20, stream_id=1)
-    pair.exchange()
-    assert response.body == message(body)
-    assert response.is_ended
-
-
-def test_a_short_reply_overtakes_one_that_waits_for_its_stream_window(pair: Http2Pair) -> None:
-    pair.client.update_settings({4: 10})
-    pair.client.increment_flow_control_window(1 << 20)
-    pair.exchange()
-    pair.acknowledges_data = False
-    long, short = pair.unary(b"x" * 1000), pair.unary(b"y")
-    assert len(long.body) == 10
-    assert short.is_ended
-
-
-def test_waiting_streams_are_served_round_robin(pair: Http2Pair) -> None:
-    pair.service.responds_immediately = False
-    pair.acknowledges_data = False
-    first, second = pair.unary(), pair.unary()
-    for call, _ in pair.service.calls:
-        call.reply(b"z" * 60_000)
-    pair.exchange()
-    assert abs(len(first.body) - len(second.body)) <= 16_384
-
-
-def test_a_window_that_shrank_below_zero_holds_data_back(pair: Http2Pair) -> None:
-    pair.service.responds_immediately = False
-    pair.acknowledges_data = False
-    response = pair.unary()
-    pair.service.calls[0][0].reply(b"z" * 70_000)
-    pair.exchange()
-    pair.client.increment_flow_control_window(1 << 20)
-    pair.client.update_settings({4: 100})
-    pair.client.increment_flow_control_window(65_435, stream_id=1)
-    pair.exchange()
-    assert len(response.body) == 65_535  # 0 left - 65435 + 65435
-    pair.client.increment_flow_control_window(100_000, stream_id=1)
-    pair.exchange()
-    assert response.is_ended
-
-
-def test_large_bodies_are_acknowledged_so_that_they_keep_flowing(pair: Http2Pair) -> None:
-    response = pair.request(http_headers("/up", "POST"), b"b" * 150_000)
-    assert response.body == b"http:" + b"b" * 150_000
-    stream = pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    for _ in range(40):
-        pair.client.send_data(3, message(b"m" * 16_000))
-        pair.exchange()
-    assert len(stream.body) == 40 * 16_005
-
-
-def test_more_than_the_stream_window_unacknowledged_is_a_flow_control_error() -> None:
-    service = EchoService()
-    server = server_connection(service)
-    server.receive(PREFACE + settings_frame({}), 0.0)
-    encoder = Http2Pair().client.encoder
-    server.receive(
-        frame(HEADERS, END_HEADERS, 1, encoder.encode(grpc_headers("/test.Echo/Stream"))), 0.0
-    )
-    stream = server.sender.streams[1]
-    stream.unacknowledged_bytes = STREAM_WINDOW - 10
-    server.receive(frame(DATA, 0, 1, b"\0" * 11), 0.0)
-    assert rst_stream_frame(1, ErrorCode.FLOW_CONTROL_ERROR) in server.sender.take()
-
-
-@pytest.mark.parametrize("stream_id", [0, 1])
-def test_a_window_beyond_its_maximum_is_an_error(pair: Http2Pair, stream_id: int) -> None:
-    pair.service.responds_immediately = False
-    response = pair.unary()
-    pair.send(window_update_frame(stream_id, 2**31 - 1))
-    if stream_id:
-        assert response.reset_code == ErrorCode.FLOW_CONTROL_ERROR
-    else:
-        assert goaway_code(pair) is ErrorCode.FLOW_CONTROL_ERROR
-
-
-def test_a_stream_is_notified_once_when_it_drains() -> None:
-    pair = Http2Pair(limits=Limits(watch_unsent_bytes_max=400_000))
-    pair.acknowledges_data = False
-    pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    stream = pair.service.streams[0]
-    for _ in range(20):
-        stream.call.send(b"e" * 10_000)
-    pair.exchange()
-    assert stream.call.unsent_bytes == 20 * 10_005 - 65_535
-    assert stream.received_events == []
-    for _ in range(8):
-        pair.client.increment_flow_control_window(20_000)
-        pair.client.increment_flow_control_window(20_000, stream_id=1)
-        pair.exchange()
-    assert stream.call.unsent_bytes == 0
-    assert stream.received_events == ["drained"]
 
 
 # --- the order of frames
@@ -498,181 +384,6 @@ def test_with_too_much_unsent_new_streams_are_refused_until_it_is_read() -> None
     assert response.is_ended
     pair.unary()
     assert len(pair.service.calls) == 2
-
-
-# --- abuse and time
-
-
-def test_pings_are_acknowledged_with_their_payload(pair: Http2Pair) -> None:
-    pair.server.receive(ping_frame(b"abcdefgh", is_ack=False), pair.now)
-    assert ping_frame(b"abcdefgh", is_ack=True) in pair.server.sender.take()
-
-
-def test_an_idle_watch_may_ping_every_10_s(pair: Http2Pair) -> None:
-    pair.request(grpc_headers("/test.Echo/Stream"), message(b"a"), is_end=False)
-    for _ in range(100):
-        pair.now += 10.0
-        pair.send(ping_frame(b"12345678", is_ack=False))
-        pair.server.tick(pair.now)
-    assert pair.goaway is None
-
-
-def test_pings_closer_than_the_interval_end_the_connection(pair: Http2Pair) -> None:
-    pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    for _ in range(4):
-        pair.now += 1.0
-        pair.server.receive(ping_frame(b"12345678", is_ack=False), pair.now)
-    pair.exchange()
-    assert goaway_code(pair) is ErrorCode.ENHANCE_YOUR_CALM
-    assert pair.goaway is not None
-    assert pair.goaway.additional_data == b"too_many_pings"
-
-
-def test_pings_between_responses_are_not_strikes(pair: Http2Pair) -> None:
-    for _ in range(20):
-        assert pair.unary().is_ended
-        pair.send(ping_frame(b"12345678", is_ack=False))
-    assert pair.goaway is None
-
-
-def give_up(pair: Http2Pair, count: int) -> None:
-    """Open `count` streams and reset them all in one write."""
-    first = pair.client.get_next_available_stream_id()
-    for _ in range(count):
-        pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    resets = [rst_stream_frame(first + 2 * one, ErrorCode.CANCEL) for one in range(count)]
-    pair.send(b"".join(resets))
-
-
-def test_a_thousand_simultaneous_cancellations_do_not_disturb_a_watch(pair: Http2Pair) -> None:
-    pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    watch = pair.service.streams[0]
-
-    give_up(pair, 1000)
-
-    assert pair.goaway is None
-    assert not pair.throttles
-    assert watch.call.is_open
-    assert [stream.received_events for stream in pair.service.streams[1:]] == [["closed"]] * 1000
-
-
-def test_a_client_that_cancels_too_many_calls_is_throttled() -> None:
-    pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
-    give_up(pair, 10)
-    assert not pair.throttles
-    give_up(pair, 1)
-    assert pair.throttles == 1
-    assert pair.goaway is None
-
-
-def test_cancellations_after_the_response_are_not_counted() -> None:
-    pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
-    for number in range(50):
-        pair.unary()
-        pair.server.receive(rst_stream_frame(2 * number + 1, ErrorCode.CANCEL), pair.now)
-    assert not pair.throttles
-
-
-def test_cancellations_spread_over_time_are_not_throttled() -> None:
-    pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
-    for _ in range(50):
-        pair.now += 0.2
-        give_up(pair, 1)
-    assert not pair.throttles
-
-
-@pytest.mark.parametrize("name", ["settings", "empty data"])
-def test_a_flood_of_cheap_frames_closes_the_connection(pair: Http2Pair, name: str) -> None:
-    pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    flood = settings_frame({}) if name == "settings" else frame(DATA, 0, 1)
-    pair.server.receive(flood * 1100, pair.now)
-    assert pair.server.is_closing
-
-
-def test_an_unfinished_request_is_reset_after_the_timeout(pair: Http2Pair) -> None:
-    pair.unary()
-    response = pair.request(grpc_headers("/test.Echo/Unary"), message(b"abc")[:4], is_end=False)
-    waiting = pair.request(grpc_headers("/test.Echo/Unary"), is_end=False)
-    for now in (100.0, 131.0):
-        pair.server.tick(now)
-    pair.exchange()
-    assert response.reset_code == ErrorCode.INTERNAL_ERROR
-    assert waiting.reset_code == ErrorCode.INTERNAL_ERROR
-
-
-def test_a_watch_waits_for_its_reader_indefinitely(pair: Http2Pair) -> None:
-    pair.acknowledges_data = False
-    response = pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    stream = pair.service.streams[0]
-    stream.call.send(b"x" * 100_000)
-    pair.exchange()
-    for now in range(0, 100_000, 50):
-        pair.server.tick(float(now))
-    pair.exchange()
-    assert response.reset_code is None
-    pair.client.increment_flow_control_window(200_000)
-    pair.client.increment_flow_control_window(200_000, 1)
-    pair.exchange()
-    assert response.body == message(b"x" * 100_000)
-
-
-def test_a_blocked_stream_leaves_the_round_robin(pair: Http2Pair) -> None:
-    pair.acknowledges_data = False
-    pair.client.increment_flow_control_window(2**30)
-    slow, fast = (pair.request(grpc_headers("/test.Echo/Stream"), is_end=False) for _ in "ab")
-    for stream in pair.service.streams:
-        stream.call.send(b"x" * 100_000)
-    pair.exchange()
-    assert len(slow.body) == len(fast.body) == 65_535
-    assert not pair.server.sender.waiting
-
-    pair.client.increment_flow_control_window(100_000, 3)
-    pair.exchange()
-    assert (len(slow.body), len(fast.body)) == (65_535, 100_005)
-    pair.client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 200_000})
-    pair.exchange()
-    assert len(slow.body) == 100_005
-
-
-def test_unread_streams_share_the_connection_buffer_limit() -> None:
-    pair = Http2Pair(limits=Limits(connection_unsent_bytes_max=1_000_000))
-    for _ in range(3):
-        pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    slow, other, fast = (stream.call for stream in pair.service.streams)
-    pair.acknowledges_data = False
-    pair.client.increment_flow_control_window(2**30)
-    pair.client.increment_flow_control_window(2**30, 5)
-    pair.exchange()
-    slow.send(b"x" * 400_000)
-    other.send(b"x" * 100_000)
-    assert (slow.unsent_bytes, other.unsent_bytes) == (400_000, 100_000)
-    other.send(b"x" * 100_000)
-    assert slow.unsent_bytes == other.unsent_bytes == 600_005
-    fast.send(b"x" * 100_000)
-    pair.exchange()
-    assert fast.unsent_bytes == 0, "it continues"
-
-    pair.client.increment_flow_control_window(2**30, 3)
-    pair.exchange()
-    assert pair.service.streams[1].received_events == ["drained"]
-    assert other.unsent_bytes == 0
-    assert slow.unsent_bytes == 400_005 - 65_535
-
-
-def test_an_idle_stream_never_stalls(pair: Http2Pair) -> None:
-    pair.request(grpc_headers("/test.Echo/Stream"), message(b"a"), is_end=False)
-    for now in range(0, 100_000, 50):
-        pair.server.tick(float(now))
-    assert pair.service.streams[0].call.is_open
-
-
-def test_a_silent_client_is_pinged_and_times_out(pair: Http2Pair) -> None:
-    assert pair.server.keep_alive(7000.0, interval_s=7200.0, timeout_s=20.0)
-    assert pair.server.sender.take() == b""
-    assert pair.server.keep_alive(7202.0, interval_s=7200.0, timeout_s=20.0)
-    assert pair.server.sender.take() != b""
-    assert pair.server.keep_alive(7221.0, interval_s=7200.0, timeout_s=20.0)
-    assert not pair.server.keep_alive(7222.0, interval_s=7200.0, timeout_s=20.0)
 
 
 # --- shutdown
