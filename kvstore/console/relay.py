@@ -59,6 +59,12 @@ _UNTIMED = frozenset({"Lock", "Campaign", "Defragment"})
 """The unary methods that may take any time."""
 _PARSED_BYTES_MAX = 256 * KIB
 """A larger transaction is treated as a write, without parsing it."""
+_COMMON_NAME_REJECTED = b"CommonName of client sending a request against gateway"
+_COMMON_NAME_ADVICE = (
+    "with authentication enabled, the cluster's JSON gateway rejects a client certificate that has "
+    "a common name: restart `kvstore ui` with the --cert and --key of one that has none "
+    "(`kvstore tls client ui --no-common-name` creates it)"
+)
 
 
 class Relay:
@@ -97,7 +103,7 @@ class Relay:
     async def _serve(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
         try:
             if request.path == overview.PATH:
-                respond(await self._overview(request))
+                respond(_explained(await self._overview(request)))
             else:
                 await self._forward(request, respond, rotation)
         except h11.LocalProtocolError as problem:
@@ -166,7 +172,7 @@ class Relay:
                 if is_stream:
                     await _copy(connection, browser)
                 else:
-                    respond(await connection.exchange.response())
+                    respond(_explained(await connection.exchange.response()))
         except BROKEN:
             if deadline.expired():
                 text = f"{connection.endpoint.name} took more than {_RESPONSE_TIMEOUT_S:g} s"
@@ -263,6 +269,13 @@ class _Browser:
 def _problem(status: int, code: Code, text: str) -> HttpResponse:
     body = json.dumps({"code": int(code), "message": text}).encode()
     return HttpResponse(status=status, body=body, content_type="application/json")
+
+
+def _explained(response: HttpResponse) -> HttpResponse:
+    """Replace etcd's obscure rejection of this proxy's certificate with what to do about it."""
+    if response.body.startswith(_COMMON_NAME_REJECTED):
+        return _problem(response.status, Code.INVALID_ARGUMENT, _COMMON_NAME_ADVICE)
+    return response
 
 
 def _unreachable(reasons: Sequence[str]) -> HttpResponse:

@@ -10,6 +10,9 @@ import click
 from kvstore.base.atomic_file import write_atomically
 
 CA_NAME = "ca"
+UI_NAME = "ui"
+"""A local cluster's certificate for `kvstore ui`. It has no common name, because the JSON gateway
+rejects one while authentication is enabled."""
 
 
 class Names(NamedTuple):

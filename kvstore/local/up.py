@@ -28,7 +28,7 @@ from kvstore.local.members import (
     write_state,
 )
 from kvstore.local.ports import free_base_port, owner, ports_of, taken_ports
-from kvstore.local.tls_directory import TlsDirectory
+from kvstore.local.tls_directory import CA_NAME, UI_NAME, TlsDirectory
 from kvstore.local.topology import LocalState, MemberPlan, Topology
 from kvstore.local.view import LinesView, MemberStatus, TableView, View, page_line, try_this
 
@@ -147,6 +147,9 @@ def _make_certificates(topology: Topology) -> None:
     if directory.create_ca(now=now, days=_CA_DAYS):
         directory.issue("member", "member", TLS_HOSTS, now=now, days=_CERTIFICATE_DAYS)
         directory.issue("client", "client", [], now=now, days=_CERTIFICATE_DAYS)
+    # A cluster from an older release lacks this one. It must start even if its CA's key is gone.
+    if not directory.pair(UI_NAME)[0].exists() and directory.pair(CA_NAME)[1].exists():
+        directory.issue(UI_NAME, "", [], now=now, days=_CERTIFICATE_DAYS)
 
 
 def _place(cluster: LocalCluster) -> companion.Place:

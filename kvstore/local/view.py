@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 from kvstore.base.client_flags import PROFILE_VARIABLE
 from kvstore.ctl.output.terminal import format_table
 from kvstore.local.supervision import ProcessInfo
+from kvstore.local.tls_directory import UI_NAME, TlsDirectory
 from kvstore.local.topology import MemberPlan
 
 _COLORS = {"healthy": "green", "starting": "yellow", "not answering": "yellow"}
@@ -65,10 +66,12 @@ class TableView:
 
 
 def page_line(member: MemberPlan, profile: Path) -> str:
-    """Return the line that tells how to open the web UI."""
+    """Return the line that says how to open the web UI."""
     if member.tls_directory is None:
         return f"page: {member.client_url}/ui/"
-    command = f"{PROFILE_VARIABLE}={shlex.quote(str(profile))} {_command('kvstore')} ui"
+    certificate, key = TlsDirectory(member.tls_directory).pair(UI_NAME)
+    flags = shlex.join(["--cert", str(certificate), "--key", str(key)])
+    command = f"{PROFILE_VARIABLE}={shlex.quote(str(profile))} {_command('kvstore')} ui {flags}"
     return f"page: browsers have no client certificate, so run: {command}"
 
 

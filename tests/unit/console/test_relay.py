@@ -10,6 +10,7 @@ import pytest
 
 from kvstore.client.endpoints import Endpoint
 from kvstore.console.relay import Relay
+from kvstore.rpc.gateway.handler import _NAMED_CLIENT
 from kvstore.wire.http import BodyEvents, HttpRequest, HttpResponse
 
 EVENT = b'{"result":{"created":true}}\n'
@@ -21,6 +22,7 @@ class Cluster:
     def __init__(self) -> None:
         self.requests: list[bytes] = []
         self.expects_requests = True
+        self.rejection = b"{}"
         self.has_lost_a_client = asyncio.Event()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -30,7 +32,8 @@ class Cluster:
             writer.write(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")
             writer.write(b"%x\r\n%s\r\n" % (len(EVENT), EVENT))
         elif head:
-            writer.write(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\n\r\n{}")
+            writer.write(b"HTTP/1.1 400 Bad Request\r\n")
+            writer.write(b"content-length: %d\r\n\r\n%s" % (len(self.rejection), self.rejection))
         with suppress(ConnectionResetError):
             while await reader.read(1000):
                 pass
@@ -149,6 +152,16 @@ async def test_a_write_that_gets_no_response_is_reported_as_unknown() -> None:
     assert browser.status == 503
     assert "may have been applied" in json.loads(browser.body)["message"]
     assert received.count(b"/v3/kv/put") == 1
+
+
+@pytest.mark.parametrize("path", ["/v3/kv/range", "/cluster/overview"])
+async def test_a_certificate_that_is_rejected_for_its_common_name_is_explained(path: str) -> None:
+    async with relayed() as (cluster, relay):
+        cluster.rejection = _NAMED_CLIENT.body
+        browser = send(relay, path)
+        await browser.responded.wait()
+    assert browser.status == 400
+    assert "--no-common-name" in json.loads(browser.body)["message"]
 
 
 async def test_only_api_requests_are_forwarded() -> None:

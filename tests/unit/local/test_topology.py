@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from kvstore.local.tls_directory import Names, TlsDirectory
 from kvstore.local.topology import LocalState, Topology, UnknownState
+from kvstore.local.up import _make_certificates
 from kvstore.local.view import page_line
 from kvstore.server.config.settings import load
 
@@ -47,7 +49,17 @@ def test_with_tls_the_page_is_reached_through_kvstore_ui() -> None:
     member = replace(TOPOLOGY, is_tls=True).members[0]
     line = page_line(member, Path("/my dir/profile.json"))
     assert "KVSTORECTL_PROFILE='/my dir/profile.json' " in line
-    assert line.endswith("kvstore ui")
+    assert line.endswith("kvstore ui --cert /d/tls/ui.pem --key /d/tls/ui-key.pem")
+
+
+def test_the_certificate_for_kvstore_ui_has_no_common_name(tmp_path: Path) -> None:
+    """The JSON gateway would reject it once authentication is enabled."""
+    topology = replace(TOPOLOGY, directory=tmp_path, is_tls=True)
+    directory = TlsDirectory(topology.tls_directory)
+    for _ in ("a new cluster", "one of an older release"):
+        _make_certificates(topology)
+        assert directory.names("ui") == Names("", [])
+        directory.pair("ui")[0].unlink()
 
 
 def test_the_state_is_read_back_as_it_was_written() -> None:
