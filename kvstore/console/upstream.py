@@ -26,8 +26,7 @@ class Connection(NamedTuple):
 
     def send(self, method: str, path: str, headers: Mapping[str, str], body: bytes = b"") -> None:
         """Send the request; see `Exchange.request`."""
-        target = self.endpoint.target
-        host = "localhost" if target.startswith("unix:") else target
+        host = self.endpoint.target if self.endpoint.path is None else self.endpoint.host
         self.writer.write(self.exchange.request(method, path, {**headers, "host": host}, body))
 
 
@@ -57,19 +56,16 @@ class Upstream:
         """
         tls = self._tls if endpoint.is_tls else None
         async with asyncio.timeout(overview.TIMEOUT_S):
-            if endpoint.target.startswith("unix:"):
+            if endpoint.path is not None:
                 reader, writer = await asyncio.open_unix_connection(
-                    endpoint.target.removeprefix("unix:"),
-                    ssl=tls,
-                    server_hostname="localhost" if tls else None,
+                    endpoint.path, ssl=tls, server_hostname=endpoint.host if tls else None
                 )
             else:
-                host, _, port = endpoint.target.rpartition(":")
                 try:
                     reader, writer = await asyncio.open_connection(
-                        host.strip("[]"), int(port), ssl=tls
+                        endpoint.host, endpoint.port, ssl=tls
                     )
-                except (ValueError, OverflowError) as problem:
+                except ValueError as problem:  # such as a name that IDNA cannot encode
                     raise OSError(f"not a valid HOST:PORT: {problem}") from problem
         try:
             yield Connection(endpoint, Exchange(reader), writer)
