@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 PROFILE_DEFAULT = ".kvstore/local/profile.json"
 """Where `kvstore local up` writes its profile, relative to the working directory."""
-_ADDRESSES = ("endpoints", "discovery-srv")
+ADDRESSES = ("endpoints", "discovery-srv")
 """The settings that choose the cluster."""
 _KEEPALIVE_TIME_S_MIN = 10.0
 """The minimum that grpc-go enforces for etcdctl."""
@@ -289,8 +289,8 @@ class Sources:
 
 
 def _over(upper: dict[str, Found], lower: dict[str, Found]) -> dict[str, Found]:
-    if any(name in upper and upper[name].text for name in _ADDRESSES):
-        lower = {name: found for name, found in lower.items() if name not in _ADDRESSES}
+    if any(name in upper and upper[name].text for name in ADDRESSES):
+        lower = {name: found for name, found in lower.items() if name not in ADDRESSES}
     return lower | upper
 
 

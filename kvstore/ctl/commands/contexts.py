@@ -8,7 +8,7 @@ import click
 from kvstore.base.client_flags import BOOLEANS, STRINGS
 from kvstore.client.contexts import Contexts
 from kvstore.client.profiles import InvalidSettings
-from kvstore.client.settings import Sources
+from kvstore.client.settings import ADDRESSES, Sources
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, GoGroup
 from kvstore.ctl.output.terminal import print_status, show_table
@@ -39,6 +39,8 @@ def add(call: click.Context, name: str) -> None:
     with aborting_on_invalid_settings():
         if "context" in flags:
             saved = contexts.read(str(flags.pop("context")))
+            if any(flags.get(flag) for flag in ADDRESSES):  # or a saved domain would still win
+                saved = {flag: text for flag, text in saved.items() if flag not in ADDRESSES}
             flags = {
                 flag: text == "true" if flag in BOOLEANS else text for flag, text in saved.items()
             } | flags

@@ -223,6 +223,12 @@ def test_a_context_keeps_every_flag() -> None:
         assert (found.user, found.password) == ("ann", "secret")
 
 
+def test_new_endpoints_replace_the_discovery_domain_of_a_copied_context(contexts: Contexts) -> None:
+    contexts.add("prod", {"discovery-srv": "prod.example", "user": "ann"})
+    assert run(["context", "add", "test", "--context", "prod", "--endpoints", "test:1"]) == 0
+    assert contexts.read("test") == {"endpoints": "test:1", "user": "ann"}
+
+
 @pytest.mark.parametrize(
     "line", ["--endpoints db:1 --dial-timeout soon", "--endpoints ftp://db", "--user ann"]
 )
