@@ -346,6 +346,9 @@ class Keyspace:
     ) -> values.TxnResult:
         """Run a transaction atomically. All of its writes get the same revision.
 
+        As in etcd, one that has only comparisons is a serializable read, so it may be stale. A
+        `Get` in either branch makes it linearizable.
+
         Args:
             compare: conditions such as `Version("k") == 0` or `Value("k") != "v"`.
             success: the `Put`, `Get`, `Delete` and `Txn` operations to run if all conditions hold.
