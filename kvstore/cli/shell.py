@@ -58,7 +58,7 @@ class Shell:
             client: the client for the built-in commands.
             flags: passed to every kvstorectl command.
             user: the user that `client` authenticates as, if known.
-            is_script: whether nobody is there to correct an ambiguous command.
+            is_script: whether the input is a script, which cannot correct an ambiguous command.
         """
         self._user = user
         self._is_script = is_script

@@ -185,7 +185,7 @@ def top(interval_s: float, **flags: str | None) -> None:
 
 
 def _monitor(cluster: _Cluster, first: Sequence[Sample], interval_s: float) -> None:
-    """Draw until the user quits. Sampling runs in the background, so keys act at once."""
+    """Draw until the user quits. Sampling runs in the background, so keys act immediately."""
 
     def next_samples() -> list[Sample]:
         threading.Event().wait(interval_s)

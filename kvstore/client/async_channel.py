@@ -40,7 +40,7 @@ class AsyncChannel:
         fields = request_fields(path, self._endpoint, timeout_s, metadata)
         return AsyncStream(connection, fields)
 
-    def stream_at_once(self, path: str, metadata: Metadata) -> "AsyncStream | None":
+    def stream_nowait(self, path: str, metadata: Metadata) -> "AsyncStream | None":
         """Start a call without a timeout, unless that would have to wait for a connection."""
         connection = self._usable()
         if connection is None:

@@ -123,7 +123,7 @@ class AsyncHome:
         self._loop = asyncio.get_running_loop()
 
     def call(self, function: Callable[[], None]) -> None:
-        """Call `function` in the home loop: at once, if that is the caller's."""
+        """Call `function` in the home loop: immediately, if that is the caller's."""
         try:
             running = asyncio.get_running_loop()
         except RuntimeError:

@@ -196,7 +196,7 @@ class AsyncWatch:
         # In a forked child, the parent's opener neither runs nor finishes.
         if opener is None or not (opener.is_running or self._has_opened.is_set()):
             self._has_opened = AsyncSignal()
-            opener = self._opener = AsyncBackground(self._open_and_tell, name="kvstore-watch")
+            opener = self._opener = AsyncBackground(self._open_and_notify, name="kvstore-watch")
             opener.start()
         if self._is_closed or not await self._has_opened.wait(_until(deadline)):
             return False
@@ -205,7 +205,7 @@ class AsyncWatch:
             await opener.stop()
         return True
 
-    async def _open_and_tell(self) -> None:
+    async def _open_and_notify(self) -> None:
         try:
             await self._open(None)
         finally:

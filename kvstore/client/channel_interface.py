@@ -30,7 +30,7 @@ class Stream(ABC):
         """Cancel the call if it is still in progress, and wake its reader."""
 
     @abstractmethod
-    def _make_room(self) -> None:
+    def _request_more(self) -> None:
         """Let more messages arrive, now that one has been read."""
 
     def read(self) -> bytes:
@@ -44,7 +44,7 @@ class Stream(ABC):
             assert self.call.end is not None, "waited for a message or the end"
             raise AttemptFailed(*self.call.end)
         message = self.call.messages.popleft()
-        self._make_room()
+        self._request_more()
         return message
 
     def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
@@ -79,7 +79,7 @@ class Channel(ABC):
         """
 
     @abstractmethod
-    def stream_at_once(self, path: str, metadata: Metadata) -> Stream | None:
+    def stream_nowait(self, path: str, metadata: Metadata) -> Stream | None:
         """Prepare a call without a timeout, unless that would have to wait for a connection."""
 
     @abstractmethod

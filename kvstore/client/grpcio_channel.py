@@ -60,7 +60,7 @@ class GrpcioChannel(Channel):
         )
         return overflow.stream(path, timeout_s=timeout_s, metadata=metadata)
 
-    def stream_at_once(self, path: str, metadata: Metadata) -> Stream:
+    def stream_nowait(self, path: str, metadata: Metadata) -> Stream:
         """See `Channel`. grpcio connects in the background."""
         return _Stream(self._channel, self._streams, path, None, metadata)
 
@@ -114,7 +114,8 @@ class _Stream(Stream):
         self._deadline = None if timeout_s is None else monotonic() + timeout_s
         self._metadata = metadata
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        self._room: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._reads: queue.SimpleQueue[None] = queue.SimpleQueue()
+        """Wakes the worker, which pauses while too many messages are unread."""
         self._is_started = False
         self._rpc: grpc.RpcContext | None = None
 
@@ -149,8 +150,8 @@ class _Stream(Stream):
         """End the call in a forked child, without touching grpcio."""
         self.call.end = Status(Code.UNAVAILABLE, FORKED)
 
-    def _make_room(self) -> None:
-        notify(self._room)
+    def _request_more(self) -> None:
+        notify(self._reads)
 
     def _start(self, wait_s: float | None) -> None:
         self._is_started = True
@@ -186,7 +187,7 @@ class _Stream(Stream):
                 while len(call.messages) >= _UNREAD_MESSAGES_MAX and not call.is_in_parts:
                     if call.end is not None:
                         return
-                    self._room.get()
+                    self._reads.get()
         except grpc.RpcError as failure:
             self._end(_status_of(failure))
         except ValueError as failure:  # the channel is closed, or the metadata is invalid
@@ -198,7 +199,7 @@ class _Stream(Stream):
         self.call.end = self.call.end or status
         self._in_progress.discard(self)
         self._requests.put(None)  # stops grpcio's request-consuming thread
-        notify(self._room)
+        notify(self._reads)
         notify(self._changes)
 
 

@@ -1,6 +1,6 @@
 """Decides when a member that has not responded should be left. No I/O.
 
-A slow response alone proves nothing, since a large read may take long. So the client asks:
+A slow response alone proves nothing, since a large read may take long. So the client checks:
 
 - A call that is overdue sends a probe, a cheap request that requires a leader. That finds a frozen
   or partitioned member within `Timing.connect_timeout_s`.
@@ -20,7 +20,7 @@ PROBE_METHOD = "/etcdserverpb.Cluster/MemberList"
 class Health(Enum):
     """What a probe has shown so far."""
 
-    PRESUMED_WELL = 1
+    PRESUMED_HEALTHY = 1
     LEADERLESS = 2
     SILENT = 3
 
@@ -33,9 +33,9 @@ def probe_after_s(timing: Timing) -> float:
 def health_of(end: Status | None, *, age_s: float, silent_s: float, timing: Timing) -> Health:
     """Assess a probe by its status, its age, and the time since the member last sent anything."""
     if end is not None:
-        return Health.LEADERLESS if has_no_leader(end.text) else Health.PRESUMED_WELL
+        return Health.LEADERLESS if has_no_leader(end.text) else Health.PRESUMED_HEALTHY
     is_silent = min(age_s, silent_s) >= timing.connect_timeout_s / 2
-    return Health.SILENT if is_silent else Health.PRESUMED_WELL
+    return Health.SILENT if is_silent else Health.PRESUMED_HEALTHY
 
 
 class Keepalive:

@@ -124,7 +124,7 @@ class Settings:
 
 
 class Profile(NamedTuple):
-    """The profile that applies. Its `origin` tells a user which one it is, and why it applies."""
+    """The profile that applies. Its `origin` says which one it is, and why it applies."""
 
     origin: str
     values: Mapping[str, str]

@@ -52,7 +52,7 @@ class SocketChannel(Channel):
         connection = self._usable() or self._ensure_connected(timeout_s)
         return _Stream(connection, request_fields(path, self._endpoint, timeout_s, metadata))
 
-    def stream_at_once(self, path: str, metadata: Metadata) -> Stream | None:
+    def stream_nowait(self, path: str, metadata: Metadata) -> Stream | None:
         """See `Channel`."""
         connection = self._usable()
         if connection is None:
@@ -120,7 +120,7 @@ class _Stream(Stream):
             self._connection.calls.start(self._call)
         self._call.send(message, is_last=is_last)
 
-    def _make_room(self) -> None:
+    def _request_more(self) -> None:
         if self._call.is_credit_due:
             self._connection.submit(partial(self._connection.calls.give_credit, self._call))
 
@@ -291,7 +291,7 @@ class _Connection:
 
     def _receive(self, opened: socket.socket) -> bytes:
         try:
-            with self._lock:  # a TLS socket cannot send and receive at once
+            with self._lock:  # a TLS socket cannot send and receive concurrently
                 data = opened.recv(_CHUNK_BYTES)
         except self._dialer.would_block:
             return b""

@@ -24,7 +24,7 @@ from kvstore.wire.pb import rpc_pb2
 
 SNAPSHOT_METHOD = "/etcdserverpb.Maintenance/Snapshot"
 CHECK_INTERVAL_S = 0.1
-"""How often an overdue call looks at its member's health, and at its other copies."""
+"""How often an overdue call checks its member's health, and its other copies."""
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 
@@ -144,7 +144,7 @@ class Connection(BaseConnection):
             return False
         health = self._health(endpoint)
         if health is None:
-            stream = self.channel(endpoint).stream_at_once(PROBE_METHOD, (REQUIRE_LEADER,))
+            stream = self.channel(endpoint).stream_nowait(PROBE_METHOD, (REQUIRE_LEADER,))
             if stream is not None:
                 stream.send(b"", is_last=True)
                 self._probes[endpoint] = _Probe(stream, monotonic())

@@ -112,7 +112,7 @@ class Keyspace:
             return
         deadline = self.clock.monotonic() + self._connection.timing.connect_timeout_s
         try:
-            # Newest first, so that no waiter's turn comes because an older one has left.
+            # Newest first, so that no waiter is admitted because an older one has left.
             for cleanup in reversed(list(self._before_close)):
                 if (left_s := deadline - self.clock.monotonic()) > 0:
                     cleanup(left_s)

@@ -190,7 +190,7 @@ class Watch:
         # In a forked child, the parent's opener neither runs nor finishes.
         if opener is None or not (opener.is_running or self._has_opened.is_set()):
             self._has_opened = Signal()
-            opener = self._opener = Background(self._open_and_tell, name="kvstore-watch")
+            opener = self._opener = Background(self._open_and_notify, name="kvstore-watch")
             opener.start()
         if self._is_closed or not self._has_opened.wait(_until(deadline)):
             return False
@@ -199,7 +199,7 @@ class Watch:
             opener.stop()
         return True
 
-    def _open_and_tell(self) -> None:
+    def _open_and_notify(self) -> None:
         try:
             self._open(None)
         finally:

@@ -122,7 +122,7 @@ def put_all(client: "Client", settings: Batch, is_interrupted: Callable[[], bool
         KeyRefused: nothing was written.
         Stop: the message says which keys were written, which were not, and which may have been.
     """
-    if not settings or _put_at_once(client, settings):
+    if not settings or _put_atomically(client, settings):
         return
     try:
         _check_quota(client, settings)
@@ -141,7 +141,7 @@ def put_all(client: "Client", settings: Batch, is_interrupted: Callable[[], bool
         written += len(batch)
 
 
-def _put_at_once(client: "Client", settings: Batch) -> bool:
+def _put_atomically(client: "Client", settings: Batch) -> bool:
     """Try to write all keys in one transaction. Return False if nothing was written."""
     if sum(map(_size, settings)) > _ATOMIC_BYTES_MAX:
         return False

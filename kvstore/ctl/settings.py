@@ -26,12 +26,12 @@ def settings_from(
     with aborting_on_invalid_settings():
         sources = Sources(flags, environment)
         if sys.stderr.isatty() and (conflict := sources.conflict()):
-            _note(conflict)
+            _warn_of(conflict)
         return sources.settings()
 
 
 @functools.cache  # once, although `kvstore shell` runs many commands
-def _note(conflict: str) -> None:
+def _warn_of(conflict: str) -> None:
     sys.stderr.write(f"Note: {conflict}; --context chooses explicitly\n")
 
 

@@ -205,7 +205,7 @@ class Job:
         values = []
         for key, found in zip(keys, self._read(keys), strict=True):
             if (written := found or self._wait(key, deadline)) is None:
-                raise KeyMissing(f"nobody wrote {key!r} within {timeout_s:g} s")
+                raise KeyMissing(f"no node wrote {key!r} within {timeout_s:g} s")
             values.append(written.value)
         return values
 

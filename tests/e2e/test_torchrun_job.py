@@ -91,7 +91,7 @@ def test_a_job_sees_only_its_own_keys(join: Join) -> None:
 def test_a_get_waits_for_keys_that_are_written_later(join: Join) -> None:
     reader, writer = join(), join()
     writer.set([("a", "1")])
-    with pytest.raises(KeyMissing, match=r"nobody wrote 'b' within 0\.05 s"):
+    with pytest.raises(KeyMissing, match=r"no node wrote 'b' within 0\.05 s"):
         reader.get(["a", "b"], 0.05)
     with ThreadPoolExecutor() as pool:
         values = pool.submit(reader.get, ["a", "b", "c"], 60)

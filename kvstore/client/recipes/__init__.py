@@ -2,7 +2,7 @@
 
 Each recipe is written once, as `async_<name>`, against `AsyncKeyspace` and the primitives of
 `async_runtime`. tools/generate_sync_client.py derives the blocking `sync_<name>` from it. Logic
-without I/O is in the plain modules, which both variants share.
+without I/O is in the other modules, which both variants share.
 
 Locks, semaphores, elections, gates and barriers share one wait queue: `queueing` has its rules, and
 `async_wait_queue` one participant's I/O. `async_lock`, `async_election` and `async_barrier` are the

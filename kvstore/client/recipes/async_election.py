@@ -85,7 +85,7 @@ class AsyncElection(AsyncHolder):
 async def leaders(
     client: AsyncKeyspace, name: bytes
 ) -> AsyncGenerator[tuple[Header, KeyValue], None]:
-    """Yield what `observe` yields, with the header of the response that told it."""
+    """Yield what `observe` yields, with the header of the response that reported it."""
     role = Candidate(name)
     seen = Leaders(role)
     while True:

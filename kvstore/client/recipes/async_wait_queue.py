@@ -273,7 +273,7 @@ class AsyncQueueEntry:
             self.lose(f"its key can no longer be watched: {error}")
 
     async def _verify(self) -> int | None:
-        """Return a revision at which the entry exists; None if it is lost or nobody responds."""
+        """Return a revision at which the entry exists; None if it is lost or no member responds."""
         try:
             result = await self._within_lease().range(self.own.key)
         except TRANSIENT:
@@ -331,7 +331,7 @@ class AsyncQueueEntry:
             raise WaitCanceled(f"the wait for {self.role} was canceled")
 
     async def release(self) -> None:
-        """Leave as a holder. Afterwards, `is_lost` tells whether the entry was gone before."""
+        """Leave as a holder. Afterwards, `is_lost` says whether the entry was gone before."""
         try:
             if self.lease.is_lost:
                 self.lose(_LEASE_ENDED)

@@ -241,7 +241,7 @@ class AsyncWorkQueue:
         return found
 
     async def _claim(self, lease: AsyncLease, turn: int | None) -> tuple[Claim | None, Front]:
-        """Compete for items until one is claimed or none is left. Also return the last look."""
+        """Compete for items until one is claimed or none is left. Also return the last `Front`."""
         races = AsyncRetries(self._client.clock, None)
         while (front := await self._look()).unclaimed:
             is_alone = len(front.items) == len(front.unclaimed) and not races.failures

@@ -1,4 +1,4 @@
-"""Marker keys, which tell whether a commit was applied after its response was lost. No I/O.
+"""Marker keys, which record whether a commit was applied after its response was lost. No I/O.
 
 A commit compares the revision of a marker, and writes a stamp of its own to it. So of all requests
 that compare the same revision, at most one is ever applied, however late it arrives. To learn the

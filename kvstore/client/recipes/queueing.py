@@ -4,7 +4,7 @@ As in etcd's `concurrency` package, each participant writes one *entry*, the key
 hex>`, attached to a lease of its own. Entries are ordered by create revision, so the set of entries
 ahead of a participant only shrinks: once its turn has come, it lasts until its own entry is gone.
 
-An entry's value is a *mark* that tells its role, and whether it waits or holds. The mark of an
+An entry's value is a *mark* that states its role, and whether it waits or holds. The mark of an
 exclusive holder proves that no entry is ahead of it. Its successor sees that mark in the deletion
 event, and needs no query, which would make the server scan the whole queue. An entry with an
 unknown value, such as the empty one of etcdctl, is exclusive and proves nothing.

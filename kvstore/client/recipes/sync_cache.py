@@ -64,7 +64,7 @@ class Cache(Mirror):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Call `close`. Raise `CacheFailed` if the cache has failed and no reader was told."""
+        """Call `close`. Raise `CacheFailed` if the cache has failed and no reader saw that."""
         self.close()
         if kind is None and self._failure is not None and not self._is_failure_reported:
             self._check()

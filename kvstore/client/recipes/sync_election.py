@@ -84,7 +84,7 @@ class Election(Holder):
 
 
 def leaders(client: Keyspace, name: bytes) -> Generator[tuple[Header, KeyValue], None]:
-    """Yield what `observe` yields, with the header of the response that told it."""
+    """Yield what `observe` yields, with the header of the response that reported it."""
     role = Candidate(name)
     seen = Leaders(role)
     while True:

@@ -274,7 +274,7 @@ class QueueEntry:
             self.lose(f"its key can no longer be watched: {error}")
 
     def _verify(self) -> int | None:
-        """Return a revision at which the entry exists; None if it is lost or nobody responds."""
+        """Return a revision at which the entry exists; None if it is lost or no member responds."""
         try:
             result = self._within_lease().range(self.own.key)
         except TRANSIENT:
@@ -332,7 +332,7 @@ class QueueEntry:
             raise WaitCanceled(f"the wait for {self.role} was canceled")
 
     def release(self) -> None:
-        """Leave as a holder. Afterwards, `is_lost` tells whether the entry was gone before."""
+        """Leave as a holder. Afterwards, `is_lost` says whether the entry was gone before."""
         try:
             if self.lease.is_lost:
                 self.lose(_LEASE_ENDED)

@@ -238,7 +238,7 @@ class WorkQueue:
         return found
 
     def _claim(self, lease: Lease, turn: int | None) -> tuple[Claim | None, Front]:
-        """Compete for items until one is claimed or none is left. Also return the last look."""
+        """Compete for items until one is claimed or none is left. Also return the last `Front`."""
         races = Retries(self._client.clock, None)
         while (front := self._look()).unclaimed:
             is_alone = len(front.items) == len(front.unclaimed) and not races.failures

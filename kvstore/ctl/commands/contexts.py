@@ -46,7 +46,7 @@ def add(call: click.Context, name: str) -> None:
             } | flags
         if "endpoints" not in flags and not flags.get("discovery-srv"):
             raise Stop(Exit.BAD_ARGS, "--endpoints HOST:PORT[,HOST:PORT...] is required")
-        # Check the values now, without DNS, which may answer only where the context is used.
+        # Check the values now, without DNS, which may resolve only where the context is used.
         unresolved = {"endpoints": STRINGS["endpoints"][0], **flags, "discovery-srv": ""}
         checked(Sources(unresolved, {}).settings().endpoints)
     for flag in flags.keys() & _FILES:

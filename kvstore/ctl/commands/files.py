@@ -218,7 +218,7 @@ def _warn(warnings: Sequence[str], where: str = "") -> None:
 
 @contextlib.contextmanager
 def _deferred_interrupts() -> Iterator[Callable[[], bool]]:
-    """Yield a function that tells whether SIGINT or SIGTERM has arrived in the meantime."""
+    """Yield a function that returns whether SIGINT or SIGTERM has arrived in the meantime."""
     received: list[int] = []
     before = {
         number: signal.signal(number, lambda number, _: received.append(number))

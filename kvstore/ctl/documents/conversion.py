@@ -129,7 +129,7 @@ def _bytes(field: Field, line: int, *, decodes: bool) -> bytes:
 def _has_old_binary_data(
     entries: Sequence[Entry], text: str, format_: str, warnings: list[str]
 ) -> bool:
-    """Decide whether to decode `base64:`, and warn if either answer could be wrong."""
+    """Decide whether to decode `base64:`, and warn if either choice could be wrong."""
     doubtful = next(
         (
             entry

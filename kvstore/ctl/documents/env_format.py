@@ -166,7 +166,7 @@ def old_export(text: str) -> list[Entry] | None:
 
 
 def _dotenv_entries(text: str, options: Options, warnings: list[str]) -> Iterator[Entry]:
-    # dotenv_values() would only log a line that it cannot parse, and go on without it.
+    # dotenv_values() would only log a line that it cannot parse, and continue without it.
     from dotenv.parser import parse_stream
 
     may_warn = not options.interpolates
