@@ -166,8 +166,11 @@ async def _commit(
 async def _hold(
     committer: AsyncCommitter, compare: Sequence[Comparison], retries: AsyncRetries
 ) -> bool:
+    # Comparisons alone are a serializable read, which may be stale. Any nested transaction makes
+    # them linearizable, and unlike a `Get` it needs no key that the user may read.
+    check = Txn(compare, [Txn()])
     while True:
         try:
-            return (await committer.send(Txn(compare))).succeeded
+            return (await committer.send(check)).succeeded
         except TRANSIENT as error:
             await retries.pause_after(error)

@@ -161,8 +161,11 @@ def _commit(
 
 
 def _hold(committer: Committer, compare: Sequence[Comparison], retries: Retries) -> bool:
+    # Comparisons alone are a serializable read, which may be stale. Any nested transaction makes
+    # them linearizable, and unlike a `Get` it needs no key that the user may read.
+    check = Txn(compare, [Txn()])
     while True:
         try:
-            return (committer.send(Txn(compare))).succeeded
+            return (committer.send(check)).succeeded
         except TRANSIENT as error:
             retries.pause_after(error)

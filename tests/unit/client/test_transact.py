@@ -5,6 +5,7 @@ import contextlib
 
 import pytest
 
+from kvstore import simulation
 from kvstore.client import (
     EVERYTHING,
     AsyncTransaction,
@@ -17,6 +18,7 @@ from kvstore.client import (
     WaitTimeout,
     prefix,
 )
+from kvstore.simulation import Fault, World
 from kvstore.wire.pb import rpc_pb2
 from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import (
@@ -255,3 +257,20 @@ def test_errors_name_their_cause_and_write_nothing() -> None:
             await client.transact(increment, timeout=1)
 
     simulate(scenario)
+
+
+def test_conditions_are_not_evaluated_on_the_stale_state_of_a_partitioned_member() -> None:
+    async def scenario(world: World) -> None:
+        stale, others = world.client(endpoints=world.endpoints[:1]), world.endpoints[1:]
+        await stale.put("owner", "me")
+        world.inject(Fault.PARTITION, member=1, duration=60)
+        await asyncio.sleep(5)
+        await world.client(endpoints=others).put("owner", "you")
+
+        async def nothing(tx: AsyncTransaction) -> None:
+            pass
+
+        with pytest.raises(Unavailable):
+            await stale.transact(nothing, conditions=[Value("owner") == "me"], timeout=10)
+
+    assert simulation.simulate(scenario, members=3).error is None
