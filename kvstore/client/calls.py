@@ -3,17 +3,15 @@
 Both clients send these, so neither builds requests or decodes responses itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
-from kvstore.client import decoding
+from kvstore.client import decoding, values
 from kvstore.client.keys import Keys, Text
 from kvstore.client.namespacing import add_prefix
 from kvstore.client.operations import (
@@ -33,9 +31,6 @@ from kvstore.client.operations import (
     txn_request,
 )
 from kvstore.wire.pb import rpc_pb2
-
-if TYPE_CHECKING:
-    from kvstore.client import values
 
 Reply = TypeVar("Reply", bound=Message)
 Result_co = TypeVar("Result_co", covariant=True)

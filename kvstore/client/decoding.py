@@ -1,30 +1,20 @@
-"""Converts protobuf responses to the dataclasses in `values`.
-
-They are reached through the package, which loads them on first use: defining them takes about
-10 ms, and kvstorectl prints most responses without decoding them.
-"""
-
-from __future__ import annotations
+"""Converts protobuf responses to the dataclasses in `values`."""
 
 from collections.abc import Iterable
 from itertools import chain, repeat
-from typing import TYPE_CHECKING
 
-from kvstore import client
+from kvstore.client import values
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-
-if TYPE_CHECKING:
-    from kvstore.client.values import OperationResult
 
 _UNKNOWN_OPERATION = rpc_pb2.RequestOp()
 
 
-def header(message: rpc_pb2.ResponseHeader) -> client.Header:
-    return client.Header(message.cluster_id, message.member_id, message.revision, message.raft_term)
+def header(message: rpc_pb2.ResponseHeader) -> values.Header:
+    return values.Header(message.cluster_id, message.member_id, message.revision, message.raft_term)
 
 
-def key_value(message: kv_pb2.KeyValue) -> client.KeyValue:
-    return client.KeyValue(
+def key_value(message: kv_pb2.KeyValue) -> values.KeyValue:
+    return values.KeyValue(
         message.key,
         message.value,
         message.create_revision,
@@ -34,8 +24,8 @@ def key_value(message: kv_pb2.KeyValue) -> client.KeyValue:
     )
 
 
-def event(message: kv_pb2.Event) -> client.Event:
-    return client.Event(
+def event(message: kv_pb2.Event) -> values.Event:
+    return values.Event(
         message.type == kv_pb2.Event.DELETE,
         key_value(message.kv),
         key_value(message.prev_kv) if message.HasField("prev_kv") else None,
@@ -44,8 +34,8 @@ def event(message: kv_pb2.Event) -> client.Event:
 
 def range_result(
     message: rpc_pb2.RangeResponse, *, is_count_only: bool = False
-) -> client.RangeResult:
-    return client.RangeResult(
+) -> values.RangeResult:
+    return values.RangeResult(
         header(message.header),
         tuple(map(key_value, message.kvs)),
         message.more,
@@ -54,33 +44,35 @@ def range_result(
     )
 
 
-def first(message: rpc_pb2.RangeResponse) -> client.KeyValue | None:
+def first(message: rpc_pb2.RangeResponse) -> values.KeyValue | None:
     return key_value(message.kvs[0]) if message.kvs else None
 
 
-def put_result(message: rpc_pb2.PutResponse) -> client.PutResult:
-    return client.PutResult(
+def put_result(message: rpc_pb2.PutResponse) -> values.PutResult:
+    return values.PutResult(
         header(message.header),
         key_value(message.prev_kv) if message.HasField("prev_kv") else None,
     )
 
 
-def delete_result(message: rpc_pb2.DeleteRangeResponse) -> client.DeleteResult:
-    return client.DeleteResult(
+def delete_result(message: rpc_pb2.DeleteRangeResponse) -> values.DeleteResult:
+    return values.DeleteResult(
         header(message.header), message.deleted, tuple(map(key_value, message.prev_kvs))
     )
 
 
 def txn_result(
     message: rpc_pb2.TxnResponse, request: rpc_pb2.TxnRequest | None = None
-) -> client.TxnResult:
+) -> values.TxnResult:
     request = request or rpc_pb2.TxnRequest()
     branch = request.success if message.succeeded else request.failure
     results = map(_operation_result, message.responses, chain(branch, repeat(_UNKNOWN_OPERATION)))
-    return client.TxnResult(header(message.header), message.succeeded, tuple(results))
+    return values.TxnResult(header(message.header), message.succeeded, tuple(results))
 
 
-def _operation_result(message: rpc_pb2.ResponseOp, request: rpc_pb2.RequestOp) -> OperationResult:
+def _operation_result(
+    message: rpc_pb2.ResponseOp, request: rpc_pb2.RequestOp
+) -> values.OperationResult:
     match message.WhichOneof("response"):
         case "response_range":
             return range_result(
@@ -94,20 +86,20 @@ def _operation_result(message: rpc_pb2.ResponseOp, request: rpc_pb2.RequestOp) -
             return txn_result(message.response_txn, request.request_txn)
 
 
-def compaction(message: rpc_pb2.CompactionResponse) -> client.Header:
+def compaction(message: rpc_pb2.CompactionResponse) -> values.Header:
     return header(message.header)
 
 
-def granted_lease(message: rpc_pb2.LeaseGrantResponse) -> client.GrantedLease:
-    return client.GrantedLease(message.ID, message.TTL)
+def granted_lease(message: rpc_pb2.LeaseGrantResponse) -> values.GrantedLease:
+    return values.GrantedLease(message.ID, message.TTL)
 
 
-def revocation(message: rpc_pb2.LeaseRevokeResponse) -> client.Header:
+def revocation(message: rpc_pb2.LeaseRevokeResponse) -> values.Header:
     return header(message.header)
 
 
-def lease_state(message: rpc_pb2.LeaseTimeToLiveResponse) -> client.LeaseState:
-    return client.LeaseState(message.ID, message.TTL, message.grantedTTL, tuple(message.keys))
+def lease_state(message: rpc_pb2.LeaseTimeToLiveResponse) -> values.LeaseState:
+    return values.LeaseState(message.ID, message.TTL, message.grantedTTL, tuple(message.keys))
 
 
 def remaining_ttl(message: rpc_pb2.LeaseKeepAliveResponse) -> int:
@@ -118,8 +110,8 @@ def lease_ids(message: rpc_pb2.LeaseLeasesResponse) -> tuple[int, ...]:
     return tuple(lease.ID for lease in message.leases)
 
 
-def member(message: rpc_pb2.Member) -> client.ClusterMember:
-    return client.ClusterMember(
+def member(message: rpc_pb2.Member) -> values.ClusterMember:
+    return values.ClusterMember(
         message.ID,
         message.name,
         tuple(message.peerURLs),
@@ -128,12 +120,12 @@ def member(message: rpc_pb2.Member) -> client.ClusterMember:
     )
 
 
-def members(message: rpc_pb2.MemberListResponse) -> tuple[client.ClusterMember, ...]:
+def members(message: rpc_pb2.MemberListResponse) -> tuple[values.ClusterMember, ...]:
     return tuple(map(member, message.members))
 
 
-def status(message: rpc_pb2.StatusResponse) -> client.MemberStatus:
-    return client.MemberStatus(
+def status(message: rpc_pb2.StatusResponse) -> values.MemberStatus:
+    return values.MemberStatus(
         header=header(message.header),
         version=message.version,
         storage_version=message.storageVersion,
@@ -149,19 +141,19 @@ def status(message: rpc_pb2.StatusResponse) -> client.MemberStatus:
     )
 
 
-def keyspace_hash(message: rpc_pb2.HashKVResponse) -> client.KeyspaceHash:
-    return client.KeyspaceHash(
+def keyspace_hash(message: rpc_pb2.HashKVResponse) -> values.KeyspaceHash:
+    return values.KeyspaceHash(
         header(message.header), message.hash, message.compact_revision, message.hash_revision
     )
 
 
-def alarms(message: rpc_pb2.AlarmResponse) -> tuple[client.Alarm, ...]:
+def alarms(message: rpc_pb2.AlarmResponse) -> tuple[values.Alarm, ...]:
     return tuple(_alarms(message.alarms))
 
 
-def _alarms(messages: Iterable[rpc_pb2.AlarmMember]) -> Iterable[client.Alarm]:
+def _alarms(messages: Iterable[rpc_pb2.AlarmMember]) -> Iterable[values.Alarm]:
     for message in messages:
-        yield client.Alarm(message.memberID, rpc_pb2.AlarmType.Name(message.alarm))
+        yield values.Alarm(message.memberID, rpc_pb2.AlarmType.Name(message.alarm))
 
 
 def token(message: rpc_pb2.AuthenticateResponse) -> str:

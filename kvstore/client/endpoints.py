@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from kvstore.base import errors
 from kvstore.base.clock import Clock
@@ -28,9 +28,7 @@ from kvstore.client.errors import (
     was_never_sent,
 )
 from kvstore.client.operations import require_seconds
-
-if TYPE_CHECKING:
-    from kvstore.client.values import ClusterMember
+from kvstore.client.values import ClusterMember
 
 Metadata = tuple[tuple[str, str | bytes], ...]
 """gRPC metadata (request headers)."""
@@ -220,7 +218,7 @@ class Rotation:
         self.current = endpoints[(index + 1) % len(endpoints)]
         return True
 
-    def follow(self, members: Sequence["ClusterMember"]) -> None:
+    def follow(self, members: Sequence[ClusterMember]) -> None:
         """Use the client URLs of the voting members, and then the endpoints that were given.
 
         Those stay because members may advertise addresses that this client cannot reach. A client

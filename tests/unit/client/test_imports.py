@@ -18,8 +18,3 @@ def test_every_public_name_resolves() -> None:
 
 def test_contexts_load_no_protobuf() -> None:
     assert "google.protobuf" not in loaded_by("kvstore.client.contexts")
-
-
-def test_sending_a_call_loads_no_result_classes() -> None:
-    """They would add to the time that `kvstorectl get` takes to start."""
-    assert "kvstore.client.values" not in loaded_by("kvstore.client.sync_connection")
