@@ -144,7 +144,7 @@ class AsyncQueueEntry:
                 if event is not None and step.is_final(event):
                     await self._confirm()
                     break
-            view = await self.look(further=step is Verdict.LOOK_FURTHER)
+            view = await self.read_view(further=step is Verdict.READ_FURTHER)
         if self.own.value != self.role.holding:
             await self._confirm()
 
@@ -156,7 +156,7 @@ class AsyncQueueEntry:
                 return
         self._check()
 
-    async def look(self, *, further: bool = False) -> View:
+    async def read_view(self, *, further: bool = False) -> View:
         """Read the queue again."""
         if further:
             self._view_size *= VIEW_GROWTH

@@ -207,7 +207,7 @@ class AsyncWorkQueue:
     async def _get(self, deadline: Deadline) -> AsyncJob:
         """Use one lease. If anything fails, revoking it undoes a claim whose outcome is unknown."""
         empty = WaitTimeout(f"{self._shown} had no item to claim within {deadline.timeout} s")
-        if deadline.has_passed and not (await self._look()).unclaimed:
+        if deadline.has_passed and not (await self._read_front()).unclaimed:
             raise empty
         async with AsyncExitStack() as cleanup:
             lease = await cleanup.enter_async_context(self._client.lease(self._ttl))
@@ -218,13 +218,13 @@ class AsyncWorkQueue:
             return AsyncJob(self._committer, claim, lease, cleanup.pop_all())
 
     async def _wait_for_claim(self, lease: AsyncLease, deadline: Deadline) -> Claim | None:
-        turn: int | None = None
+        ticket: int | None = None
         while True:
-            claim, front = await self._claim(lease, turn)
+            claim, front = await self._claim(lease, ticket)
             if claim is not None or deadline.has_passed:
                 return claim
-            turn = turn or await self._join_line(lease)
-            await self._wait(front, turn, lease, deadline)
+            ticket = ticket or await self._join_line(lease)
+            await self._wait(front, ticket, lease, deadline)
             lease.check()
 
     async def _withdraw(self, lease: AsyncLease, pid: int, timeout_s: float) -> None:
@@ -233,32 +233,34 @@ class AsyncWorkQueue:
             with suppress(KvstoreError):  # then the lease is gone already, or expires
                 await self._client.within(timeout_s).revoke(lease.lease_id)
 
-    async def _look(self) -> Front:
+    async def _read_front(self) -> Front:
         found: Front | Window = self._window
         while isinstance(found, Window):
-            found = self._layout.front(found, await self._committer.send(self._layout.look(found)))
+            found = self._layout.front(found, await self._committer.send(self._layout.read(found)))
         self._window = found.window
         return found
 
-    async def _claim(self, lease: AsyncLease, turn: int | None) -> tuple[Claim | None, Front]:
+    async def _claim(self, lease: AsyncLease, ticket: int | None) -> tuple[Claim | None, Front]:
         """Compete for items until one is claimed or none is left. Also return the last `Front`."""
         races = AsyncRetries(self._client.clock, None)
-        while (front := await self._look()).unclaimed:
+        while (front := await self._read_front()).unclaimed:
             is_alone = len(front.items) == len(front.unclaimed) and not races.failures
-            txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, turn)
+            txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, ticket)
             if (claim := self._layout.claimed(await self._committer.send(txn))) is not None:
                 return claim, front
             await races.pause()
         return None, front
 
     async def _join_line(self, lease: AsyncLease) -> int:
-        turn = drawn_number(await self._committer.send(self._layout.draw_turn(), idempotent=True))
-        await self._client.put(self._layout.waiter(turn), b"", lease=lease.lease_id)
-        return turn
+        ticket = drawn_number(
+            await self._committer.send(self._layout.draw_ticket(), idempotent=True)
+        )
+        await self._client.put(self._layout.waiter(ticket), b"", lease=lease.lease_id)
+        return ticket
 
-    async def _wait(self, front: Front, turn: int, lease: AsyncLease, deadline: Deadline) -> None:
+    async def _wait(self, front: Front, ticket: int, lease: AsyncLease, deadline: Deadline) -> None:
         """Wait for the consumer ahead to leave the line, or without one, for an item."""
-        for keys in self._layout.ahead_of(turn):
+        for keys in self._layout.ahead_of(ticket):
             ahead = await self._client.range(keys, limit=1, descending=True, keys_only=True)
             if ahead.kvs:
                 watch = self._client.watch(

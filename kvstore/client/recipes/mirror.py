@@ -145,7 +145,7 @@ class Subscription:
         Changes of one key merge, so this never outgrows the old and the new contents together.
         """
 
-    def note(self, key: bytes, old: bytes | None, new: bytes | None, revision: int) -> None:
+    def record(self, key: bytes, old: bytes | None, new: bytes | None, revision: int) -> None:
         known, _ = self.unread.get(key, (old, 0))
         if known == new:
             self.unread.pop(key, None)
@@ -291,7 +291,7 @@ class Mirror(PrefixMapping):
         for subscription in self._subscriptions:
             if subscription.keeps_changes:
                 for step in steps():
-                    subscription.note(*step)
+                    subscription.record(*step)
             subscription.wake()
 
     def _stop(self, reason: str, failure: BaseException | None = None) -> None:

@@ -106,7 +106,7 @@ class View:
 class Verdict(Enum):
     GO = 1
     """The participant's turn has come."""
-    LOOK_FURTHER = 2
+    READ_FURTHER = 2
     """The view is too short to decide."""
 
 
@@ -190,7 +190,7 @@ def _wait_for_nearest(
     blockers: Sequence[KeyValue], view: View, last_mark: bytes | None = _LOCK_HELD
 ) -> Verdict | Wait:
     if not blockers:
-        return Verdict.GO if view.is_complete else Verdict.LOOK_FURTHER
+        return Verdict.GO if view.is_complete else Verdict.READ_FURTHER
     key = blockers[0].key
     is_last = view.is_complete and len(blockers) == 1
     return Wait(key, frozenset([key]), is_last=is_last, last_mark=last_mark)
@@ -272,13 +272,13 @@ class Permit(Role):
         """Raises RecipeConflict if the oldest entry has another limit."""
         if others := [kv for kv in view.ahead if kv.value not in (self.waiting, self.holding)]:
             if not view.is_complete:
-                return Verdict.LOOK_FURTHER
+                return Verdict.READ_FURTHER
             if others[-1] is view.ahead[-1]:
                 raise _conflict(self, others[-1])
             # That participant will either find its mistake and leave, or become the oldest.
             return Wait.for_change(others[0])
         if len(view.ahead) < self._limit:
-            return Verdict.GO if view.is_complete else Verdict.LOOK_FURTHER
+            return Verdict.GO if view.is_complete else Verdict.READ_FURTHER
         if view.ahead[0].value != self.holding:
             return Wait.for_change(view.ahead[0])
         # A holder has fewer than `limit` entries ahead of it, so the view has them all.
@@ -309,7 +309,7 @@ class Party(Role):
         present = self._present(view)
         is_unanimous = all(kv.value == self.waiting for kv in present)
         if not view.is_complete and (view.key_count >= self.parties or not is_unanimous):
-            return Verdict.LOOK_FURTHER
+            return Verdict.READ_FURTHER
         if present[0].value != self.waiting:
             raise _conflict(self, present[0])
         return Verdict.GO if len(self._group(view)) == self.parties else Wait.for_change(view.own)

@@ -149,12 +149,12 @@ class Barrier:
             if step is Verdict.GO:
                 with suppress(LeaseNotFound):  # a party has left since the view was read
                     has_tripped = (entry.send(self._role.trip(view))).succeeded
-            if deadline.has_passed and not has_tripped and step is not Verdict.LOOK_FURTHER:
+            if deadline.has_passed and not has_tripped and step is not Verdict.READ_FURTHER:
                 # Of this write and a trip that includes the entry, only the first has an effect.
                 return entry.write(self._role.withdrawn)
             if isinstance(step, Wait):
                 event = entry.wait(step, after=view.revision)
                 if event is not None and not event.is_delete:
                     return event.kv
-            view = entry.look(further=step is Verdict.LOOK_FURTHER)
+            view = entry.read_view(further=step is Verdict.READ_FURTHER)
         return view.own

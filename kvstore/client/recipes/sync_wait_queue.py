@@ -145,7 +145,7 @@ class QueueEntry:
                 if event is not None and step.is_final(event):
                     self._confirm()
                     break
-            view = self.look(further=step is Verdict.LOOK_FURTHER)
+            view = self.read_view(further=step is Verdict.READ_FURTHER)
         if self.own.value != self.role.holding:
             self._confirm()
 
@@ -157,7 +157,7 @@ class QueueEntry:
                 return
         self._check()
 
-    def look(self, *, further: bool = False) -> View:
+    def read_view(self, *, further: bool = False) -> View:
         """Read the queue again."""
         if further:
             self._view_size *= VIEW_GROWTH

@@ -204,7 +204,7 @@ class WorkQueue:
     def _get(self, deadline: Deadline) -> Job:
         """Use one lease. If anything fails, revoking it undoes a claim whose outcome is unknown."""
         empty = WaitTimeout(f"{self._shown} had no item to claim within {deadline.timeout} s")
-        if deadline.has_passed and not (self._look()).unclaimed:
+        if deadline.has_passed and not (self._read_front()).unclaimed:
             raise empty
         with ExitStack() as cleanup:
             lease = cleanup.enter_context(self._client.lease(self._ttl))
@@ -215,13 +215,13 @@ class WorkQueue:
             return Job(self._committer, claim, lease, cleanup.pop_all())
 
     def _wait_for_claim(self, lease: Lease, deadline: Deadline) -> Claim | None:
-        turn: int | None = None
+        ticket: int | None = None
         while True:
-            claim, front = self._claim(lease, turn)
+            claim, front = self._claim(lease, ticket)
             if claim is not None or deadline.has_passed:
                 return claim
-            turn = turn or self._join_line(lease)
-            self._wait(front, turn, lease, deadline)
+            ticket = ticket or self._join_line(lease)
+            self._wait(front, ticket, lease, deadline)
             lease.check()
 
     def _withdraw(self, lease: Lease, pid: int, timeout_s: float) -> None:
@@ -230,32 +230,32 @@ class WorkQueue:
             with suppress(KvstoreError):  # then the lease is gone already, or expires
                 self._client.within(timeout_s).revoke(lease.lease_id)
 
-    def _look(self) -> Front:
+    def _read_front(self) -> Front:
         found: Front | Window = self._window
         while isinstance(found, Window):
-            found = self._layout.front(found, self._committer.send(self._layout.look(found)))
+            found = self._layout.front(found, self._committer.send(self._layout.read(found)))
         self._window = found.window
         return found
 
-    def _claim(self, lease: Lease, turn: int | None) -> tuple[Claim | None, Front]:
+    def _claim(self, lease: Lease, ticket: int | None) -> tuple[Claim | None, Front]:
         """Compete for items until one is claimed or none is left. Also return the last `Front`."""
         races = Retries(self._client.clock, None)
-        while (front := self._look()).unclaimed:
+        while (front := self._read_front()).unclaimed:
             is_alone = len(front.items) == len(front.unclaimed) and not races.failures
-            txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, turn)
+            txn = self._layout.claim(front, 1 if is_alone else CHOICES_MAX, lease.lease_id, ticket)
             if (claim := self._layout.claimed(self._committer.send(txn))) is not None:
                 return claim, front
             races.pause()
         return None, front
 
     def _join_line(self, lease: Lease) -> int:
-        turn = drawn_number(self._committer.send(self._layout.draw_turn(), idempotent=True))
-        self._client.put(self._layout.waiter(turn), b"", lease=lease.lease_id)
-        return turn
+        ticket = drawn_number(self._committer.send(self._layout.draw_ticket(), idempotent=True))
+        self._client.put(self._layout.waiter(ticket), b"", lease=lease.lease_id)
+        return ticket
 
-    def _wait(self, front: Front, turn: int, lease: Lease, deadline: Deadline) -> None:
+    def _wait(self, front: Front, ticket: int, lease: Lease, deadline: Deadline) -> None:
         """Wait for the consumer ahead to leave the line, or without one, for an item."""
-        for keys in self._layout.ahead_of(turn):
+        for keys in self._layout.ahead_of(ticket):
             ahead = self._client.range(keys, limit=1, descending=True, keys_only=True)
             if ahead.kvs:
                 watch = self._client.watch(

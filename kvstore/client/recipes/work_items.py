@@ -9,7 +9,7 @@ Under `name/`, where N is a number of 20 digits:
     floor        no item has, or will get, a lower number
     head         a hint: the number after the highest that was claimed
     waiters/N    an idle consumer; attached to its lease
-    turn         its version is the last number given to an idle consumer
+    ticket       its version is the last number given to an idle consumer
 
 Servers visit every key of a range, whatever the limit, and etcd also visits deleted keys until they
 are compacted. So consumers read only a window, from `floor` to a little past `head`. Numbers have
@@ -57,7 +57,7 @@ def _number_of(key: bytes) -> int:
 
 
 def drawn_number(result: TxnResult) -> int:
-    """Return the number that `draw_item_number` or `draw_turn` has drawn."""
+    """Return the number that `draw_item_number` or `draw_ticket` has drawn."""
     return _drawn(result).version
 
 
@@ -89,7 +89,7 @@ class Front:
 
     @property
     def window(self) -> Window:
-        """Where to look next time."""
+        """The window to read next."""
         return Window(self.floor, max(self.floor, self.head) + _LOOKAHEAD)
 
 
@@ -116,8 +116,8 @@ class Layout:
         self.markers = self.name + b"/markers/"
         self._claims = prefix(self.name + b"/claims/")
         self.watched = KeyRange(self._claims.start, self.items.end)
-        self._tail, self._floor, self._head, self._turn = (
-            self.name + each for each in (b"/tail", b"/floor", b"/head", b"/turn")
+        self._tail, self._floor, self._head, self._ticket = (
+            self.name + each for each in (b"/tail", b"/floor", b"/head", b"/ticket")
         )
 
     def _key(self, kind: bytes, number: int) -> bytes:
@@ -147,7 +147,7 @@ class Layout:
 
     # --- consumers ---
 
-    def look(self, window: Window) -> Txn:
+    def read(self, window: Window) -> Txn:
         """Return the read-only transaction whose result `front` takes."""
         items, claims = (self._keys(k, window.start, window.end) for k in (b"items", b"claims"))
         cursors = [Get(self._floor), Get(self._head), Get(self._tail)]
@@ -176,10 +176,10 @@ class Layout:
         lookahead = window.end - max(front.floor, front.head)
         return Window(front.floor, window.end + lookahead * _WINDOW_GROWTH)
 
-    def claim(self, front: Front, choices: int, lease_id: int, turn: int | None) -> Txn:
+    def claim(self, front: Front, choices: int, lease_id: int, ticket: int | None) -> Txn:
         """Return the transaction that claims the first item that is still free, of `choices`.
 
-        With it, the consumer leaves the line, if it has a `turn`.
+        With it, the consumer leaves the line, if it has a `ticket`.
         """
         otherwise: list[Operation] = []
         for item in reversed(front.unclaimed[:choices]):
@@ -192,8 +192,8 @@ class Layout:
             ]
             if number >= front.head:
                 take.append(Put(self._head, _padded(number + 1)))
-            if turn is not None:
-                take.append(Delete(self._key(b"waiters", turn)))
+            if ticket is not None:
+                take.append(Delete(self._key(b"waiters", ticket)))
             is_free = [CreateRevision(item.key) == item.create_revision, Version(claim) == 0]
             otherwise = [Txn(is_free, take, otherwise)]
         return Txn(success=[*otherwise, *self._raise_floor(front)])
@@ -230,16 +230,16 @@ class Layout:
 
     # --- idle consumers ---
 
-    def draw_turn(self) -> Txn:
-        return Txn(success=[Put(self._turn, b""), Get(self._turn)])
+    def draw_ticket(self) -> Txn:
+        return Txn(success=[Put(self._ticket, b""), Get(self._ticket)])
 
-    def waiter(self, turn: int) -> bytes:
-        return self._key(b"waiters", turn)
+    def waiter(self, ticket: int) -> bytes:
+        return self._key(b"waiters", ticket)
 
-    def ahead_of(self, turn: int) -> tuple[KeyRange, KeyRange]:
-        """Return the waiters just before `turn`, where the nearest usually is, and the rest."""
-        near = max(turn - _LOOKAHEAD, 0)
-        return self._keys(b"waiters", near, turn), self._keys(b"waiters", 0, near)
+    def ahead_of(self, ticket: int) -> tuple[KeyRange, KeyRange]:
+        """Return the waiters just before `ticket`, where the nearest usually is, and the rest."""
+        near = max(ticket - _LOOKAHEAD, 0)
+        return self._keys(b"waiters", near, ticket), self._keys(b"waiters", 0, near)
 
     def offers_work(self, events: Sequence[Event]) -> bool:
         """Whether events in `watched` have added an item, or ended a claim without its item."""

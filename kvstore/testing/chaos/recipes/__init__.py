@@ -7,7 +7,7 @@ compacts the history. `async_worker` uses the recipes, and records each use as a
 
 The checks are pure, and know only what the recipes document. `evidence` indexes a history, which
 includes a watch of every change in the store. `lock_checks` and `data_checks` compare what workers
-were told with what the store did, and `checks` turns that into one finding per recipe.
+observed with what the store did, and `checks` turns that into one finding per recipe.
 
 Invariant: a recipe holds only if it completed an operation, and the store's history has no gap.
 """

@@ -1,4 +1,4 @@
-"""A worker that uses one recipe through the asyncio client, and records what it is told."""
+"""A worker that uses one recipe through the asyncio client, and records every result."""
 
 import contextlib
 import random
@@ -31,7 +31,7 @@ _REFUSALS = (Unavailable, SpaceExceeded, TooManyRequests, WaitTimeout, LockLost,
 """The errors that a fault may cause, and after which the operation has had no effect."""
 _TIMEOUTS_S = (0.0, 0.5, 3.0, 3.0, 3.0)
 _ANNOUNCEMENT_S = 30.0
-"""The time within which a holder that was fenced off has to be told."""
+"""The time within which a holder that was fenced off has to be notified."""
 _CACHED_KEYS = 6
 
 

@@ -1,5 +1,5 @@
 # Generated from async_worker.py by tools/generate_sync_client.py; do not edit.
-"""A worker that uses one recipe through the blocking client, and records what it is told."""
+"""A worker that uses one recipe through the blocking client, and records every result."""
 
 import contextlib
 import random
@@ -32,7 +32,7 @@ _REFUSALS = (Unavailable, SpaceExceeded, TooManyRequests, WaitTimeout, LockLost,
 """The errors that a fault may cause, and after which the operation has had no effect."""
 _TIMEOUTS_S = (0.0, 0.5, 3.0, 3.0, 3.0)
 _ANNOUNCEMENT_S = 30.0
-"""The time within which a holder that was fenced off has to be told."""
+"""The time within which a holder that was fenced off has to be notified."""
 _CACHED_KEYS = 6
 
 
