@@ -10,14 +10,15 @@ Start with `history` (the data types and their JSON lines) and `verdict`. The ch
   `etcd_model` and its state, `keyspace`, or over a user's `model`. `search_report` runs it, and
   `shrink` finds the failing part.
 * `revisions`: a linear-time check for stores that report revisions. It uses `real_time`,
-  `store_evidence` and `lookahead`. `watches` and `leases` build on its replay, and `store` combines
-  them with the search.
+  `store_evidence` and `lookahead`. `watches` and `leases` build on its replay. `store` combines
+  them with the search, and ends with one over `store_model`, which has all of these aspects.
 * `transactions`: Elle-style cycle detection. `versions` orders the writes, `graph` finds cycles.
-* `locks`: mutual exclusion and fencing tokens.
+* `locks`: mutual exclusion and fencing tokens. Like `leases`, it applies rules first, and then
+  searches over `lease_model`.
 
-`report` selects and runs the checks, unless `doubts` finds that they would misread the history.
-`timeline` renders HTML, `recorder` records histories, and `formats` reads files, those of Jepsen
-through `jepsen` and `edn`.
+`report` selects and runs the checks, unless `unsupported` finds that they would misread the
+history. `timeline` renders HTML, `recorder` records histories, and `formats` reads files, those of
+Jepsen through `jepsen` and `edn`.
 
 Invariants: a violation is reported only if no correct store could have produced the history,
 whether or not the operations of unknown outcome took effect. A finding `holds` only for the

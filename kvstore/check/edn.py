@@ -30,7 +30,8 @@ _TOKEN = re.compile(
     | (?P<close> [)\]}] )
     | (?P<discard> \#_ )
     | (?P<tag> \#[A-Za-z][^\s,()\[\]{}"]* )
-    | (?P<character> \\[^\s,()\[\]{}"]+ )
+    | (?P<character> \\\S[^\s,()\[\]{}"\\;]* )
+    | (?P<symbolic> \#\#(?:-?Inf|NaN) )
     | (?P<atom> [^\s,()\[\]{}"\\;\#][^\s,()\[\]{}";]* )
     """,
     re.VERBOSE | re.DOTALL,
@@ -38,7 +39,9 @@ _TOKEN = re.compile(
 _NUMBER = re.compile(r"[+-]?\d+(?:N|(?P<fraction>(?:\.\d*)?(?:[eE][+-]?\d+)?M?))?")
 _CLOSERS = {"(": ")", "[": "]", "{": "}", "#{": "}"}
 _CONSTANTS: dict[str, Edn] = {"nil": None, "true": True, "false": False}
-_ESCAPES = {"n": "\n", "t": "\t", "r": "\r"}
+_ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
+_ESCAPE = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.DOTALL)
+_CHARACTERS = {"newline": "\n", "tab": "\t", "return": "\r", "space": " "}
 
 
 def read_edn(text: str) -> Iterator[Edn]:
@@ -53,6 +56,16 @@ def read_edn(text: str) -> Iterator[Edn]:
             reader.value(reader.needed_token(), 1)
         else:
             yield reader.value(token, 0)
+
+
+def _unescaped(text: str) -> str:
+    def character(match: re.Match[str]) -> str:
+        name = match[1]
+        return chr(int(name[1:], 16)) if len(name) > 1 else _ESCAPES.get(name, name)
+
+    # As in Java, a character beyond U+FFFF is escaped as two surrogates.
+    units = _ESCAPE.sub(character, text).encode("utf-16-le", "surrogatepass")
+    return units.decode("utf-16-le", "surrogatepass")
 
 
 class _Reader:
@@ -85,15 +98,18 @@ class _Reader:
             raise self._malformed(f"is nested deeper than {_DEPTH_MAX}")
         match kind:
             case "string":
-                return re.sub(
-                    r"\\(.)", lambda m: _ESCAPES.get(m[1], m[1]), text[1:-1], flags=re.DOTALL
-                )
+                return _unescaped(text[1:-1])
             case "open":
                 return self._collection(text, depth)
-            case "tag":
+            case "tag" | "discard":
+                if kind == "discard":
+                    self.value(self.needed_token(), depth + 1)
                 return self.value(self.needed_token(), depth + 1)
             case "character":
-                return text[1:]
+                is_code = len(text) == len("\\u0000") and text[1] == "u"
+                return _unescaped(text) if is_code else _CHARACTERS.get(text[1:], text[1:])
+            case "symbolic":
+                return Keyword(text)  # JSON has no such numbers, and NaN would equal nothing
             case "atom":
                 return self._atom(text)
             case _:
@@ -111,6 +127,8 @@ class _Reader:
                 self.value(self.needed_token(), depth + 1)
             else:
                 found.append(self.value((kind, text), depth + 1))
+        if opener == "#{":  # equal sets may be printed in different orders
+            return tuple(sorted(found, key=lambda item: (len(repr(item)), repr(item))))
         if opener != "{":
             return tuple(found)
         if len(found) % 2:

@@ -33,13 +33,14 @@ class EtcdModel:
     def __init__(self, history: History) -> None:
         self._initial = initial_keyspace(history)
         self._contents = contents(history)
+        self._expiries = expiries(history)
         self._last_revision = max((sighting.revision for sighting in sightings(history)), default=0)
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[Keyspace]]:
         """Partition by key, unless revisions, ranges or leases tie the keys together."""
         replayed = [operation for operation in operations if is_replayed(operation)]
         initial = self._initial
-        if all(_is_about_values_only(operation) for operation in replayed):
+        if not self._expiries and all(map(_is_about_values_only, replayed)):
             return [
                 Part(f"key {key!r}", initial, tuple(_required(o) for o in group))
                 for key, group in components(replayed, keys_of)
@@ -48,11 +49,7 @@ class EtcdModel:
 
     def describe(self, state: Keyspace) -> str:
         """Describe the revision and the keys."""
-        keys = (
-            f"{key}={value.value!r}@{value.mod_revision}"
-            for key, value in sorted(state.keys.items())
-        )
-        return f"revision {state.revision}, {', '.join(keys) or 'no keys'}"
+        return describe_keyspace(state)
 
     def _calls(self, operations: Sequence[Operation]) -> Iterator[Call[Keyspace]]:
         known = [revision_of(o) for o in operations if o.outcome is Outcome.OK]
@@ -61,7 +58,7 @@ class EtcdModel:
             for operation in operations
             if operation.kind == "put" and (revision := revision_of(operation)) is not None
         )
-        # Beyond the last observed revision, no client can tell whether an operation took effect.
+        # Beyond the last observed revision, no client can see whether an operation took effect.
         last = self._last_revision if None not in known else None
         for operation in operations:
             if operation.outcome is Outcome.OK:
@@ -72,10 +69,10 @@ class EtcdModel:
                     operation.invoked,
                     FOREVER,
                     self._unknown_step(operation.kind, operation.arguments, taken, last),
-                    is_read_only=_is_read_only(operation.kind, operation.arguments, {}),
+                    is_read_only=is_read_only(operation.kind, operation.arguments, {}),
                     signature=(operation.kind, frozen(operation.arguments)),
                 )
-        for expiry in expiries(operations):
+        for expiry in self._expiries:
             step = self._unknown_step("revoke", {"id": expiry.lease}, taken, last)
             yield Call(None, expiry.invoked, FOREVER, step, f"lease {expiry.lease} expires")
 
@@ -99,12 +96,18 @@ class EtcdModel:
         return step
 
 
+def describe_keyspace(state: Keyspace) -> str:
+    """Describe the revision and the keys."""
+    keys = (f"{key}={kv.value!r}@{kv.mod_revision}" for key, kv in sorted(state.keys.items()))
+    return f"revision {state.revision}, {', '.join(keys) or 'no keys'}"
+
+
 def explains(applied: Applied, seen: Mapping[str, Sequence[Seen]]) -> bool:
     """Whether the effects include everything that clients observed at their revision."""
     after = {effect.key: effect.after and effect.after.value for effect in applied.effects}
     return all(
-        key in after and all(sight.value == after[key] for sight in sights)
-        for key, sights in seen.items()
+        key in after and all(one.value == after[key] for one in observations)
+        for key, observations in seen.items()
     )
 
 
@@ -123,12 +126,12 @@ def _required(operation: Operation) -> Call[Keyspace]:
         operation.invoked,
         operation.completed,
         step,
-        is_read_only=_is_read_only(kind, arguments, result),
+        is_read_only=is_read_only(kind, arguments, result),
         signature=None if result else (kind, frozen(arguments)),
     )
 
 
-def _is_read_only(kind: object, arguments: Fields, result: Fields) -> bool:
+def is_read_only(kind: object, arguments: Fields, result: Fields) -> bool:
     """Whether the request and its recorded result prove that nothing was changed."""
     if kind == "delete":
         return result.get("deleted") == 0
@@ -136,12 +139,12 @@ def _is_read_only(kind: object, arguments: Fields, result: Fields) -> bool:
         return kind == "get"
     succeeded = result.get("succeeded")
     if not isinstance(succeeded, bool):
-        return all(_is_read_only(kind, arguments, {"succeeded": each}) for each in (True, False))
+        return all(is_read_only(kind, arguments, {"succeeded": each}) for each in (True, False))
     requests = items(arguments, "success" if succeeded else "failure")
     responses = result.get("responses")
     return all(
         isinstance(request, Mapping)
-        and _is_read_only(
+        and is_read_only(
             request.get("kind"), request, response if isinstance(response, Mapping) else {}
         )
         for request, response in zip_longest(

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
-from kvstore.check.history import History
+from kvstore.check.history import History, Outcome
 from kvstore.check.json_value import (
     Fields,
     Json,
@@ -77,7 +77,14 @@ def initial_keyspace(history: History) -> Keyspace:
         create, mod, version = revisions
         value = KeyValue(text(kv, "value", ""), create, mod, version, integer(kv, "lease", 0))
         keys = keys.with_item(text(kv, "key"), value)
-    return Keyspace(revision=history.start_revision, keys=keys)
+    return Keyspace(revision=history.start_revision, keys=keys, leases=start_leases(history))
+
+
+def start_leases(history: History) -> frozenset[int]:
+    """Return the leases of the start keys, except those that the history grants."""
+    leases = frozenset(integer(kv, "lease", 0) for kv in history.start_keys) - {0}
+    grants = (o for o in history.operations if leases and o.kind == "grant")
+    return leases - {integer(o.arguments, "id") for o in grants if o.outcome is not Outcome.REFUSED}
 
 
 class Applied(NamedTuple):
@@ -100,7 +107,7 @@ def apply(keyspace: Keyspace, kind: str, arguments: Fields) -> Applied | None:
             if not keyspace.compact_revision < revision <= keyspace.revision:
                 return None
             compacted = replace(keyspace, compact_revision=revision)
-            return Applied(compacted, {"revision": keyspace.revision}, ())
+            return Applied(compacted, {}, ())  # etcd reads the header's revision afterward
         case "grant":
             lease = integer(arguments, "id")
             if lease in keyspace.leases:
@@ -117,7 +124,7 @@ def apply(keyspace: Keyspace, kind: str, arguments: Fields) -> Applied | None:
 
 def attached(keyspace: Keyspace, lease: int) -> list[str]:
     """Return the keys attached to a lease."""
-    return sorted(key for key, value in keyspace.keys.items() if value.lease == lease)
+    return sorted((key for key, value in keyspace.keys.items() if value.lease == lease), key=_bytes)
 
 
 def _revoke(keyspace: Keyspace, lease: int) -> Applied | None:
@@ -190,8 +197,9 @@ class _Execution:
         found = self._keyspace.select(key_range(arguments))
         limit = integer(arguments, "limit", 0)
         page = found[:limit] if limit > 0 else found
-        response: dict[str, Json] = {"count": len(found), "more": len(page) < len(found)}
+        response: dict[str, Json] = {"count": len(found)}
         if not flag(arguments, "count_only"):
+            response["more"] = len(page) < len(found)
             keys_only = flag(arguments, "keys_only")
             response["kvs"] = [_record(key, value, keys_only=keys_only) for key, value in page]
         return response
@@ -239,19 +247,16 @@ def _compares(compare: Fields, found: KeyValue) -> bool:
 
 
 def _evaluate(actual: int | str, operator: str, wanted: Json) -> bool:
-    if operator == "=":
-        return actual == wanted
-    if operator == "!=":
-        return actual != wanted
     if isinstance(actual, str) and isinstance(wanted, str):
         less, greater = _bytes(actual) < _bytes(wanted), _bytes(actual) > _bytes(wanted)
     elif isinstance(actual, int) and isinstance(wanted, int):
         less, greater = actual < wanted, actual > wanted
     else:
         raise MalformedHistory(f"{actual!r} {operator} {wanted!r} cannot be compared")
-    if operator not in {"<", ">"}:
+    results = {"=": not (less or greater), "!=": less or greater, "<": less, ">": greater}
+    if operator not in results:
         raise MalformedHistory(f"unknown compare operator {operator!r}")
-    return less if operator == "<" else greater
+    return results[operator]
 
 
 def _record(key: str, value: KeyValue, *, keys_only: bool = False) -> Fields:
@@ -286,6 +291,8 @@ def _is_other_branch(recorded: Fields, computed: Fields) -> bool:
 
 def agrees(recorded: Json, computed: Json) -> bool:
     """Whether every field that is both recorded and computed has the same value."""
+    if recorded == computed:
+        return True
     if isinstance(recorded, Mapping):
         return (
             isinstance(computed, Mapping)
@@ -302,4 +309,4 @@ def agrees(recorded: Json, computed: Json) -> bool:
             and len(recorded) == len(computed)
             and all(map(agrees, recorded, computed))
         )
-    return recorded == computed
+    return False

@@ -3,6 +3,8 @@
 A renewal takes effect after its invocation, so the lease lasts at least its TTL from then on. If a
 client observes the lease as gone before that, and no client revoked it, the store expired it early.
 The clocks of client and store may drift apart by `drift_s`.
+
+Rules find the common violations in linear time. A search of each lease's operations finds the rest.
 """
 
 from collections import defaultdict
@@ -11,8 +13,11 @@ from dataclasses import dataclass, field
 
 from kvstore.check.history import History, Operation, Outcome, WatchResponse
 from kvstore.check.json_value import integer
+from kvstore.check.lease_model import LeaseModel, ttl_of
 from kvstore.check.revisions import Replay
-from kvstore.check.verdict import Finding, Verdict
+from kvstore.check.search_report import confirmed
+from kvstore.check.store_evidence import LEASE_KINDS
+from kvstore.check.verdict import Budget, Finding, Verdict
 from kvstore.check.wording import operation_text
 
 GUARANTEE = "lease safety"
@@ -38,7 +43,9 @@ class _Lease:
         return any(grant.completed >= evidence.invoked for grant in self.grants)
 
 
-def check_leases(history: History, replay: Replay | None, *, drift_s: float = 0.0) -> Finding:
+def check_leases(
+    history: History, replay: Replay | None, budget: Budget | None = None, *, drift_s: float = 0.0
+) -> Finding:
     """Check all leases; `replay` adds the expiries that are visible as deleted keys."""
     leases = _leases(history)
     if replay is not None:
@@ -49,7 +56,9 @@ def check_leases(history: History, replay: Replay | None, *, drift_s: float = 0.
             problem = _used_before_grant(number, lease)
         if problem is not None:
             return problem
-    return Finding(guarantee=GUARANTEE, verdict=Verdict.HOLDS, summary=f"on {len(leases)} leases")
+    holds = Finding(guarantee=GUARANTEE, verdict=Verdict.HOLDS, summary=f"on {len(leases)} leases")
+    operations = [o for o in history.operations if o.kind in LEASE_KINDS or o.kind == "put"]
+    return confirmed(holds, operations, LeaseModel(history, "leases", drift_s), budget or Budget())
 
 
 def _leases(history: History) -> dict[int, _Lease]:
@@ -77,8 +86,7 @@ def _leases(history: History) -> dict[int, _Lease]:
 
 
 def _record_ttl(lease: _Lease, operation: Operation) -> None:
-    ttl = operation.fields.get("ttl", operation.arguments.get("ttl"))
-    if not isinstance(ttl, int | float):
+    if (ttl := ttl_of(operation)) is None:
         return
     if operation.kind == "time_to_live":
         if ttl < 0:

@@ -37,7 +37,7 @@ class Call(Generic[State]):
     """An operation as the search sees it."""
 
     index: int | None
-    """The operation's index; None for an action of the store itself, such as a lease expiry."""
+    """The operation's index; None for a lease expiry or a watch's observation."""
     invoked: float
     completed: float
     """`FOREVER` if the outcome is unknown, which makes the call optional."""
@@ -47,7 +47,7 @@ class Call(Generic[State]):
     If nothing changes, it returns an equal state.
     """
     text: str = ""
-    """Describes an action of the store itself; empty for an operation."""
+    """Describes a call that is not an operation's request and result."""
     is_read_only: bool = False
     """Whether the call leaves unchanged every state in which it can have had its result."""
     overwrites: bool = False

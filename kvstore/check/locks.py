@@ -4,6 +4,9 @@ A client certainly holds a lock from the return of `lock` until it invokes `unlo
 TTL has passed, whichever is first. It may still believe that it holds the lock after that. This is
 not a fault of the store; the fencing token (the lock's revision) guards against it. An unlock that
 is still pending, or of unknown outcome, may release a later acquisition of the same lock.
+
+Rules find overlapping holds and stale tokens in linear time. A search then finds the rest, such as
+an unlock that would have had to take effect twice, or an acquisition with an expired lease.
 """
 
 from bisect import bisect_left
@@ -14,7 +17,10 @@ from dataclasses import dataclass
 from kvstore.check.components import components
 from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import integer, text
-from kvstore.check.verdict import Finding, Verdict
+from kvstore.check.lease_model import LeaseModel, is_reentry, lease_of, ttl_of
+from kvstore.check.search_report import confirmed
+from kvstore.check.store_evidence import LEASE_KINDS
+from kvstore.check.verdict import Budget, Finding, Verdict
 from kvstore.check.wording import operation_text
 
 GUARANTEE = "lock safety"
@@ -29,7 +35,7 @@ class _Hold:
     key: str
 
 
-def check_locks(history: History) -> Finding:
+def check_locks(history: History, budget: Budget | None = None) -> Finding:
     """Check all `lock` and `unlock` operations."""
     taken = [o for o in history.operations if o.kind == "lock" and o.outcome is Outcome.OK]
     releases = _Releases(history)
@@ -39,11 +45,18 @@ def check_locks(history: History) -> Finding:
         for problem in (_overlap(name, holds), _token(name, holds)):
             if problem is not None:
                 return problem
-    return Finding(
+    safe = Finding(
         guarantee=GUARANTEE,
         verdict=Verdict.HOLDS,
         summary=f"{len(taken)} acquisitions of {len(groups)} locks",
     )
+    leases = set(map(lease_of, taken))
+    operations = [
+        o
+        for o in history.operations
+        if o.kind in {"lock", "unlock"} or (o.kind in LEASE_KINDS and lease_of(o) in leases)
+    ]
+    return confirmed(safe, operations, LeaseModel(history, "locks"), budget or Budget())
 
 
 class _Releases:
@@ -62,19 +75,19 @@ class _Releases:
                 self._granted[integer(operation.arguments, "id")].append(operation.completed)
             match operation.kind:
                 case "unlock":
-                    unlocks = self._unlocked[_lock_of(operation)]
-                    latest = max(operation.completed, unlocks[-1][0] if unlocks else -FOREVER)
-                    unlocks.append((latest, operation.invoked))
+                    for name in _names_of(operation):
+                        unlocks = self._unlocked[name]
+                        latest = max(operation.completed, unlocks[-1][0] if unlocks else -FOREVER)
+                        unlocks.append((latest, operation.invoked))
                 case "revoke":
                     lease = integer(operation.arguments, "id")
                     self._revoked.setdefault(lease, operation.invoked)
                 case "grant" | "keep_alive" if operation.outcome is Outcome.OK:
                     lease = integer(operation.arguments, "id")
-                    ttl = operation.fields.get("ttl", operation.arguments.get("ttl"))
                     # A keep-alive returns 0 if the lease has expired.
-                    if isinstance(ttl, int | float) and ttl > 0:
+                    if (ttl := ttl_of(operation) or 0) > 0:
                         end = operation.invoked + ttl
-                        self._promised[lease] = max(end, self._promised.get(lease, 0.0))
+                        self._promised[lease] = max(end, self._promised.get(lease, end))
                 case _:
                     pass
 
@@ -83,7 +96,8 @@ class _Releases:
         key, token = lock.fields.get("key"), lock.fields.get("revision")
         name = text(lock.arguments, "name")
         until = FOREVER
-        for ended in ((str(key),), (lock.client, name)):
+        by_key = ("key", key) if isinstance(key, str) and key else ("any key of", lock.client)
+        for ended in (by_key, ("name", lock.client, name)):
             times = self._unlocked.get(ended, [])
             place = bisect_left(times, (lock.invoked,))
             if place < len(times):
@@ -102,11 +116,11 @@ class _Releases:
         )
 
 
-def _lock_of(unlock: Operation) -> tuple[str, ...]:
+def _names_of(unlock: Operation) -> list[tuple[str, ...]]:
     """Identify the lock that an `unlock` releases: by its key, or by client and name."""
-    if "key" in unlock.arguments:
-        return (text(unlock.arguments, "key"),)
-    return (unlock.client, text(unlock.arguments, "name"))
+    if "key" in unlock.arguments:  # the lock's result may not have recorded the key
+        return [("key", text(unlock.arguments, "key")), ("any key of", unlock.client)]
+    return [("name", unlock.client, text(unlock.arguments, "name"))]
 
 
 def _overlap(name: str, holds: Sequence[_Hold]) -> Finding | None:
@@ -150,7 +164,7 @@ def _token(name: str, holds: Sequence[_Hold]) -> Finding | None:
 
 def _is_same(one: _Hold, other: _Hold) -> bool:
     """Whether both are the same acquisition, reported twice."""
-    return bool(one.key) and one.key == other.key and one.lock.client == other.lock.client
+    return is_reentry(other.lock, one.key, one.lock.client, lease_of(one.lock))
 
 
 def _instant(time: float) -> str:

@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence, Set
 from copy import deepcopy
-from dataclasses import dataclass, field, fields, is_dataclass
+from dataclasses import dataclass, field, fields, is_dataclass, replace
 from enum import Enum
 from typing import Generic, TypeVar
 
@@ -16,6 +16,11 @@ from kvstore.check.wording import call_text, described, short
 
 State = TypeVar("State")
 Value = TypeVar("Value")
+
+
+_UNHEARD_OF = "(no such kind)"
+_PROBES_MAX = 30
+"""How many states, and operations of each kind, are tried to see whether a model knows the kind."""
 
 
 class _Any(Enum):
@@ -38,7 +43,10 @@ class Model(ABC, Generic[State]):
     """
 
     kinds: Collection[str] | None = None
-    """The kinds of operations that the model covers; None for all operations of the history."""
+    """The kinds of operations that the model covers; None for all operations of the history.
+
+    Without it, a violation is `unknown` if `step` seems not to recognize some kinds.
+    """
 
     @abstractmethod
     def initial(self) -> State:
@@ -115,6 +123,37 @@ class AdaptedModel(Generic[State]):
         """Describe an operation in the model's words."""
         describe = self._model.describe_operation
         return self._guarded("describe_operation", lambda: str(describe(operation)), operation)
+
+    def unrecognized_kinds(self, operations: Sequence[Operation]) -> list[str]:
+        """Return the kinds that `step` treats like a made-up one, as it would treat a typo.
+
+        One kind may have the default branch to itself, unless that branch only returns None.
+        """
+        operations = [o for o in operations if o.outcome is not Outcome.REFUSED]
+        states = [self._guarded("initial", lambda: _snapshot(self._model.initial()))]
+        by_kind: dict[str, list[Operation]] = {}
+        for operation in sorted(operations, key=lambda o: o.invoked):
+            by_kind.setdefault(operation.kind, []).append(operation)
+            stepped = self._probe(states[-1], operation) if len(states) < _PROBES_MAX else None
+            if isinstance(stepped, tuple) and stepped[0] != states[-1]:
+                states.append(stepped[0])
+        defaults: dict[str, bool] = {}
+        for kind, group in by_kind.items():
+            probes = [(state, o) for state in states for o in group[:_PROBES_MAX]]
+            steps = [self._probe(state, operation) for state, operation in probes]
+            made_up = (self._probe(state, replace(o, kind=_UNHEARD_OF)) for state, o in probes)
+            if all(one == other for one, other in zip(steps, made_up, strict=True)):
+                defaults[kind] = all(stepped is None for stepped in steps)
+        return sorted(defaults) if len(defaults) > 1 or any(defaults.values()) else []
+
+    def _probe(
+        self, state: Snapshot[State], operation: Operation
+    ) -> tuple[Snapshot[State], object] | type | None:
+        """Return the step, or the type of its exception: a model may well reject a probe."""
+        try:
+            return self._step(state, operation)
+        except ModelError as error:
+            return type(error.__cause__)
 
     def _partition(self, operation: Operation) -> Hashable:
         partition = self._model.partition
@@ -197,7 +236,7 @@ def _is_value(value: object) -> bool:
 
 
 def _contents(value: object) -> Hashable:
-    """Return a key that is equal only for values that a step cannot tell apart.
+    """Return a key that is equal only for values that a step cannot distinguish.
 
     This is stricter than `==`: 1 is not True, and the order of a dict counts.
     """

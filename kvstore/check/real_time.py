@@ -2,10 +2,19 @@
 
 from bisect import bisect_left
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
-from kvstore.check.history import FOREVER, History, Operation
-from kvstore.check.store_evidence import REPLAYED, Sighting, is_serializable, revision_of, sightings
+from kvstore.check.history import FOREVER, History, Operation, Outcome
+from kvstore.check.json_value import integer
+from kvstore.check.store_evidence import (
+    REPLAYED,
+    Sighting,
+    is_serializable,
+    past_revision,
+    revision_of,
+    sightings,
+)
 
 
 class Violation(Exception):
@@ -97,6 +106,33 @@ def stale(operation: Operation, floor: Floor, what: str) -> Violation:
         f"{known.by} observed revision {floor.revision} at {known.time:.6f} s",
         f"#{operation.index} was invoked at {operation.invoked:.6f} s, which is later",
     )
+
+
+def check_compactions(history: History) -> None:
+    """Check that no linearizable read or compaction succeeds on an already compacted revision.
+
+    Raises:
+        Violation: one did.
+    """
+    done = [o for o in history.operations if o.outcome is Outcome.OK]
+    compactions = sorted((o for o in done if o.kind == "compact"), key=lambda o: o.returned)
+    returns = [compaction.returned for compaction in compactions]
+    revisions = ((integer(o.arguments, "revision"), o.index) for o in compactions)
+    highest = list(accumulate(revisions, max))
+    for operation in done if compactions else ():
+        if not (place := bisect_left(returns, operation.invoked)):
+            continue
+        compacted, index = highest[place - 1]
+        if operation.kind == "compact":
+            is_gone = integer(operation.arguments, "revision") <= compacted
+        else:
+            is_gone = 0 < past_revision(operation) < compacted and not is_serializable(operation)
+        if is_gone:
+            raise Violation(
+                f"#{operation.index} ({operation.kind}) succeeded on revision "
+                f"{operation.arguments['revision']} after #{index} compacted revision {compacted}",
+                [index, operation.index],
+            )
 
 
 def check_members(history: History) -> None:

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from kvstore.check.doubts import doubts
 from kvstore.check.history import History, Operation, Outcome
 from kvstore.check.json_value import MalformedHistory, is_plain, mapping, plain
 from kvstore.check.linearizability import SearchModel
@@ -12,9 +11,10 @@ from kvstore.check.locks import check_locks
 from kvstore.check.model import AdaptedModel, Model
 from kvstore.check.models import MutexModel, RegisterModel, TransactionModel
 from kvstore.check.search_report import linearizable
-from kvstore.check.store import LEASE_KINDS, check_store
-from kvstore.check.store_evidence import REPLAYED
+from kvstore.check.store import check_store
+from kvstore.check.store_evidence import LEASE_KINDS, REPLAYED
 from kvstore.check.transactions import check_transactions
+from kvstore.check.unsupported import unsupported
 from kvstore.check.verdict import Budget, Finding, Verdict
 from kvstore.check.wording import printable
 
@@ -98,12 +98,22 @@ def check(
         adapted = AdaptedModel(model)
         own = set(kinds if model.kinds is None else model.kinds)
         operations = [o for o in history.operations if o.kind in own]
-        findings.append(linearizable(operations, adapted, budget, adapted.describe_operation))
+        finding = linearizable(operations, adapted, budget, adapted.describe_operation)
+        is_suspect = finding.verdict is Verdict.VIOLATED and model.kinds is None
+        if is_suspect and (unrecognized := adapted.unrecognized_kinds(operations)):
+            finding = finding.unproven(
+                f"the model treats {', '.join(map(repr, unrecognized))} like any unknown kind; "
+                "correct the spelling, or list the kinds that it covers in `kinds`"
+            )
+        findings.append(finding)
         if type(model).describe_operation is not Model.describe_operation:
             descriptions = {o.index: adapted.describe_operation(o) for o in operations}
     chosen = [CHECKS[name] for name in models] or [
         one for one in CHECKS.values() if one.applies(history, kinds) and not one.kinds & own
     ]
+    if uncovered := _uncovered(history, chosen, own):
+        why = f"{', '.join(map(repr, uncovered))} may change the model, but is not in its `kinds`"
+        findings = [finding.unproven(why) for finding in findings]
     findings += _built_in(history, chosen, own, budget)
     if not history.has_evidence:
         findings = [_undecided("nothing was checked, because no operation succeeded")]
@@ -117,24 +127,28 @@ def _built_in(
     history = replace(history, operations=tuple(map(_as_json, history.operations)))
     others = [o for o in history.operations if o.kind not in own]
     known = frozenset[str]().union(*(one.kinds for one in CHECKS.values()))
-    doubt = next(doubts(others, known), None)
+    reason = next(unsupported(others, known), None)
     findings: list[Finding] = []
     for one in chosen:
         try:
             findings += one.run(history, budget)
         except MalformedHistory as problem:
-            if doubt is None:
+            if reason is None:
                 raise
             findings.append(_undecided(str(problem)))  # it shares only a name with our operation
-    if doubt is not None:
-        doubted = (finding.doubted("some operations are not understood") for finding in findings)
-        return [_undecided(doubt), *doubted]
-    kinds = {o.kind for o in others if o.outcome is not Outcome.REFUSED}
-    if uncovered := sorted(kinds.difference(*(one.kinds for one in chosen))):
+    if reason is not None:
+        unproven = (finding.unproven("some operations are not understood") for finding in findings)
+        return [_undecided(reason), *unproven]
+    if uncovered := _uncovered(history, chosen, own):
         findings.append(
             _undecided(f"no check covers operations of the kinds {', '.join(uncovered)}")
         )
     return findings
+
+
+def _uncovered(history: History, chosen: Sequence["Check"], own: set[str]) -> list[str]:
+    kinds = {o.kind for o in history.operations if o.outcome is not Outcome.REFUSED}
+    return sorted(kinds.difference(own, *(one.kinds for one in chosen)))
 
 
 def _as_json(operation: Operation) -> Operation:
@@ -191,7 +205,7 @@ CHECKS: dict[str, Check] = {
     ),
     "locks": Check(
         frozenset({"lock", "unlock"}) | LEASE_KINDS,
-        lambda history, _budget: [check_locks(history)],
+        lambda history, budget: [check_locks(history, budget)],
     ),
 }
 """The checks by name. `list-append` only searches; `transactions` looks for cycles first."""

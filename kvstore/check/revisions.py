@@ -20,17 +20,25 @@ from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, integer, items, mapping
 from kvstore.check.keyspace import Applied, Effect, agrees, apply, initial_keyspace
 from kvstore.check.lookahead import Lookahead
-from kvstore.check.real_time import ObservedRevisions, Violation, check_floors, check_members, stale
+from kvstore.check.real_time import (
+    ObservedRevisions,
+    Violation,
+    check_compactions,
+    check_floors,
+    check_members,
+    stale,
+)
 from kvstore.check.store_evidence import (
     REPLAYED,
     WRITES,
     Expiry,
-    Silence,
+    WatchCoverage,
     contents,
     expiries,
     is_replayed,
     is_serializable,
     mentions,
+    past_revision,
     revision_of,
 )
 from kvstore.check.verdict import Finding, Verdict
@@ -144,7 +152,7 @@ class _Check:
         self._unknown = [
             o for o in self._replayed if o.outcome is Outcome.UNKNOWN and o.kind in WRITES
         ]
-        self._expiries = expiries(self._replayed)
+        self._expiries = expiries(history)
         self._at: dict[int, list[Operation]] = {}
         """Operations on the current state, by the revision in their response."""
         self._about: dict[int, list[Operation]] = {}
@@ -152,13 +160,14 @@ class _Check:
         # Assume that a grant of unknown outcome took effect at the start; no result depends on it.
         maybe = (o for o in self._replayed if o.kind == "grant" and o.outcome is Outcome.UNKNOWN)
         self._maybe_granted = frozenset(integer(o.arguments, "id") for o in maybe)
-        self.state = replace(initial_keyspace(history), leases=self._maybe_granted)
+        initial = initial_keyspace(history)
+        self.state = replace(initial, leases=initial.leases | self._maybe_granted)
         self.effects: dict[int, tuple[Effect, ...]] = {}
         self.placed = 0
         self.guessed_from = FOREVER
         """The first revision whose writer is a guess."""
         self._lookahead: Lookahead | None = None
-        self._silence = Silence(history)
+        self._coverage = WatchCoverage(history)
         self._touched = _touched_by(self._unknown, self._expiries)
 
     def run(self) -> None:
@@ -171,16 +180,19 @@ class _Check:
         self._check_contents()
         check_floors(self._history, self._observed)
         check_members(self._history)
+        check_compactions(self._history)
         self._group_by_revision()
         for revision, at in sorted(self._at.items()):
             _check_one_writer(revision, at)
         if not self._history.is_complete:
             raise _Undecided("the history does not include all writes to the store")
-        silent = [
+        without_revision = [
             o.index for o in self._replayed if o.outcome is Outcome.OK and revision_of(o) is None
         ]
-        if silent:
-            raise _Undecided(f"{len(silent)} results have no revision, first #{silent[0]}")
+        if without_revision:
+            raise _Undecided(
+                f"{len(without_revision)} results have no revision, first #{without_revision[0]}"
+            )
         try:
             self._replay()
         except Violation as violation:
@@ -201,9 +213,9 @@ class _Check:
 
     def _check_contents(self) -> None:
         for revision, keys in self._contents.items():
-            for key, sights in keys.items():
-                if len(sights) > 1:
-                    one, other = sights[:2]
+            for key, observations in keys.items():
+                if len(observations) > 1:
+                    one, other = observations[:2]
                     raise Violation(
                         f"revision {revision} of {key!r} was seen with two contents",
                         [one.operation, other.operation],
@@ -216,16 +228,17 @@ class _Check:
             revision = revision_of(operation)
             if revision is None or operation.kind not in REPLAYED:
                 continue
-            past = integer(operation.arguments, "revision", 0) if operation.kind == "get" else 0
+            past = past_revision(operation)
             if past > revision:
                 raise Violation(
                     f"#{operation.index} read revision {past} when the store was at {revision}",
                     [operation.index],
                 )
-            if revision < self._history.start_revision and not is_serializable(operation):
+            oldest = 1 if is_serializable(operation) else self._history.start_revision
+            if revision < min(oldest, self._history.start_revision):
                 raise Violation(
                     f"#{operation.index} returned revision {revision}, but the store started at "
-                    f"{self._history.start_revision}",
+                    f"{oldest}",
                     [operation.index],
                 )
             if operation.kind == "compact" and integer(operation.arguments, "revision") > revision:
@@ -252,20 +265,20 @@ class _Check:
             raise self._unless_guessed(writer, self._disagrees(writer, applied))
         unlike = next(
             (
-                (key, sights[0])
-                for key, sights in self._contents.get(revision, {}).items()
-                if not explains(applied, {key: sights})
+                (key, observations[0])
+                for key, observations in self._contents.get(revision, {}).items()
+                if not explains(applied, {key: observations})
             ),
             None,
         )
         if unlike is not None:
-            key, sight = unlike
+            key, seen = unlike
             raise Violation(
                 f"revision {revision} was written by #{writer.index}, which did not do to {key!r} "
-                f"what {sight.by} saw",
-                [writer.index, sight.operation],
+                f"what {seen.by} saw",
+                [writer.index, seen.operation],
                 f"#{writer.index}: {call_text(writer)}",
-                f"{sight.by} saw: {'deleted' if sight.value is None else repr(sight.value)}",
+                f"{seen.by} saw: {'deleted' if seen.value is None else repr(seen.value)}",
             )
         at.remove(writer)
         self.placed += 1
@@ -279,8 +292,8 @@ class _Check:
         """
         limit = self._observed.first_seen(revision)
         seen = self._contents.get(revision, {})
-        silent = [o for o in at if has_written(o) is None]
-        candidates: list[Operation | Expiry] = [*silent, *self._unknown, *self._expiries]
+        possible = [o for o in at if has_written(o) is None]
+        candidates: list[Operation | Expiry] = [*possible, *self._unknown, *self._expiries]
         found = [
             (candidate, applied)
             for candidate in candidates
@@ -296,9 +309,12 @@ class _Check:
                 f"revision {revision} has no writer: no remaining operation can have created it",
                 [sighting.operation if sighting is not None else None],
                 *([f"{sighting.by} observed revision {sighting.revision}"] if sighting else []),
-                *(f"{sights[0].by} saw it change {key!r}" for key, sights in sorted(seen.items())),
+                *(
+                    f"{observations[0].by} saw it change {key!r}"
+                    for key, observations in sorted(seen.items())
+                ),
             )
-        found = self._undenied(revision, found)
+        found = self._not_contradicted(revision, found)
         chosen, applied = found[0]
         if any(not _interchangeable(chosen, other) for other, _ in found[1:]):
             self.guessed_from = min(self.guessed_from, revision)
@@ -318,7 +334,7 @@ class _Check:
             self.placed += 1
         return applied
 
-    def _undenied(self, revision: int, found: _Candidates) -> _Candidates:
+    def _not_contradicted(self, revision: int, found: _Candidates) -> _Candidates:
         """Return the candidates that no watch contradicts; a sole candidate is always kept.
 
         Raises:
@@ -326,10 +342,10 @@ class _Check:
         """
         if len(found) == 1:
             return found
-        denials = [self._silence.denies(revision, applied.effects) for _, applied in found]
-        undenied = [pair for pair, denial in zip(found, denials, strict=True) if denial is None]
-        if undenied:
-            return undenied
+        denials = [self._coverage.denies(revision, applied.effects) for _, applied in found]
+        possible = [pair for pair, denial in zip(found, denials, strict=True) if denial is None]
+        if possible:
+            return possible
         if self.guessed_from != FOREVER:
             return found
         raise Violation(
@@ -397,7 +413,7 @@ class _Check:
             why,
         )
 
-    def _unless_guessed(self, operation: Operation, broken: Violation) -> Exception:
+    def _unless_guessed(self, operation: Operation, violation: Violation) -> Exception:
         """Return the error for a mismatch, which is undecided if a wrong guess may be the cause."""
         key = operation.arguments.get("key")
         is_certain = self.guessed_from == FOREVER or (
@@ -407,8 +423,8 @@ class _Check:
             and key not in self._touched
         )
         if is_certain:
-            return broken
-        return _WrongGuess(broken.summary, key if isinstance(key, str) else None)
+            return violation
+        return _WrongGuess(violation.summary, key if isinstance(key, str) else None)
 
     def culprit(self, key: str | None) -> _Guess:
         """Return the latest guess that may have caused the mismatch on `key`."""

@@ -1,6 +1,7 @@
 """Runs the linearizability search on each part of a history, and explains the result."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import TypeVar
 
 from kvstore.check.history import Operation, Outcome
@@ -12,6 +13,8 @@ from kvstore.check.wording import cut, described, operation_text
 State = TypeVar("State")
 
 _STATE_LENGTH_MAX = 400
+_CONFIRMATION_STEPS = 10_000
+_CONFIRMATION_STEPS_PER_OPERATION = 5
 
 
 def linearizable(
@@ -36,8 +39,7 @@ def linearizable(
             return Finding(
                 guarantee=guarantee,
                 verdict=Verdict.VIOLATED,
-                summary=f"no order of the operations on {part.name} explains the result of "
-                f"#{failing.failed}",
+                summary=f"no order of the operations on {part.name} explains {failing.what}",
                 operations=failing.operations,
                 steps=(
                     *(
@@ -63,6 +65,30 @@ def linearizable(
         verdict=Verdict.HOLDS,
         summary=f"an order was found for {count} operations in {len(parts)} independent parts",
     )
+
+
+def verdict_of(
+    operations: Sequence[Operation], model: SearchModel[State], budget: Budget
+) -> Verdict:
+    """Check the operations, without the cost of explaining a violation."""
+    parts = model.parts([o for o in operations if o.outcome is not Outcome.REFUSED])
+    verdicts = (Search(part, budget).run().verdict for part in parts)
+    return next((verdict for verdict in verdicts if verdict is not Verdict.HOLDS), Verdict.HOLDS)
+
+
+def confirmed(
+    holds: Finding, operations: Sequence[Operation], model: SearchModel[State], budget: Budget
+) -> Finding:
+    """Search for a violation that rules have missed, in time linear in the number of operations.
+
+    Without one, return the rules' finding `holds`, with a remark if the search was inconclusive.
+    """
+    steps = _CONFIRMATION_STEPS + _CONFIRMATION_STEPS_PER_OPERATION * len(operations)
+    searched = linearizable(operations, model, budget.part(steps))
+    if searched.verdict is Verdict.UNKNOWN:
+        remark = f"one order for all of {model.name} was neither found nor ruled out"
+        return replace(holds, summary=f"{holds.summary}; {remark}")
+    return holds if searched.verdict is Verdict.HOLDS else searched
 
 
 def _dead_end(model: SearchModel[State], part: Part[State], placed: Placed[State]) -> list[str]:

@@ -31,8 +31,10 @@ class FailingPart(NamedTuple):
 
     operations: tuple[int, ...]
     """Their indexes, in the order of invocation."""
-    failed: int
-    """The one whose result cannot be explained."""
+    failed: int | None
+    """The one whose result cannot be explained; None if it is a watch's observation."""
+    what: str
+    """Describes that result or observation."""
     fixed: frozenset[int]
     """The earlier operations that stay as recorded; all others may be relaxed."""
 
@@ -54,11 +56,11 @@ def shrunk(part: Part[State], placed: Placed[State], budget: Budget) -> FailingP
         needed = [call for call in part.calls if call.completed == failed.completed]
     if not any(call is failed for call in needed):  # another call returned at the same instant
         failed = needed[-1]
-    assert failed.index is not None, "actions of the store itself are optional"
     shown = {call.index: call for call in (*anchored[-1:], *needed)}.values()
     return FailingPart(
         tuple(_indexes(sorted(shown, key=lambda call: call.invoked))),
         failed.index,
+        failed.text or f"the result of #{failed.index}",
         frozenset(_indexes(fixed)),
     )
 

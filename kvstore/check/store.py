@@ -1,4 +1,7 @@
-"""The `etcd` check: revisions first, the search if they cannot decide, then watches and leases."""
+"""The `etcd` check: revisions first, the search if they cannot decide, then watches and leases.
+
+If all of these hold, a last search looks for one order that explains them together.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -7,14 +10,23 @@ from kvstore.check.etcd_model import EtcdModel, keys_of
 from kvstore.check.history import History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, frozen, items
 from kvstore.check.leases import check_leases
-from kvstore.check.revisions import check_revisions
-from kvstore.check.search_report import linearizable
-from kvstore.check.store_evidence import REPLAYED, mentions, revision_of, sightings
+from kvstore.check.revisions import Replay, check_revisions
+from kvstore.check.search_report import confirmed, linearizable, verdict_of
+from kvstore.check.store_evidence import (
+    LEASE_KINDS,
+    REPLAYED,
+    WRITES,
+    is_serializable,
+    key_values,
+    mentions,
+    past_revision,
+    revision_of,
+    sightings,
+)
+from kvstore.check.store_model import StoreModel
 from kvstore.check.verdict import Budget, Finding, Verdict
 from kvstore.check.watches import check_watches
 from kvstore.check.wording import described
-
-LEASE_KINDS = frozenset({"grant", "revoke", "keep_alive", "time_to_live"})
 
 _REVISIONS = frozenset({"mod_revision", "create_revision"})
 _NOT_MODELED = (
@@ -22,6 +34,10 @@ _NOT_MODELED = (
     *("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"),
 )
 """Options of etcd's requests that change their effect or result, and that the model lacks."""
+_RECORD_REVISIONS = (
+    "the history uses revisions, but no result has the header's; record `revision` in each "
+    "result, and the history's `start_revision`"
+)
 
 
 def check_store(history: History, budget: Budget) -> list[Finding]:
@@ -40,13 +56,35 @@ def check_store(history: History, budget: Budget) -> list[Finding]:
         if findings[0].verdict is Verdict.UNKNOWN:
             findings.insert(0, finding)
     if findings[-1].verdict is Verdict.VIOLATED and (option := _option_not_modeled(history)):
-        findings = [findings[-1].doubted(f"the model does not know the argument {option!r}")]
+        findings = [findings[-1].unproven(f"the model does not know the argument {option!r}")]
     known = None if finding.verdict is Verdict.VIOLATED else replay
     if history.watches:
         findings += check_watches(history, known)
     if any(o.kind in LEASE_KINDS for o in history.operations):
-        findings.append(check_leases(history, known))
+        findings.append(check_leases(history, known, budget))
+    if all(one.verdict is Verdict.HOLDS for one in findings) and _needs_one_order(history, replay):
+        findings[0] = confirmed(findings[0], history.operations, StoreModel(history), budget)
     return findings
+
+
+def _needs_one_order(history: History, replay: Replay) -> bool:
+    """Whether `StoreModel` applies, and may find what the separate checks cannot."""
+    done = [o for o in history.operations if o.outcome is Outcome.OK]
+    is_certain = replay.last >= max((one.revision for one in sightings(history)), default=0)
+    compactions = sum(o.kind == "compact" for o in done)
+    reads_the_past = any(past_revision(o) or is_serializable(o) for o in done)
+    is_needed = (
+        any(o.kind in LEASE_KINDS for o in done)
+        or compactions + reads_the_past > 1
+        or ((reads_the_past or bool(history.watches)) and not is_certain)
+        or (reads_the_past and any(o.kind in REPLAYED and revision_of(o) is None for o in done))
+    )
+    return (
+        is_needed
+        and (_has_known_start(history) or not _revisions_used(history))
+        and not _has_unrecorded_lock_keys(history)
+        and _option_not_modeled(history) is None
+    )
 
 
 def _has_unrecorded_lock_keys(history: History) -> bool:
@@ -64,38 +102,86 @@ def _has_unrecorded_lock_keys(history: History) -> bool:
 
 
 def _option_not_modeled(history: History) -> str | None:
+    names = frozenset(_NOT_MODELED)
     for operation in history.operations:
-        for name in _NOT_MODELED if operation.kind in REPLAYED else ():
-            if mentions(operation.arguments, frozenset({name})):
-                return name
+        if operation.kind in REPLAYED and mentions(operation.arguments, names):
+            return next(n for n in _NOT_MODELED if mentions(operation.arguments, frozenset({n})))
     return None
+
+
+def _has_known_start(history: History) -> bool:
+    return history.start_revision != 1 or bool(sightings(history))
 
 
 def _searched(history: History, budget: Budget) -> Finding:
     operations = [o for o in history.operations if o.kind in REPLAYED]
-    model = EtcdModel(history)
-    finding = linearizable(operations, model, budget)
-    is_anchored = history.start_revision != 1 or bool(sightings(history))
-    if finding.verdict is not Verdict.VIOLATED or is_anchored:
+    finding = linearizable(operations, EtcdModel(history), budget)
+    if finding.verdict is not Verdict.VIOLATED or _has_known_start(history):
         return finding
-    # Nothing says that the store started at revision 1, so only values can prove a violation.
-    blind = [one for operation in operations for one in _without_revisions(operation)]
-    if blind == operations:
+    # Nothing says that the store started at revision 1.
+    by_values = [one for operation in operations for one in _without_revisions(operation)]
+    if by_values == operations:
         return finding
-    if not any(_compares_revisions(operation.arguments) for operation in blind):
-        # This model has no history, whose observations of revisions would constrain it.
-        by_values = linearizable(
-            blind,
-            EtcdModel(History(start_keys=history.start_keys)),
-            budget,
-            lambda o: described(history.operations[o.index]),
+    if not any(_compares_revisions(operation.arguments) for operation in by_values):
+        # This model has no observations of revisions, which would constrain it.
+        stripped = tuple(replace(o, result=None) for o in history.operations)
+        model = EtcdModel(replace(history, operations=stripped))
+        found = linearizable(
+            by_values, model, budget, lambda o: described(history.operations[o.index])
         )
-        if by_values.verdict is Verdict.VIOLATED:
-            return by_values
-    return finding.doubted(
-        "the history uses revisions, but no result has the header's; record `revision` in each "
-        "result, and the history's `start_revision`"
-    )
+        if found.verdict is Verdict.VIOLATED:
+            return found
+    return _from_any_start(history, operations, finding, budget)
+
+
+def _from_any_start(
+    history: History, operations: Sequence[Operation], violation: Finding, budget: Budget
+) -> Finding:
+    """Search from each start revision that can make a difference; `violation` is that from 1."""
+    writes = sum(o.kind in WRITES | {"grant"} for o in operations)  # a grant may expire
+    observed = [
+        revision
+        for o in operations
+        for kv in key_values(o.fields)
+        for name in sorted(_REVISIONS)
+        if isinstance(revision := kv.get(name), int) and not history.start_keys
+    ]
+    if observed:  # each of these revisions was created within the history
+        starts = list(range(min(observed) - 1, max(max(observed) - writes, 2) - 1, -1))
+    else:
+        near = {used - back for used in _revisions_used(history) for back in range(writes + 2)}
+        starts = sorted(start + 1 for start in near if start > 0)
+    for start in starts:
+        # Building the model takes about one step per operation.
+        if not budget.spend(len(operations)):
+            return violation.unproven(_RECORD_REVISIONS)
+        model = EtcdModel(replace(history, start_revision=start))
+        verdict = verdict_of(operations, model, budget)
+        if verdict is Verdict.HOLDS:
+            summary = f"an order was found for a store that started at revision {start}"
+            return Finding(guarantee=violation.guarantee, verdict=verdict, summary=summary)
+        if verdict is Verdict.UNKNOWN:
+            return violation.unproven(_RECORD_REVISIONS)
+    if not observed or _has_unrecorded_lock_keys(history):
+        # Results are recorded without any revision for stores that others write to as well.
+        return violation.unproven(_RECORD_REVISIONS)
+    return replace(violation, steps=(*violation.steps, "no other start revision explains it"))
+
+
+def _revisions_used(history: History) -> set[int]:
+    """Return the revisions in the requests and results."""
+
+    def inside(value: Json) -> Iterator[Json]:
+        if isinstance(value, Mapping):
+            yield from (value.get(name) for name in (*_REVISIONS, "revision"))
+            if str(value.get("target")) in _REVISIONS:
+                yield value.get("value")
+            value = list(value.values())
+        if isinstance(value, Sequence) and not isinstance(value, str):
+            yield from (found for item in value for found in inside(item))
+
+    found = inside([[o.arguments, o.result] for o in history.operations if o.kind in REPLAYED])
+    return {revision for revision in found if isinstance(revision, int) and revision > 0}
 
 
 def _without_revisions(operation: Operation) -> Iterator[Operation]:

@@ -6,13 +6,14 @@ from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
 from kvstore.check.history import Event, History, Operation, Outcome, ResponseKind, Watch
-from kvstore.check.json_value import Fields, Json, flag, integer
-from kvstore.check.keyspace import Effect, key_range
+from kvstore.check.json_value import Fields, Json, flag, integer, items
+from kvstore.check.keyspace import Effect, key_range, start_leases
 
 REPLAYED = frozenset({"put", "get", "delete", "txn", "compact", "grant", "revoke"})
 """The kinds of operations that `keyspace` can execute."""
 WRITES = frozenset({"put", "delete", "txn", "revoke"})
-_REPORT_REVISIONS = REPLAYED | {"lock"}
+LEASE_KINDS = frozenset({"grant", "revoke", "keep_alive", "time_to_live"})
+_REPORT_REVISIONS = REPLAYED | LEASE_KINDS | {"lock"}
 
 
 class Seen(NamedTuple):
@@ -44,8 +45,24 @@ class Sighting(NamedTuple):
 
 
 def is_serializable(operation: Operation) -> bool:
-    """Whether the operation is a serializable read, which may be stale."""
-    return operation.kind == "get" and flag(operation.arguments, "serializable")
+    """Whether the operation is a serializable read, which may be stale.
+
+    As in etcd, that includes a txn of only such reads, and a txn with only compares.
+    """
+    if operation.kind != "txn":
+        return operation.kind == "get" and flag(operation.arguments, "serializable")
+    return all(
+        isinstance(request, Mapping)
+        and request.get("kind") == "get"
+        and flag(request, "serializable")
+        for branch in ("success", "failure")
+        for request in items(operation.arguments, branch)
+    )
+
+
+def past_revision(operation: Operation) -> int:
+    """Return the revision that a get asks for; 0 for the current one, and for other operations."""
+    return max(integer(operation.arguments, "revision", 0), 0) if operation.kind == "get" else 0
 
 
 def is_replayed(operation: Operation) -> bool:
@@ -79,11 +96,11 @@ def sightings(history: History) -> list[Sighting]:
     return sorted(found, key=lambda sighting: sighting.time)
 
 
-def expiries(operations: Iterable[Operation]) -> list[Expiry]:
+def expiries(history: History) -> list[Expiry]:
     """Return the lease expiries that may have happened."""
-    return [
+    return [Expiry(lease, history.start) for lease in sorted(start_leases(history))] + [
         Expiry(integer(operation.arguments, "id"), operation.invoked)
-        for operation in operations
+        for operation in history.operations
         if operation.kind == "grant" and operation.outcome is not Outcome.REFUSED
     ]
 
@@ -134,9 +151,11 @@ _VALUELESS = frozenset({"keys_only"})
 
 def mentions(value: Json, names: frozenset[str]) -> bool:
     """Whether any object nested in `value` has a field with one of these names."""
+    if isinstance(value, (str, int)):  # most values; the abstract classes are slow to test
+        return False
     if isinstance(value, Mapping):
         return any(name in names or mentions(item, names) for name, item in value.items())
-    if isinstance(value, Sequence) and not isinstance(value, str):
+    if isinstance(value, Sequence):
         return any(mentions(item, names) for item in value)
     return False
 
@@ -158,7 +177,7 @@ class _Cover:
         return not is_unwanted and effect.key.encode("utf-8", "surrogateescape") in self.keys
 
 
-class Silence:
+class WatchCoverage:
     """Rules out effects by the events that watches did not report.
 
     If a watch covers a key and a revision but reported no event for them, that revision did not
@@ -180,15 +199,17 @@ class Silence:
 
 def _cover(watch: Watch) -> _Cover | None:
     created = watch.created_revision
-    if created is None:
+    first = watch.start_revision or (None if created is None else created + 1)
+    if first is None:
         return None
     events: list[Event] = []
     last = 0
     for response in watch.responses:
         events += response.events
-        # Progress responses would extend the range, but a faulty store may send wrong ones.
-        if response.kind is ResponseKind.EVENTS and not response.is_fragment:
+        if response.kind is ResponseKind.PROGRESS:
+            last = max(last, response.revision)
+        elif response.kind is ResponseKind.EVENTS and not response.is_fragment:
             last = max((last, *(event.revision for event in response.events)))
     keys = key_range({"key": watch.key, "range_end": watch.range_end})
     received = frozenset((event.revision, event.key) for event in events)
-    return _Cover(watch, keys, watch.start_revision or created + 1, last, received)
+    return _Cover(watch, keys, first, last, received)

@@ -30,7 +30,7 @@ class Finding:
     steps: tuple[str, ...] = ()
     """The explanation, one line per step."""
 
-    def doubted(self, reason: str) -> "Finding":
+    def unproven(self, reason: str) -> "Finding":
         """Return this finding, except that a violation becomes undecided for `reason`."""
         if self.verdict is not Verdict.VIOLATED:
             return self

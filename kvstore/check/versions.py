@@ -104,7 +104,7 @@ class Versions:
 
 
 def ambiguous_keys(transactions: Sequence[Transaction]) -> set[str]:
-    """Return the keys whose versions cannot be told from the values that were read."""
+    """Return the keys whose versions cannot be inferred from the values that were read."""
     writes = [part for t in transactions for part in t.micro if not part.is_read]
     has_lists = any(part.function == "append" for part in writes)
     counts = Counter((part.key, part.value) for part in writes)

@@ -63,9 +63,8 @@ class World:
     spared: tuple[str, ...] = ()
     """Kinds of operations that are not mutated, because another check is responsible."""
     has_watch: bool = False
-    may_be_unknown: bool = False
-    may_miss: bool = False
-    """Whether the check, as documented, tests only some consequences of the specification."""
+    has_unknown_start: bool = False
+    """Whether a history may lack all header revisions, so that any start revision will do."""
 
 
 def _key(random: Random) -> str:
@@ -194,18 +193,16 @@ WORLDS = {
     "etcd": World(("etcd",), Store, _store, sometimes_omitted=_OPTIONAL),
     "etcd, no revisions": World(("etcd",), Store, _by_values, REVISIONS, _OPTIONAL),
     "etcd, some revisions": World(
-        ("etcd",), Store, _store, sometimes_omitted=REVISIONS, may_be_unknown=True
+        ("etcd",), Store, _store, sometimes_omitted=REVISIONS, has_unknown_start=True
     ),
     "etcd, unknown start": World(
-        ("etcd",), lambda: Store(3), _store, ("revision",), _OPTIONAL, may_be_unknown=True
+        ("etcd",), lambda: Store(3), _store, ("revision",), _OPTIONAL, has_unknown_start=True
     ),
     "etcd, leased keys": World(("etcd",), Store, _with_leases),
-    "etcd, past revisions": World(("etcd",), Store, _with_the_past, may_miss=True),
-    "watches": World(("etcd",), Store, _store, has_watch=True, may_miss=True),
-    "leases": World(("etcd",), Store, _lease, may_miss=True),
-    "locks": World(
-        ("locks",), Store, _lock, spared=("grant", "revoke", "keep_alive"), may_miss=True
-    ),
+    "etcd, past revisions": World(("etcd",), Store, _with_the_past),
+    "watches": World(("etcd",), Store, _store, has_watch=True),
+    "leases": World(("etcd",), Store, _lease),
+    "locks": World(("locks",), Store, _lock, spared=("grant", "revoke", "keep_alive")),
 }
 
 

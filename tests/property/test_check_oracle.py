@@ -14,11 +14,26 @@ from kvstore.check import History, Outcome, Verdict, check, write_history
 from kvstore.check.linearizability import Search
 from kvstore.check.models import RegisterModel
 from kvstore.check.shrink import shrunk
+from kvstore.check.store_evidence import mentions
 from kvstore.check.verdict import Budget
 from tests.property.brute_force import Keys, Spec, Store, is_possible
-from tests.property.small_histories import WORLDS, QueueModel, mutated, valid_history
+from tests.property.small_histories import REVISIONS, WORLDS, QueueModel, mutated, valid_history
 
 HISTORIES = 2000
+
+
+def without_loose_headers(tried: History) -> History:
+    """Drop the header revisions that are exact for the brute force, but not in etcd.
+
+    A member fills them in from its own state, before a renewal and after a lookup or a compaction.
+    """
+    operations = tuple(
+        replace(o, result={name: o.fields[name] for name in o.fields.keys() - {"revision"}})
+        if o.kind in {"keep_alive", "time_to_live", "compact"}
+        else o
+        for o in tried.operations
+    )
+    return replace(tried, operations=operations)
 
 
 def compared(name: str, seed: int) -> str:
@@ -30,8 +45,8 @@ def compared(name: str, seed: int) -> str:
     for _ in range(0 if is_valid else random.randint(1, 2)):
         tried = mutated(random, world, tried)
     specs: list[Spec] = [world.spec()]
-    if world.may_be_unknown and not any("revision" in o.fields for o in tried.operations):
-        specs = [Store(revision) for revision in range(1, 8)]
+    if world.has_unknown_start and not any("revision" in o.fields for o in tried.operations):
+        specs = [Store(revision) for revision in range(1, 12)]
     possible = any(is_possible(tried, spec) for spec in specs)
 
     report = check(tried, models=world.models, model=None if world.models else QueueModel())
@@ -42,12 +57,15 @@ def compared(name: str, seed: int) -> str:
         assert report.verdict is Verdict.UNKNOWN, where
         return "no evidence"
     if report.verdict is Verdict.UNKNOWN:
-        assert world.may_be_unknown, where
+        # A history without any revision in its results may be of a store that others write to.
+        assert world.has_unknown_start, where
+        assert not possible, where
+        assert not any(mentions(o.result, frozenset(REVISIONS)) for o in tried.operations), where
     elif report.verdict is Verdict.VIOLATED:
         assert not possible, f"accused: {where}"
     elif not possible:
-        assert world.may_miss, f"missed: {where}"
-        return "outside the check"
+        assert is_possible(without_loose_headers(tried), world.spec()), f"missed: {where}"
+        return "holds with a loose header"
     return report.verdict.value
 
 
@@ -59,7 +77,7 @@ def counted(name: str, histories: int) -> Counter[str]:
 def test_verdicts_match_brute_force(name: str) -> None:
     counts = counted(name, HISTORIES)
     assert counts["holds"] > 30
-    assert counts["violated"] > counts["outside the check"]
+    assert counts["violated"] > 10
 
 
 @pytest.mark.parametrize(

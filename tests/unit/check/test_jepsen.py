@@ -94,3 +94,17 @@ def test_invalid_edn_is_refused_with_its_line(text: str) -> None:
 def test_edn_that_is_not_a_history_is_refused(text: str) -> None:
     with pytest.raises(MalformedHistory):
         read_jepsen(text)
+
+
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [
+        ("#{1 2 10}", "#{10 2 1}"),
+        (r'"\u00e9\ud83d\ude00"', '"é😀"'),
+        (r"[\newline \u0041 \( \a]", r'["\n" "A" "(" "a"]'),
+        ("[#_ #_ 1 2 3]", "[3]"),
+        ("#tag #_ 1 ##NaN", "##NaN"),
+    ],
+)
+def test_equal_edn_values_are_read_as_equal(one: str, other: str) -> None:
+    assert list(read_edn(one)) == list(read_edn(other))

@@ -84,6 +84,26 @@ def test_other_kinds_of_operations_go_to_the_built_in_checks() -> None:
     assert check(history(add(1, 0), ok("a", "dance", (0, 1))), model=Counter()).verdict == "unknown"
 
 
+class DefaultBranch(Counter):
+    kinds = None
+
+    def step(self, state: int, operation: Operation) -> tuple[int, object] | None:
+        return (state + 1, ANY) if operation.kind == "add" else (state, state)
+
+
+class NoDefaultBranch(DefaultBranch):
+    def step(self, state: int, operation: Operation) -> tuple[int, object] | None:
+        return super().step(state, operation) if operation.kind in {"add", "total"} else None
+
+
+@pytest.mark.parametrize("model", [Counter(), DefaultBranch(), NoDefaultBranch()])
+def test_a_misspelled_kind_is_not_a_violation(model: Model[int]) -> None:
+    report = check(history(add(1, 0), ok("a", "addd", (1, 1), n=1), total(2, 2)), model=model)
+    assert report.verdict is Verdict.UNKNOWN
+    assert "'addd'" in report.text
+    assert check(STALE, model=model).verdict is Verdict.VIOLATED
+
+
 @dataclass
 class Box:
     items: list[int] = field(default_factory=list)

@@ -3,6 +3,7 @@
 import pytest
 
 from kvstore.check import Operation, Verdict, check, read_history, timeline, write_history
+from kvstore.check.json_value import Json
 from tests.unit.check.worlds import history, ok, refused
 
 
@@ -22,6 +23,11 @@ def test_an_unknown_kind_may_have_written_what_was_read() -> None:
             ok("a", "get", (2, 3), {"revision": 2, "kvs": []}, key="k", min_mod_revision=3),
         ],
         [
+            ok("a", "put", (0, 1), {"revision": 2}, key="k", value="1"),
+            ok("a", "get", (2, 3), {"revision": 2, "count": 1}, key="a", rangeEnd="z"),
+        ],
+        [ok("a", "put", (0, 1), {"revision": "2"}, key="k", value="1")],
+        [
             ok("a", "lock", (0, 1), {"key": "l/1", "revision": 2}, name="l"),
             ok("a", "put", (2, 3), {"revision": 3}, key="k", value="1"),
         ],
@@ -31,8 +37,8 @@ def test_what_a_check_would_misread_is_unknown(operations: list[Operation]) -> N
     assert check(history(*operations)).verdict is Verdict.UNKNOWN
 
 
-@pytest.mark.parametrize(("read", "verdict"), [("2", "unknown"), ("1", "violated")])
-def test_without_header_revisions_only_values_prove_a_violation(read: str, verdict: str) -> None:
+@pytest.mark.parametrize(("read", "verdict"), [("2", "holds"), ("1", "violated")])
+def test_without_header_revisions_any_start_revision_will_do(read: str, verdict: str) -> None:
     compare = {"key": "k", "target": "mod_revision", "value": 57}
     put = {"kind": "put", "key": "k", "value": "2"}
     tried = history(
@@ -41,6 +47,57 @@ def test_without_header_revisions_only_values_prove_a_violation(read: str, verdi
         ok("a", "get", (4, 5), {"kvs": [{"key": "k", "value": read}]}, key="k"),
     )
     assert check(tried).verdict == verdict
+
+
+def test_without_any_revisions_other_writers_may_explain_a_compare() -> None:
+    def compared(revision: int, begin: float) -> list[Operation]:
+        compare = {"key": "k", "target": "mod_revision", "value": revision}
+        put = {"kind": "put", "key": "k", "value": "1"}
+        return [
+            ok("a", "txn", (begin, begin), {"succeeded": True}, compare=[compare], success=[put])
+        ]
+
+    tried = history(*compared(0, 0), *compared(57, 1), *compared(90, 2))
+    assert check(tried).verdict is Verdict.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("requests", "verdict"),
+    [
+        ([], "holds"),
+        ([{"kind": "get", "key": "k", "serializable": True}], "holds"),
+        ([{"kind": "get", "key": "k"}], "violated"),
+    ],
+)
+def test_a_txn_of_serializable_reads_may_be_stale(requests: list[Json], verdict: str) -> None:
+    put = ok("a", "put", (0, 1), {"revision": 2}, key="k", value="1")
+    absent = {"key": "k", "target": "version", "value": 0}
+    result = {"revision": 1, "succeeded": True}
+    stale = ok("a", "txn", (2, 3), result, compare=[absent], success=requests)
+    assert check(history(put, stale)).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("kind", "arguments", "verdict"),
+    [
+        ("get", {"key": "k", "revision": 1}, "violated"),
+        ("get", {"key": "k", "revision": 2}, "holds"),
+        ("get", {"key": "k", "revision": 1, "serializable": True}, "holds"),
+        ("compact", {"revision": 2}, "violated"),
+    ],
+)
+def test_a_compacted_revision_is_gone(kind: str, arguments: dict[str, Json], verdict: str) -> None:
+    put = ok("a", "put", (0, 1), {"revision": 2}, key="k", value="1")
+    compact = ok("a", "compact", (2, 3), {"revision": 2}, revision=2)
+    late = ok("a", kind, (4, 5), {"revision": 2}, **arguments)
+    assert check(history(put, compact, late)).verdict == verdict
+
+
+def test_a_count_has_no_further_pages() -> None:
+    puts = (ok("a", "put", (n, n), {"revision": n}, key=f"k{n}", value="1") for n in (2, 3))
+    result = {"revision": 3, "count": 2, "more": False}
+    count = ok("a", "get", (4, 5), result, key="k", range_end="l", count_only=True, limit=1)
+    assert check(history(*puts, count)).verdict is Verdict.HOLDS
 
 
 def test_bytes_are_the_text_that_they_encode() -> None:

@@ -12,8 +12,9 @@ from kvstore.check import (
     Watch,
     WatchResponse,
     check,
+    timeline,
 )
-from tests.unit.check.worlds import history, ok
+from tests.unit.check.worlds import history, ok, unknown
 
 
 def put(key: str, value: str, revision: int) -> Event:
@@ -156,10 +157,11 @@ def test_fragments_are_one_response() -> None:
     assert broken(watched(first, response(*ALL[4:]))) == set()
 
 
-def test_a_watch_from_now_on_starts_above_the_revision_of_its_creation() -> None:
+def test_a_watch_from_now_on_reports_at_least_all_after_the_revision_of_its_creation() -> None:
     created = WatchResponse(kind=ResponseKind.CREATED, time=50, revision=4)
     assert broken(watched(created, response(*ALL[3:]), start_revision=0)) == set()
-    assert "Filter" in broken(watched(created, response(*ALL[2:]), start_revision=0))
+    assert broken(watched(created, response(*ALL[2:]), start_revision=0)) == set()
+    assert "Resumable" in broken(watched(created, response(*ALL[5:]), start_revision=0))
 
 
 def test_a_previous_value_may_be_gone_after_a_compaction() -> None:
@@ -177,3 +179,29 @@ def test_without_a_replay_watches_are_compared_with_each_other() -> None:
     one = replace(whole, responses=(response(*ALL),))
     other = replace(whole, name="v", responses=(response(*ALL[:2], *ALL[3:]),))
     assert "Reliable" in broken(History(watches=(one, other), is_complete=False))
+
+
+def test_an_acknowledged_put_must_be_reported_even_without_a_replay() -> None:
+    assert "Reliable" in broken(replace(watched(response(ALL[0], *ALL[2:])), is_complete=False))
+
+
+def test_a_watch_may_report_changes_from_before_the_history() -> None:
+    recorded = replace(history(*WRITES[4:]), watches=watched(response(*ALL)).watches)
+    assert broken(replace(recorded, start_revision=5)) == set()
+
+
+@pytest.mark.parametrize(("other", "verdict"), [("x", "violated"), ("y", "holds")])
+def test_progress_needs_a_writer_that_the_watch_does_not_cover(other: str, verdict: str) -> None:
+    lost = (
+        unknown("a", "put", (0, 1), key=key, value=str(n)) for n, key in enumerate(("x", other))
+    )
+    watch = Watch(name="w", client="b", key="x", start_revision=2, responses=(progress(2),))
+    assert check(history(*lost, watches=(watch,))).verdict == verdict
+
+
+def test_a_revision_that_only_a_watch_saw_needs_a_writer() -> None:
+    watch = Watch(name="w", client="b", key="y", start_revision=2, responses=(progress(3),))
+    report = check(history(ok("a", "put", (0, 1), {}, key="x", value="1"), watches=(watch,)))
+    assert report.verdict is Verdict.VIOLATED
+    assert "explains revision 3, which watch w observed" in report.text
+    assert timeline(report)
