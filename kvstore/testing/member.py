@@ -19,6 +19,7 @@ from kvstore.testing.program import Program
 from kvstore.testing.slow_disk import SlowDisk, slow_disk
 from kvstore.testing.small_disk import SmallDisk
 from kvstore.testing.waiting import wait_until
+from kvstore.testing.watchdog import Watchdog
 
 if TYPE_CHECKING:
     from kvstore.client import AsyncClient, Client, MemberStatus, Timing
@@ -63,6 +64,7 @@ class Member:
         self._clock = MemberClock(plan.directory / "clock", program) if plan.has_own_clock else None
         self._slow: SlowDisk | None = None
         self._process: subprocess.Popen[bytes] | None = None
+        self._watchdog: Watchdog | None = None
         self._is_paused = False
         self._log_start = 0
         self._client: Client | None = None
@@ -155,6 +157,7 @@ class Member:
         inherited = {name: value for name, value in os.environ.items() if name[:5] != "ETCD_"}
         clock = self._clock.environment if self._clock is not None else {}
         self._is_paused = False
+        self._watchdog = self._watchdog or Watchdog()
         with self.log_file.open("ab") as log:
             self._process = subprocess.Popen(
                 command,
@@ -167,8 +170,8 @@ class Member:
                     **self.program.environment,
                     **clock,
                 },
-                # A separate session: Ctrl-C reaches only the test, which stops the members.
-                start_new_session=True,
+                # In a separate group, Ctrl-C reaches only the test, which stops the members.
+                process_group=self._watchdog.group,
             )
 
     def wait_until_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
@@ -315,6 +318,9 @@ class Member:
     def close(self) -> None:
         """Kill the process, and release the member's client and disk."""
         self.kill()
+        watchdog, self._watchdog = self._watchdog, None
+        if watchdog is not None:
+            watchdog.close()
         if self._client is not None:
             self._client.close()
         if self._disk is not None:
