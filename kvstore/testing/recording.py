@@ -2,7 +2,7 @@
 
 import threading
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Self, TypeVar, overload
 
 from kvstore.base.clock import Clock, SystemClock
@@ -11,7 +11,7 @@ from kvstore.check.history import NOTHING
 from kvstore.check.history import Operation as Recorded
 from kvstore.check.json_value import Fields, Json
 from kvstore.check.recorder import Call, OpenBand
-from kvstore.client import AsyncClient, Client, Lock, Text
+from kvstore.client import AsyncClient, Client, Lock, Text, Timing
 from kvstore.testing.async_tapped_connection import AsyncTappedConnection
 from kvstore.testing.history_fields import options_set
 from kvstore.testing.sync_tapped_connection import TappedConnection
@@ -106,6 +106,20 @@ class RecordingClient(Client):
         if client._owns_connection:  # noqa: SLF001
             self._origin = weakref.ref(self)
 
+    @classmethod
+    def from_env(
+        cls,
+        context: str | None = None,
+        *,
+        environment: Mapping[str, str] | None = None,
+        timing: Timing | None = None,
+        recorder: Recorder | None = None,
+        name: str = "client",
+    ) -> Self:
+        """Record the client of `Client.from_env`, by default in a new `SharedRecorder`."""
+        client = Client.from_env(context, environment=environment, timing=timing)
+        return cls(client, SharedRecorder() if recorder is None else recorder, name)
+
     @property
     def client(self) -> Self:
         """This client. Up to 0.1.1, it had only some of `Client`'s methods."""
@@ -191,6 +205,20 @@ class AsyncRecordingClient(AsyncClient):
         self._connection = AsyncTappedConnection(client._connection, self._taps)  # noqa: SLF001
         if client._owns_connection:  # noqa: SLF001
             self._origin = weakref.ref(self)
+
+    @classmethod
+    def from_env(
+        cls,
+        context: str | None = None,
+        *,
+        environment: Mapping[str, str] | None = None,
+        timing: Timing | None = None,
+        recorder: Recorder | None = None,
+        name: str = "client",
+    ) -> Self:
+        """Record the client of `AsyncClient.from_env`, by default in a new `SharedRecorder`."""
+        client = AsyncClient.from_env(context, environment=environment, timing=timing)
+        return cls(client, SharedRecorder() if recorder is None else recorder, name)
 
     async def call(
         self,

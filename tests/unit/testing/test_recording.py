@@ -1,12 +1,15 @@
 """How failed calls are recorded: a wrong `refused` would make a correct store look faulty."""
 
+import asyncio
+from pathlib import Path
+
 import pytest
 
 from kvstore.base.errors import Code, Compacted, NoLeader, RpcError, SpaceExceeded
 from kvstore.check import Outcome
 from kvstore.client import Client
 from kvstore.client.errors import WriteOutcomeUnknown
-from kvstore.testing import RecordingClient, SharedRecorder
+from kvstore.testing import AsyncRecordingClient, RecordingClient, SharedRecorder
 
 
 @pytest.mark.parametrize(
@@ -51,3 +54,14 @@ def test_a_lock_held_by_another_client_is_refused_but_an_error_is_unknown() -> N
     assert taken.arguments == {"name": "lock", "lease": 3}
     assert (refused.outcome, unknown.outcome) == (Outcome.REFUSED, Outcome.UNKNOWN)
     assert taken.endpoint == "m1"
+
+
+async def test_from_env_returns_a_client_that_records(tmp_path: Path) -> None:
+    environment = {"ETCDCTL_ENDPOINTS": "127.0.0.1:1", "HOME": str(tmp_path)}
+    with RecordingClient.from_env(environment=environment) as client:
+        client.call("read", {}, lambda: None)
+    async with AsyncRecordingClient.from_env(
+        environment=environment, recorder=client.recorder, name="ann"
+    ) as other:
+        await other.call("read", {}, lambda: asyncio.sleep(0))
+    assert [one.client for one in client.recorder.history().operations] == ["client", "ann"]
