@@ -20,7 +20,7 @@ shows a minimal failing part of the history. `kvstore.simulation` has tests that
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import closing
 from functools import wraps
@@ -31,8 +31,9 @@ from hypothesis.errors import HypothesisException
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
 from kvstore.base.errors import RpcError
-from kvstore.check import Model, Report, Verdict
+from kvstore.check import CHECKS, Model, Report, Verdict
 from kvstore.client import ClaimLost, LockLost, Timing, Tls, WaitTimeout
+from kvstore.testing.cluster import Cluster
 from kvstore.testing.recording import AsyncRecordingClient, RecordingClient
 from kvstore.testing.session import NotConsistent, NotDecided, NothingJudged, Session, Target, keep
 from kvstore.testing.workers import Workers
@@ -93,6 +94,7 @@ class ConsistencyTest(RuleBasedStateMachine):
         options = {**session.client_options, "timing": Timing(timeout_s=self.timeout_s)}
         self.__workers = Workers(self.recorder, options)
         self.__runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        self.__to_await: list[Coroutine[Any, Any, object]] = []
         steps: list[Any] = [*self.rules, *self.invariants, *self._initialize_rules_to_run]
         for step in steps:
             # Hypothesis calls them without awaiting. All examples share these objects.
@@ -108,7 +110,7 @@ class ConsistencyTest(RuleBasedStateMachine):
         """
         if inspect.iscoroutinefunction(action):
             raise TypeError("the action is an `async def`: use begin_async or do_async")
-        return self.__workers.begin(worker, action)
+        return self.__workers.begin(_name_of(worker, action), action)
 
     def do(self, worker: str, action: Callable[[RecordingClient], Result]) -> Result | None:
         """Like `begin`, but wait for the result; return None after an expected error."""
@@ -122,16 +124,25 @@ class ConsistencyTest(RuleBasedStateMachine):
 
         The asyncio actions of all workers run on one event loop, which is not that of the rules.
         """
-        return self.__workers.begin_async(worker, action)
+        return self.__workers.begin_async(_name_of(worker, action), action)
 
-    async def do_async(
+    def do_async(
         self, worker: str, action: Callable[[AsyncRecordingClient], Awaitable[Result]]
-    ) -> Result | None:
-        """Like `begin_async`, but await the result; return None after an expected error."""
-        try:
-            return await asyncio.wrap_future(self.begin_async(worker, action))
-        except self.expected_errors:
-            return None
+    ) -> Coroutine[Any, Any, Result | None]:
+        """Like `begin_async`, but await the result; return None after an expected error.
+
+        A call that is never awaited fails the test.
+        """
+
+        async def do() -> Result | None:
+            try:
+                return await asyncio.wrap_future(self.begin_async(worker, action))
+            except self.expected_errors:
+                return None
+
+        coroutine = do()
+        self.__to_await.append(coroutine)
+        return coroutine
 
     def settle(self) -> None:
         """Wait until all workers have finished their queued actions, and raise what one raised."""
@@ -158,7 +169,12 @@ class ConsistencyTest(RuleBasedStateMachine):
         self.__heal()
         self.settle()
 
-    def _end_example(self, failure: Exception | None) -> tuple[Exception | None, Report]:
+    def _abandon(self) -> None:
+        """End the example without waiting for the workers, and without checking it."""
+        with closing(self.__runner):
+            self.__workers.close()
+
+    def _end_example(self, failure: BaseException | None) -> tuple[BaseException | None, Report]:
         """Tear down and check the example; return the error that it fails with, and the report."""
         with closing(self.__workers), closing(self.__runner):
             try:
@@ -167,9 +183,17 @@ class ConsistencyTest(RuleBasedStateMachine):
                 if inspect.iscoroutine(ended):
                     self.__runner.run(ended)
                 ConsistencyTest.teardown(self)
-            except Exception as error:  # the caller raises it
+            except _failures() as error:  # the caller raises it
                 failure = failure or error
             self.__heal()
+        forgotten = [c for c in self.__to_await if inspect.getcoroutinestate(c) == "CORO_CREATED"]
+        for coroutine in forgotten:
+            coroutine.close()
+        if forgotten and failure is None:
+            failure = RuntimeError(
+                "do_async() was never awaited, so its action did not run. "
+                "Add `await` in an `async def` rule, or use begin_async"
+            )
         report, has_failed = self._session.check_example(self.recorder.history(), self.models)
         if report.verdict is Verdict.VIOLATED:
             violation = NotConsistent(report.text)
@@ -190,14 +214,37 @@ class ConsistencyTest(RuleBasedStateMachine):
         return run
 
 
+def _name_of(worker: object, action: object) -> str:
+    if not callable(action):
+        raise TypeError(f"pass a worker's name, then a function of its client, not {action!r}")
+    return str(worker)
+
+
+def _failures() -> tuple[type[BaseException], ...]:
+    """Return the errors that fail a test. That of `pytest.fail` and `raises` is no `Exception`."""
+    pytest = sys.modules.get("pytest")
+    return (Exception,) if pytest is None else (Exception, pytest.fail.Exception)
+
+
+def _validate(test: type[ConsistencyTest], target: object, model: object, tls: object) -> None:
+    if not isinstance(target, Cluster | str | Iterable):
+        raise TypeError(f"the target is a Cluster or endpoints, not a {type(target).__name__}")
+    if isinstance(target, Cluster) and tls is not None:
+        raise ValueError("a Cluster has no TLS: pass the endpoints of members that have")
+    if isinstance(model, type):
+        raise TypeError(f"the model is an instance: pass {model.__name__}()")
+    if not set(test.models) <= set(CHECKS):
+        raise ValueError(f"models is a list of names from {sorted(CHECKS)}, not {test.models!r}")
+
+
 class _Examples:
     """Creates the examples for Hypothesis, and remembers how they failed."""
 
     def __init__(self, test: type[ConsistencyTest], session: Session) -> None:
         self._test = test
         self._session = session
-        self._first: tuple[Exception, Report] | None = None
-        self._latest: tuple[Exception, Report] | None = None
+        self._first: tuple[BaseException, Report] | None = None
+        self._latest: tuple[BaseException, Report] | None = None
         self._handled: BaseException | None = None
         """What the callers were handling when the example began."""
 
@@ -212,7 +259,10 @@ class _Examples:
         raised = sys.exception()
         if raised is self._handled or isinstance(raised, HypothesisException):
             raised = None
-        failure, report = example._end_example(raised if isinstance(raised, Exception) else None)  # noqa: SLF001
+        if isinstance(raised, KeyboardInterrupt):
+            example._abandon()  # noqa: SLF001
+            return
+        failure, report = example._end_example(raised if isinstance(raised, _failures()) else None)  # noqa: SLF001
         if failure is not None:
             self._latest = failure, report
             self._first = self._first or self._latest
@@ -257,6 +307,7 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
         NotDecided: the checker could not decide.
         NothingJudged: no call of any example succeeded.
     """
+    _validate(test, target, model, tls)
     given = {"tls": tls, "user": user, "password": password, "token": token}
     credentials = given if tls or user or token else None
     with closing(Session(target, test.__name__, credentials=credentials, model=model)) as session:
@@ -268,7 +319,7 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
                 lambda: examples.new(),  # type: ignore[arg-type]  # noqa: PLW0108
                 settings=settings,
             )
-        except Exception as raised:
+        except _failures() as raised:
             failure = examples.explained(raised)
         else:
             session.require_evidence()

@@ -52,7 +52,10 @@ class Workers:
             if name not in self._async_clients:
                 client = AsyncClient(**self._options)
                 self._async_clients[name] = AsyncRecordingClient(client, self._recorder, name)
-            return await action(self._async_clients[name])
+            result = action(self._async_clients[name])
+            if not inspect.isawaitable(result):
+                raise TypeError("the action is not an `async def`: make it one, or use begin or do")
+            return await result
 
         return self._submit(name, lambda: loop.run(run))
 
@@ -67,7 +70,10 @@ class Workers:
         for future in finished:
             del self._begun[future]
         errors = (future.exception() for future in finished if not future.cancelled())
-        return [error for error in errors if error is not None]
+        found = [error for error in errors if error is not None]
+        while self._loop is not None and self._loop.failed_assertions:
+            found.append(self._loop.failed_assertions.pop(0))
+        return found
 
     def close(self) -> None:
         """Drop the queued actions, and end those in progress by closing their clients."""
@@ -94,6 +100,9 @@ class _LoopThread:
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
+        self._loop.set_exception_handler(self._on_exception)
+        self.failed_assertions: list[AssertionError] = []
+        """Those of callbacks and of tasks that nobody awaits, which asyncio would only log."""
         self._stopping = asyncio.Event()
         self._thread = threading.Thread(target=self._serve, name="kvstore-workers", daemon=True)
         self._thread.start()
@@ -107,6 +116,11 @@ class _LoopThread:
     def close(self) -> None:
         self._loop.call_soon_threadsafe(self._stopping.set)
         self._thread.join()
+
+    def _on_exception(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        if isinstance(error := context.get("exception"), AssertionError):
+            self.failed_assertions.append(error)
+        loop.default_exception_handler(context)
 
     def _serve(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self._loop) as runner:

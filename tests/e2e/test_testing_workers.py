@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import re
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ from hypothesis.stateful import initialize, invariant, rule
 
 from kvstore.base.errors import LeaseNotFound
 from kvstore.check import Model, Operation, Outcome, Verdict, check, read_history
-from kvstore.client import AsyncClient, Client, ClientClosed, ModRevision, Put, Version, prefix
+from kvstore.client import AsyncClient, Client, ClientClosed, ModRevision, Put, Tls, Version, prefix
 from kvstore.testing import Cluster, RecordingClient, SharedRecorder
 from kvstore.testing.stateful import (
     SETTINGS,
@@ -325,3 +326,74 @@ def test_a_model_checks_the_calls_of_the_application(target: Target) -> None:
 def test_a_model_that_got_no_operation_fails_the_test(store: Cluster) -> None:
     with pytest.raises(NothingJudged, match="Tickets checked nothing"):
         run_consistency_test(Writing, store, settings=ONE, model=Tickets())
+
+
+# --- mistakes in a test
+
+
+def test_a_failure_of_pytest_has_the_history(store: Cluster) -> None:
+    def act(client: Client, key: str) -> None:
+        client.put(key, "v")
+        pytest.fail("mine")
+
+    with pytest.raises(pytest.fail.Exception, match="mine") as raised:
+        run_consistency_test(doing(act), store, settings=ONE)
+    assert kept_history(raised.value).operations
+
+
+def test_a_do_async_without_await_fails_the_test(store: Cluster) -> None:
+    class Forgetful(Patient):
+        @rule()
+        def act(self) -> None:
+            self.do("ann", lambda client: client.put("k", "v"))
+            _ = self.do_async("ann", lambda client: client.get("k"))
+
+    with pytest.raises(RuntimeError, match="never awaited"):
+        run_consistency_test(Forgetful, store, settings=ONE)
+
+
+def test_an_assertion_in_the_background_fails_the_test(store: Cluster) -> None:
+    def fail() -> None:
+        raise AssertionError("in the background")
+
+    async def act(client: AsyncClient) -> None:
+        asyncio.get_running_loop().call_soon(fail)
+        await client.put("k", "v")
+
+    class Background(Patient):
+        @rule()
+        def begin_it(self) -> None:
+            self.begin_async("ann", act)
+
+    with pytest.raises(AssertionError, match="in the background"):
+        run_consistency_test(Background, store, settings=ONE)
+
+
+def test_an_interrupt_does_not_wait_for_the_workers(store: Cluster) -> None:
+    release, finished = threading.Event(), []
+
+    class Interrupted(Patient):
+        @rule()
+        def act(self) -> None:
+            self.begin("ann", lambda _: finished.append(release.wait(30)))
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        run_consistency_test(Interrupted, store, settings=ONE)
+    assert not finished
+    release.set()
+
+
+def test_wrong_arguments_are_named(store: Cluster) -> None:
+    class Misspelled(Writing):
+        models = ("lock",)
+
+    wrong: Any = Tickets
+    with pytest.raises(ValueError, match="'locks'"):
+        run_consistency_test(Misspelled, store)
+    with pytest.raises(TypeError, match=r"pass Tickets\(\)"):
+        run_consistency_test(Writing, store, model=wrong)
+    with pytest.raises(TypeError, match="a Cluster or endpoints"):
+        run_consistency_test(Writing, wrong)
+    with pytest.raises(ValueError, match="has no TLS"):
+        run_consistency_test(Writing, store, tls=Tls())
