@@ -65,6 +65,8 @@ async def start_cluster(
     """
     if not isinstance(controllers, str):
         raise TypeError(f'controllers is a text such as "{DEFAULT_CONTROLLERS}" or "*"')
+    if isinstance(crds, dict):
+        raise TypeError("crds is a list of CustomResourceDefinitions: pass [crd]")
     names = selected(controllers)
     if world.injector.hits:
         raise RuntimeError("this world has a cluster already")
@@ -158,6 +160,8 @@ class SimulatedCluster:
         return list(self._of(resource).changes)
 
     def _of(self, resource: Resource) -> AppliedObjects:
+        if not isinstance(resource, Resource):
+            raise TypeError(f"pass a Resource such as CONFIG_MAPS, not {resource!r}")
         key = (resource.api_version, resource.plural)
         if key not in self._applied:
             self._applied[key] = AppliedObjects(self._world, resource)
@@ -191,6 +195,8 @@ class SimulatedCluster:
                 value = await result if inspect.isawaitable(result) else result
             except AssertionError as error:
                 failure = error
+            if inspect.isgenerator(value):
+                raise TypeError(f"{_source(condition)} returns a generator: use all() or any()")
             if world.injector.has_faults:
                 calm_since = true_since = world.now
             if not value:

@@ -203,7 +203,13 @@ def test_misuse_is_explained():
             await start_cluster(world, controllers="gc")
         with pytest.raises(TypeError, match="controllers is a text"):
             await start_cluster(world, controllers=["job"])
+        with pytest.raises(TypeError, match=r"pass \[crd\]"):
+            await start_cluster(world, crds=WIDGET_CRD)
         kube = await start_cluster(world, controllers="")
+        with pytest.raises(TypeError, match="pass a Resource"):
+            kube.objects("configmaps")
+        with pytest.raises(TypeError, match="returns a generator"):
+            await kube.until(lambda: (False for _ in kube.objects(CONFIG_MAPS)))
         with pytest.raises(RuntimeError, match="has a cluster already"):
             await start_cluster(world)
         with pytest.raises(TypeError, match="pass a function"):
