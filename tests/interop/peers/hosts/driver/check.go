@@ -2,11 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"os"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -67,15 +66,13 @@ func check(args []string) {
 	mixName := flags.String("traffic", "etcd", "etcd, put, delete or kubernetes")
 	compactEvery := flags.Duration("compact-every", 200*time.Millisecond, "between compactions")
 	defragmentEvery := flags.Duration("defragment-every", 0, "between defragmentations; 0: never")
-	searchTimeout := flags.Duration("search-timeout", 5*time.Minute, "for finding a linearization")
 	withControls := flags.Bool("controls", false, "also validate the history with injected errors")
 	historyFile := flags.String("history", "history.json", "where a history that fails is saved")
 	flags.Parse(args)
 	if mixes[*mixName] == nil {
 		must(fmt.Errorf("unknown traffic %q", *mixName))
 	}
-	logger, err := zap.NewProduction(zap.IncreaseLevel(zap.ErrorLevel), zap.AddStacktrace(zap.FatalLevel))
-	must(err)
+	logger := newLogger()
 	traffic.RequestTimeout = 300 * time.Millisecond
 
 	ids, base := identity.NewIDProvider(), time.Now()
@@ -87,6 +84,7 @@ func check(args []string) {
 	result := checkResult{Verdicts: map[string]string{}, Controls: map[string]bool{}}
 	reports := w.run(&result)
 	var persisted []model.EtcdRequest
+	var err error
 	if *isEtcd {
 		persisted, err = report.PersistedRequests(logger, strings.Split(*directories, ","))
 	} else {
@@ -95,24 +93,16 @@ func check(args []string) {
 	must(err)
 	fmt.Fprintln(output, "collected")
 
-	config := validate.Config{ExpectRevisionUnique: w.mix.ExpectUniqueRevision()}
-	validation := func() validate.RobustnessResult {
-		return validate.ValidateAndReturnVisualize(logger, config, reports, persisted, *searchTimeout)
-	}
+	h := history{reports, persisted, validate.Config{ExpectRevisionUnique: w.mix.ExpectUniqueRevision()}}
 	result.count(reports)
-	verdict := validation()
-	result.Verdicts["assumptions"] = verdict.Assumptions.String()
-	result.Verdicts["linearization"] = verdict.Linearization.String()
-	result.Verdicts["watch"] = verdict.Watch.String()
-	result.Verdicts["serializable"] = verdict.Serializable.String()
+	verdict := h.validate(logger)
+	maps.Copy(result.Verdicts, verdicts(verdict))
 	if verdict.Error() != nil {
-		history, err := json.Marshal(map[string]any{"reports": reports, "persisted": persisted})
-		must(err)
-		must(os.WriteFile(*historyFile, history, 0o600))
+		h.save(*historyFile)
 	} else if *withControls {
 		// In this order: watches are not validated once linearization has failed.
-		result.Controls["lost event"] = loseEvent(reports) && validation().Watch.Status == validate.Failure
-		result.Controls["stale read"] = makeReadStale(reports) && validation().Linearization.Status == validate.Failure
+		result.Controls["lost event"] = loseEvent(reports) && h.validate(logger).Watch.Status == validate.Failure
+		result.Controls["stale read"] = makeReadStale(reports) && h.validate(logger).Linearization.Status == validate.Failure
 	}
 	emit(result)
 }

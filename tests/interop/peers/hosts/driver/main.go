@@ -1,8 +1,9 @@
 // Command driver is the client side of the tests with several hosts. It uses etcd's own Go client.
 //
-//	driver check   sends etcd's robustness traffic, and validates the history with etcd's model
-//	driver probe   sends a light, steady load, and records every request
-//	driver put     writes a number of values
+//	driver check     sends etcd's robustness traffic, and validates the history with etcd's model
+//	driver validate  validates a history again that check has saved
+//	driver probe     sends a light, steady load, and records every request
+//	driver put       writes a number of values
 //
 // check and probe print "ready" once they run, and stop when standard input closes. The last line
 // that a command prints is its result, as JSON.
@@ -25,9 +26,9 @@ var output = os.Stdout
 
 func main() {
 	os.Stdout = os.Stderr
-	commands := map[string]func([]string){"check": check, "probe": probe, "put": put}
+	commands := map[string]func([]string){"check": check, "validate": revalidate, "probe": probe, "put": put}
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: driver check|probe|put [flags]")
+		fmt.Fprintln(os.Stderr, "usage: driver check|validate|probe|put [flags]")
 		os.Exit(2)
 	}
 	commands[os.Args[1]](os.Args[2:])
