@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from functools import partial
 
-from kvstore.client import LeaseNotFound, LockLost, Put
+from kvstore.client import Compacted, LeaseNotFound, LockLost, Put
 from tests.simulation.mistakes.catalog import mistake, retried
 
 # --- a lock does not stop its former holder
@@ -49,10 +49,14 @@ async def register(client, name):
 @retried
 async def stay_registered(client, name):
     while True:
-        with contextlib.suppress(LeaseNotFound):
+        with contextlib.suppress(LeaseNotFound, Compacted):
             async with client.lease(5) as lease:
-                await client.put(name, "up", lease=lease)
-                await lease.wait_lost()
+                put = await client.put(name, "up", lease=lease)
+                # Watching the lease is not enough: a late put of a killed predecessor moves the
+                # key to that one's lease.
+                after = put.header.revision + 1
+                async with client.watch(name, start_revision=after, no_puts=True) as deletions:
+                    await anext(deletions)
 
 
 @mistake(register, stay_registered, "a running service is not registered", "0 pause_worker@1.2/9.5")
