@@ -183,7 +183,9 @@ class Lessor:
             done(ttl_s)
 
     def time_to_live(self, lease_id: LeaseId, now: float) -> TimeToLive | None:
-        """Return the lease's remaining time, or None if it is unknown or expired.
+        """Return the lease's remaining time, or None if it does not exist.
+
+        An expired lease has no time left, but exists until it is revoked: a new leader renews it.
 
         Raises:
             NotPrimaryLessor: this lessor does not track deadlines.
@@ -192,9 +194,10 @@ class Lessor:
         if deadlines is None:
             raise NotPrimaryLessor
         self.settle(now)
-        if lease_id not in self._granted or self._is_over(deadlines, lease_id, now):
+        if lease_id not in self._granted:
             return None
-        remaining_s = int(deadlines.deadline(lease_id) - now)
+        is_over = self._is_over(deadlines, lease_id, now)
+        remaining_s = 0 if is_over else int(deadlines.deadline(lease_id) - now)
         return TimeToLive(remaining_s, self._granted[lease_id])
 
     def leases(self) -> list[LeaseId]:

@@ -147,11 +147,9 @@ class LessorMachine(RuleBasedStateMachine):
             return
         for lease, ttl_s in self.granted.items():
             left = self.lessor.time_to_live(lease, self.now)
-            if left is None:
-                assert self.now >= self.safe_until[lease]
-            else:
-                assert left.granted_s == ttl_s
-                assert left.remaining_s >= int(self.safe_until[lease] - self.now)
+            assert left is not None
+            assert left.granted_s == ttl_s
+            assert left.remaining_s >= max(int(self.safe_until[lease] - self.now), 0)
 
     def teardown(self) -> None:
         """A lease that is not renewed expires under the first leader that lasts long enough."""

@@ -175,11 +175,13 @@ def test_a_lease_lasts_its_ttl_from_grant_and_from_each_renewal(leader: World) -
     assert leader.lessor.expired(119.9, 10) == [A]
 
 
-def test_time_to_live_is_floored_and_unknown_once_expired(leader: World) -> None:
+def test_time_to_live_is_floored_and_zero_until_the_revoke(leader: World) -> None:
     leader.grant(A, ttl_s=10, now=100.0)
     assert leader.lessor.time_to_live(A, 100.1) == TimeToLive(9, 10)
     assert leader.lessor.time_to_live(A, 109.5) == TimeToLive(0, 10)
-    assert leader.lessor.time_to_live(A, 110.0) is None
+    assert leader.lessor.time_to_live(A, 110.0) == TimeToLive(0, 10)
+    assert leader.lessor.expired(115.0, 10) == [A]
+    assert leader.lessor.time_to_live(A, 115.0) == TimeToLive(0, 10)
     assert leader.lessor.time_to_live(B, 100.0) is None
 
 
