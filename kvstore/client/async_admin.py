@@ -2,18 +2,14 @@
 
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from kvstore.base.errors import NoLeader, NotLeader
-from kvstore.client import admin_calls, calls, values
+from kvstore.client import admin_calls, async_history, calls, values
 from kvstore.client.admin_values import Access, AuthStatus, Membership, Role, User
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.keys import Keys
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from kvstore.client.past import Change
+from kvstore.client.past import Change
 
 
 class AsyncAdmin(AsyncKeyspace):
@@ -39,11 +35,9 @@ class AsyncAdmin(AsyncKeyspace):
             Compacted: `since` or `until` has been compacted, or a compaction overtook it.
             FutureRevision: `until` is greater than the current revision.
         """
-        from kvstore.client import async_history  # noqa: PLC0415
-
         return async_history.history(self, keys, since, until)
 
-    def diff(self, keys: Keys, *, since: int, until: int = 0) -> "AsyncGenerator[Change, None]":
+    def diff(self, keys: Keys, *, since: int, until: int = 0) -> AsyncGenerator[Change, None]:
         """Iterate over the keys whose values differ between two revisions, in key order.
 
         Args:
@@ -55,29 +49,23 @@ class AsyncAdmin(AsyncKeyspace):
             Compacted: one of the revisions has been compacted.
             FutureRevision: one of them is greater than the current revision.
         """
-        from kvstore.client import async_history  # noqa: PLC0415
-
         return async_history.diff(self, keys, since, until)
 
-    async def revision_at(self, time: "datetime") -> int:
+    async def revision_at(self, time: datetime) -> int:
         """Return the revision that was current at a time. A naive `time` is local.
 
         Raises:
             TimeNotInHistory: `time` is before the first recorded time, or the last compaction.
             TimesNotRecorded: the server is etcd.
         """
-        from kvstore.client import async_history  # noqa: PLC0415
-
         return await async_history.revision_at(self, time)
 
-    async def revision_times(self, revisions: Iterable[int]) -> "dict[int, datetime]":
+    async def revision_times(self, revisions: Iterable[int]) -> dict[int, datetime]:
         """Return when revisions were written, in UTC. Those with no recorded time are left out.
 
         Raises:
             TimesNotRecorded: the server is etcd.
         """
-        from kvstore.client import async_history  # noqa: PLC0415
-
         return await async_history.revision_times(self, revisions)
 
     # --- members ---

@@ -3,18 +3,14 @@
 
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from datetime import datetime
 
 from kvstore.base.errors import NoLeader, NotLeader
-from kvstore.client import admin_calls, calls, values
+from kvstore.client import admin_calls, calls, sync_history, values
 from kvstore.client.admin_values import Access, AuthStatus, Membership, Role, User
 from kvstore.client.keys import Keys
+from kvstore.client.past import Change
 from kvstore.client.sync_keyspace import Keyspace
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from kvstore.client.past import Change
 
 
 class Admin(Keyspace):
@@ -40,11 +36,9 @@ class Admin(Keyspace):
             Compacted: `since` or `until` has been compacted, or a compaction overtook it.
             FutureRevision: `until` is greater than the current revision.
         """
-        from kvstore.client import sync_history  # noqa: PLC0415
-
         return sync_history.history(self, keys, since, until)
 
-    def diff(self, keys: Keys, *, since: int, until: int = 0) -> "Generator[Change, None]":
+    def diff(self, keys: Keys, *, since: int, until: int = 0) -> Generator[Change, None]:
         """Iterate over the keys whose values differ between two revisions, in key order.
 
         Args:
@@ -56,29 +50,23 @@ class Admin(Keyspace):
             Compacted: one of the revisions has been compacted.
             FutureRevision: one of them is greater than the current revision.
         """
-        from kvstore.client import sync_history  # noqa: PLC0415
-
         return sync_history.diff(self, keys, since, until)
 
-    def revision_at(self, time: "datetime") -> int:
+    def revision_at(self, time: datetime) -> int:
         """Return the revision that was current at a time. A naive `time` is local.
 
         Raises:
             TimeNotInHistory: `time` is before the first recorded time, or the last compaction.
             TimesNotRecorded: the server is etcd.
         """
-        from kvstore.client import sync_history  # noqa: PLC0415
-
         return sync_history.revision_at(self, time)
 
-    def revision_times(self, revisions: Iterable[int]) -> "dict[int, datetime]":
+    def revision_times(self, revisions: Iterable[int]) -> dict[int, datetime]:
         """Return when revisions were written, in UTC. Those with no recorded time are left out.
 
         Raises:
             TimesNotRecorded: the server is etcd.
         """
-        from kvstore.client import sync_history  # noqa: PLC0415
-
         return sync_history.revision_times(self, revisions)
 
     # --- members ---
