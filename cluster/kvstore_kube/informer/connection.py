@@ -41,13 +41,14 @@ class Connection:
         return f"Bearer {token}" if token else ""
 
 
-def from_kubeconfig(path: Path, *, context: str = "") -> Connection:
+def from_kubeconfig(path: Path | str, *, context: str = "") -> Connection:
     """Read a kubeconfig; `context` defaults to its current context.
 
     Raises:
         BadKubeconfig: the file is not a kubeconfig, or refers to a missing entry.
         OSError: the file, or a file that it refers to, cannot be read.
     """
+    path = Path(path)
     try:
         config = load_yaml(text_of(path.read_bytes()), has_numbers=False)
     except (NotText, yaml.YAMLError) as error:

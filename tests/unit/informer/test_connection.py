@@ -18,7 +18,7 @@ users: [{name: zo\u00eb, user: {token: TOKEN}}]
 def test_a_kubeconfig_is_read_as_editors_save_it(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "config"
     path.write_bytes(TEXT.replace("\n", "\r\n").encode(encoding))
-    assert from_kubeconfig(path).token == "TOKEN"
+    assert from_kubeconfig(path).token == from_kubeconfig(str(path)).token == "TOKEN"
 
 
 @pytest.mark.parametrize("token", ["12345", "007", "1:20", "2001-01-01", "1.5"])
