@@ -113,13 +113,23 @@ class Session:
         except RequestRefused:
             return  # it responded, and the workers may have permissions for other keys
 
+    @property
+    def has_evidence(self) -> bool:
+        """Whether an example was checked, also by the model if there is one."""
+        return self._has_evidence and (self._model is None or self._has_used_model)
+
+    @property
+    def has_only_errors(self) -> bool:
+        """Whether calls have failed, and no example was checked."""
+        return bool(self.last_error) and not self._has_evidence
+
     def require_evidence(self) -> None:
         """Fail if no example was checked; a history without a response holds on any store.
 
         Raises:
             NothingJudged: no call succeeded, or none that the checker or the model could use.
         """
-        if self._has_evidence and (self._model is None or self._has_used_model):
+        if self.has_evidence:
             return
         if self._has_evidence:
             raise NothingJudged(

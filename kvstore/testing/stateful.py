@@ -19,6 +19,7 @@ shows a minimal failing part of the history. `kvstore.simulation` has tests that
 
 import asyncio
 import inspect
+import math
 import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
@@ -315,10 +316,15 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
             session.require_connection(test.timeout_s)
         examples = _Examples(test, session)
         try:
-            run_state_machine_as_test(
-                lambda: examples.new(),  # type: ignore[arg-type]  # noqa: PLW0108
-                settings=settings,
-            )
+            # Hypothesis disables random rules in each example, so a few examples may all consist of
+            # faults alone. That must not fail a correct test.
+            for _ in range(math.ceil(SETTINGS.max_examples / settings.max_examples)):
+                run_state_machine_as_test(
+                    lambda: examples.new(),  # type: ignore[arg-type]  # noqa: PLW0108
+                    settings=settings,
+                )
+                if session.has_evidence or session.has_only_errors:
+                    break
         except _failures() as raised:
             failure = examples.explained(raised)
         else:

@@ -71,6 +71,22 @@ def test_it_fails_with_the_reason_if_every_call_is_refused(with_users: Cluster) 
         run_consistency_test(Writes, with_users.endpoints, settings=FEW)
 
 
+def test_more_examples_run_if_the_first_few_happen_to_make_no_call(with_users: Cluster) -> None:
+    started: set[str] = set()
+
+    class Late(ConsistencyTest):
+        timeout_s = 30.0
+
+        @rule()
+        def write_from_the_fourth_example_on(self) -> None:
+            started.add(self.prefix)
+            if len(started) > 3:
+                self.do("ann", lambda client: client.put("k", "v"))
+
+    run_consistency_test(Late, with_users, settings=FEW)
+    assert len(started) in {4, 5}
+
+
 def test_it_fails_if_its_rules_make_no_call(with_users: Cluster) -> None:
     class Idle(ConsistencyTest):
         @rule()
