@@ -7,11 +7,7 @@ from typing import Self
 
 from kvstore.base.errors import (
     LeaseExists,
-    LeaseNotFound,
-    OutcomeUnknown,
     RpcError,
-    TooManyRequests,
-    Unavailable,
 )
 from kvstore.client import calls
 from kvstore.client.async_connection import AsyncConnection
@@ -159,8 +155,9 @@ async def grant(
 
 
 async def revoke_or_leave(connection: AsyncConnection, lease_id: int, timeout_s: float) -> None:
-    """Revoke a lease, with retries. If the cluster stays down or overloaded, let it expire."""
-    with contextlib.suppress(
-        LeaseNotFound, Unavailable, OutcomeUnknown, TooManyRequests, ClientClosed
-    ):
+    """Revoke a lease, with retries. If that fails, as on a full disk, let it expire.
+
+    An error from this cleanup would be taken for the outcome of the work done under the lease.
+    """
+    with contextlib.suppress(RpcError, ClientClosed):
         await connection.exchange(calls.idempotent(calls.revoke(lease_id)), timeout_s)

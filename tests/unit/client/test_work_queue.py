@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from kvstore.base.errors import PermissionDenied, SpaceExceeded
 from kvstore.client import (
     AsyncTransaction,
     AsyncWorkQueue,
@@ -19,6 +20,7 @@ from kvstore.client.recipes import work_items
 from kvstore.wire.pb import rpc_pb2
 from tests.support.cancellation import cancel_at
 from tests.support.virtual_store import (
+    Fate,
     VirtualStore,
     simulate,
     sweep,
@@ -242,3 +244,20 @@ def test_an_item_costs_the_same_with_many_idle_consumers_as_with_few() -> None:
     few, many = (simulate(lambda store, n=n: scenario(store, n)) for n in (20, 200))  # type: ignore[misc]
     for name in ("requests", "events", "keys scanned"):
         assert many[name] <= 1.2 * few[name], name
+
+
+@pytest.mark.parametrize("refusal", [SpaceExceeded, PermissionDenied])
+def test_an_acknowledgment_succeeds_although_its_lease_cannot_be_revoked(refusal) -> None:
+    async def scenario(store: VirtualStore) -> None:
+        def refuse(method: str, request: bytes) -> Fate:
+            if method == "LeaseRevoke":
+                raise refusal
+            return Fate.SERVED
+
+        queue = store.client().queue("q")
+        await queue.put("item")
+        store.fate_of = refuse
+        await (await queue.get()).ack()
+        assert await queue.size() == 0
+
+    simulate(scenario)
