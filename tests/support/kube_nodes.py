@@ -200,7 +200,8 @@ class NodesCluster:
         output = b""
         with contextlib.closing(forwarded.socket(port)) as connection:
             connection.setblocking(True)
-            connection.sendall(question)
+            if question:  # even an empty write fails if the pod has already responded and closed
+                connection.sendall(question)
             while chunk := connection.recv(4096):
                 output += chunk
         for thread in threading.enumerate():  # the client's thread still uses the connection
