@@ -9,9 +9,18 @@ depend on cluster state, such as whether a port is free, belong to the API serve
     storage, configuration, policy          PVs and PVCs; Secrets, Nodes; RBAC, quotas
     admission, api_server                   webhooks, policies; APIServices, flow control
     checks                                  shared helpers
+
+A module in `_MODULES` exports any of these tables, keyed by group and kind:
+
+    WRITE_CHECKS    `(new, old)`: all rules of a create, where `old` is None, and of an update
+    CHECKS          `(obj)`: for a kind without a write check, the rules of any object
+    UPDATE_CHECKS   `(new, old)`: for such a kind, the additional rules of an update
+    STATUS_CHECKS   `(new, old)`: all rules of an update through `/status`
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any
 
 from kvstore_kube.kube_api.crd import definition_errors, definition_update_errors
 from kvstore_kube.kube_api.field_errors import FieldError
@@ -32,30 +41,38 @@ from kvstore_kube.kube_api.validation import (
 
 Check = Callable[[JsonObject], list[FieldError]]
 UpdateCheck = Callable[[JsonObject, JsonObject], list[FieldError]]
+WriteCheck = Callable[[JsonObject, JsonObject | None], list[FieldError]]
+
+_MODULES = (
+    addresses,
+    admission,
+    api_server,
+    configuration,
+    network,
+    policy,
+    storage,
+    workloads,
+)
+
+
+def _merged(table: str) -> dict[tuple[str, str], Any]:
+    """Return the union of the modules' tables of one name."""
+    return {key: one for module in _MODULES for key, one in getattr(module, table, {}).items()}
+
 
 _CHECKS: Mapping[tuple[str, str], Check] = {
     ("", "Pod"): pods.pod_errors,
     ("", "PodTemplate"): pods.pod_template_errors,
     ("apiextensions.k8s.io", "CustomResourceDefinition"): definition_errors,
-    **workloads.CHECKS,
-    **network.CHECKS,
-    **addresses.CHECKS,
-    **storage.CHECKS,
-    **policy.CHECKS,
-    **admission.CHECKS,
-    **configuration.CHECKS,
-    **api_server.CHECKS,
+    **_merged("CHECKS"),
 }
 _UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
     ("", "Pod"): pod_updates.pod_update_errors,
     ("apiextensions.k8s.io", "CustomResourceDefinition"): definition_update_errors,
-    **workloads.UPDATE_CHECKS,
-    **network.UPDATE_CHECKS,
-    **addresses.UPDATE_CHECKS,
-    **storage.UPDATE_CHECKS,
-    **policy.UPDATE_CHECKS,
-    **configuration.UPDATE_CHECKS,
+    **_merged("UPDATE_CHECKS"),
 }
+_WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("WRITE_CHECKS")
+_STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("STATUS_CHECKS")
 _PART_CHECKS: Mapping[str, UpdateCheck] = {
     "ephemeralcontainers": pod_updates.ephemeral_errors,
     "resize": pod_updates.resize_errors,
@@ -65,8 +82,10 @@ _PART_CHECKS: Mapping[str, UpdateCheck] = {
 
 def create_errors(kind: Kind, obj: JsonObject) -> list[FieldError]:
     """Validate a new object, except for its metadata."""
-    check = _CHECKS.get((kind.group, kind.kind))
-    return check(obj) if check is not None else []
+    key = kind.group, kind.kind
+    if key in _WRITE_CHECKS:
+        return _WRITE_CHECKS[key](obj, None)
+    return _CHECKS[key](obj) if key in _CHECKS else []
 
 
 def update_errors(
@@ -74,18 +93,26 @@ def update_errors(
 ) -> list[FieldError]:
     """Validate an update of an object or a subresource, except for its metadata.
 
-    A stored object may predate today's rules. An update that changes only metadata and status is
-    therefore not validated against them.
+    A stored object may predate today's rules, so an error that it already has is not reported.
     """
+    key = kind.group, kind.kind
     if subresource in _PART_CHECKS:
         return _PART_CHECKS[subresource](new, old)
-    errors = []
-    check = _UPDATE_CHECKS.get((kind.group, kind.kind))
-    if check is not None:
-        errors += check(new, old)
-    if not errors and _body(new) != _body(old):
-        errors += create_errors(kind, new)
-    return errors
+    if subresource == "status" and key in _STATUS_CHECKS:
+        return _STATUS_CHECKS[key](new, old)
+    if key in _WRITE_CHECKS:
+        check = _WRITE_CHECKS[key]
+        return _ratcheted(lambda obj: check(obj, old), new, old)
+    errors = _UPDATE_CHECKS[key](new, old) if key in _UPDATE_CHECKS else []
+    if errors or _body(new) == _body(old):
+        return errors
+    return _ratcheted(partial(create_errors, kind), new, old)
+
+
+def _ratcheted(check: Check, new: JsonObject, old: JsonObject) -> list[FieldError]:
+    errors = check(new)
+    known = {str(error) for error in check(old)} if errors else set()
+    return [error for error in errors if str(error) not in known]
 
 
 def _body(obj: JsonObject) -> JsonObject:
