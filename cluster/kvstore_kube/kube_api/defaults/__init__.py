@@ -9,7 +9,15 @@ values that depend on the cluster: addresses, ports and service accounts.
 from collections.abc import Mapping
 from typing import Any
 
-from kvstore_kube.kube_api.defaults import configuration, network, pods, policy, storage, workloads
+from kvstore_kube.kube_api.defaults import (
+    configuration,
+    core,
+    network,
+    pods,
+    policy,
+    storage,
+    workloads,
+)
 from kvstore_kube.kube_api.defaults.setting import Setter
 from kvstore_kube.kube_api.objects import JsonObject, copied
 from kvstore_kube.kube_api.resource import Kind
@@ -17,6 +25,7 @@ from kvstore_kube.kube_api.resource import Kind
 _SETTERS: Mapping[tuple[str, str], Setter] = {
     ("", "Pod"): pods.set_pod,
     ("", "PodTemplate"): pods.set_pod_template,
+    **core.SETTERS,
     **workloads.SETTERS,
     **network.SETTERS,
     **storage.SETTERS,

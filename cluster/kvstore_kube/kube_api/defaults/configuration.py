@@ -1,33 +1,7 @@
 """Defaults for Secrets, Namespaces, Nodes, and the kinds that configure the API server."""
 
-import base64
-
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject
-
-
-def _secret(obj: JsonObject) -> None:
-    default(obj, type="Opaque")
-    texts = obj.pop("stringData", None)
-    if texts:
-        written = {
-            key: base64.b64encode(str(text).encode()).decode() for key, text in texts.items()
-        }
-        obj["data"] = (obj.get("data") or {}) | written
-
-
-def _namespace(obj: JsonObject) -> None:
-    metadata = struct(obj, "metadata")
-    if metadata.get("name"):
-        struct(metadata, "labels")["kubernetes.io/metadata.name"] = metadata["name"]
-
-
-def _node(obj: JsonObject) -> None:
-    spec, status = struct(obj, "spec"), struct(obj, "status")
-    if spec.get("podCIDR") and not spec.get("podCIDRs"):
-        spec["podCIDRs"] = [spec["podCIDR"]]
-    if status.get("capacity") and not status.get("allocatable"):
-        status["allocatable"] = dict(status["capacity"])
 
 
 def _api_service(obj: JsonObject) -> None:
@@ -69,9 +43,6 @@ def _priority_level(obj: JsonObject) -> None:
 
 
 SETTERS = {
-    ("", "Secret"): _secret,
-    ("", "Namespace"): _namespace,
-    ("", "Node"): _node,
     ("apiregistration.k8s.io", "APIService"): _api_service,
     ("apiextensions.k8s.io", "CustomResourceDefinition"): _custom_resource_definition,
     ("flowcontrol.apiserver.k8s.io", "FlowSchema"): _flow_schema,

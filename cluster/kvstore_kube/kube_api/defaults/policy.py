@@ -18,18 +18,6 @@ def _role_binding(obj: JsonObject) -> None:
             subject["apiGroup"] = _RBAC
 
 
-def _limit_range(obj: JsonObject) -> None:
-    for limit in each(struct(obj, "spec"), "limits"):
-        if limit.get("type") != "Container":
-            continue
-        amounts = {**(limit.get("max") or {}), **(limit.get("default") or {})}
-        if amounts:
-            limit["default"] = amounts
-        requests = {**(limit.get("min") or {}), **amounts, **(limit.get("defaultRequest") or {})}
-        if requests:
-            limit["defaultRequest"] = requests
-
-
 def _autoscaler(obj: JsonObject) -> None:
     spec = struct(obj, "spec")
     default(spec, minReplicas=1)
@@ -108,7 +96,6 @@ def _policy_binding(obj: JsonObject) -> None:
 SETTERS = {
     (_RBAC, "RoleBinding"): _role_binding,
     (_RBAC, "ClusterRoleBinding"): _role_binding,
-    ("", "LimitRange"): _limit_range,
     ("autoscaling", "HorizontalPodAutoscaler"): _autoscaler,
     ("scheduling.k8s.io", "PriorityClass"): _priority_class,
     (_ADMISSION, "ValidatingWebhookConfiguration"): _webhooks,

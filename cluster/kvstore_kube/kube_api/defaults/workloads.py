@@ -26,17 +26,6 @@ def _replica_set(obj: JsonObject) -> None:
     default(_spec_with_template(obj), replicas=1)
 
 
-def _replication_controller(obj: JsonObject) -> None:
-    spec = struct(obj, "spec")
-    if spec.get("template") is not None:
-        _spec_with_template(obj)
-        labels = struct(struct(spec, "template"), "metadata").get("labels")
-        if labels:
-            default(spec, selector=dict(labels))
-            default(struct(obj, "metadata"), labels=dict(labels))
-    default(spec, replicas=1)
-
-
 def _stateful_set(obj: JsonObject) -> None:
     spec = _spec_with_template(obj)
     default(spec, replicas=1, revisionHistoryLimit=10, podManagementPolicy="OrderedReady")
@@ -104,7 +93,6 @@ SETTERS = {
     ("apps", "ReplicaSet"): _replica_set,
     ("apps", "StatefulSet"): _stateful_set,
     ("apps", "DaemonSet"): _daemon_set,
-    ("", "ReplicationController"): _replication_controller,
     ("batch", "Job"): _job,
     ("batch", "CronJob"): _cron_job,
 }

@@ -10,7 +10,6 @@ from kvstore_kube.kube_api.field_errors import (
     not_supported,
     required,
 )
-from kvstore_kube.kube_api.go_syntax import go_list
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -20,9 +19,7 @@ from kvstore_kube.kube_api.objects import (
     same,
     string_at,
 )
-from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kube_api.validation.checks import (
-    NEGATIVE,
     immutable_errors,
     selector_errors,
     share_errors,
@@ -30,12 +27,6 @@ from kvstore_kube.kube_api.validation.checks import (
 
 _RBAC = "rbac.authorization.k8s.io"
 _WINDOW_S_MAX = 3600
-_QUOTA_SCOPES = frozenset(
-    {
-        *("BestEffort", "CrossNamespacePodAffinity", "NotBestEffort", "NotTerminating"),
-        *("PriorityClass", "Terminating", "VolumeAttributesClass"),
-    }
-)
 _USER_PRIORITY_MAX = 1_000_000_000
 
 
@@ -115,41 +106,6 @@ def _role_binding_update(new: JsonObject, old: JsonObject) -> list[FieldError]:
     return [invalid("roleRef", member(new, "roleRef"), "cannot change roleRef")]
 
 
-def _quota(obj: JsonObject) -> list[FieldError]:
-    errors = []
-    for name, amount in object_at(obj, "spec", "hard").items():
-        path = f"spec.hard[{name}]"
-        if parse_quantity(amount).nano < 0:
-            errors.append(invalid(path, amount, NEGATIVE))
-        errors += [invalid(path, name, one) for one in names.qualified_name(name)]
-    scopes = list_at(obj, "spec", "scopes")
-    if set(scopes) - _QUOTA_SCOPES:
-        shown = go_list(scopes, "core.ResourceQuotaScope")
-        errors.append(invalid("spec.scopes", shown, "unsupported scope"))
-    return errors
-
-
-def _limit_range(obj: JsonObject) -> list[FieldError]:
-    errors = []
-    for index, limit in enumerate(list_at(obj, "spec", "limits")):
-        path, kind = f"spec.limits[{index}]", string_at(limit, "type")
-        errors += [invalid(f"{path}.type", kind, one) for one in names.qualified_name(kind)]
-        least, most = object_at(limit, "min"), object_at(limit, "max")
-        for name, amount in least.items():
-            if name in most and parse_quantity(most[name]) < parse_quantity(amount):
-                why = f"min value {amount} is greater than max value {most[name]}"
-                errors.append(invalid(f"{path}.min[{name}]", amount, why))
-        defaults, requests = object_at(limit, "default"), object_at(limit, "defaultRequest")
-        for name, amount in requests.items():
-            if name in defaults and parse_quantity(defaults[name]) < parse_quantity(amount):
-                why = (
-                    f"default request value {amount} is greater than default limit value"
-                    f" {defaults[name]}"
-                )
-                errors.append(invalid(f"{path}.defaultRequest[{name}]", amount, why))
-    return errors
-
-
 def _budget(obj: JsonObject) -> list[FieldError]:
     spec = object_at(obj, "spec")
     errors = share_errors(spec, "spec", "minAvailable", "maxUnavailable")
@@ -220,8 +176,6 @@ CHECKS: Mapping[tuple[str, str], Callable[[JsonObject], list[FieldError]]] = {
     (_RBAC, "ClusterRole"): _role,
     (_RBAC, "RoleBinding"): _role_binding,
     (_RBAC, "ClusterRoleBinding"): _role_binding,
-    ("", "ResourceQuota"): _quota,
-    ("", "LimitRange"): _limit_range,
     ("policy", "PodDisruptionBudget"): _budget,
     ("autoscaling", "HorizontalPodAutoscaler"): _autoscaler,
     ("scheduling.k8s.io", "PriorityClass"): _priority_class,

@@ -16,7 +16,6 @@ from kvstore_kube.kube_api.field_errors import (
 from kvstore_kube.kube_api.go_syntax import go_map, go_selector
 from kvstore_kube.kube_api.metadata import IMMUTABLE
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, same, string_at
-from kvstore_kube.kube_api.selectors import equality_selector
 from kvstore_kube.kube_api.validation.checks import (
     count_errors,
     immutable_errors,
@@ -110,21 +109,6 @@ def _replica_set(obj: JsonObject) -> list[FieldError]:
     spec = object_at(obj, "spec")
     errors = count_errors(spec, "spec", "replicas", "minReadySeconds")
     return errors + _selector(spec) + _template(spec)
-
-
-def _replication_controller(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    errors = count_errors(spec, "spec", "replicas", "minReadySeconds")
-    selector = object_at(spec, "selector")
-    if not selector:
-        errors.append(required("spec.selector"))
-    if member(spec, "template") is None:
-        return [*errors, required("spec.template")]
-    labels = object_at(spec, "template", "metadata", "labels")
-    if selector and not equality_selector(selector).matches(labels):
-        why = "`selector` does not match template `labels`"
-        errors.append(invalid("spec.template.metadata.labels", go_map(labels), why))
-    return errors + _template(spec)
 
 
 def _stateful_set(obj: JsonObject) -> list[FieldError]:
@@ -253,7 +237,6 @@ CHECKS: Mapping[tuple[str, str], Callable[[JsonObject], list[FieldError]]] = {
     ("apps", "ReplicaSet"): _replica_set,
     ("apps", "StatefulSet"): _stateful_set,
     ("apps", "DaemonSet"): _daemon_set,
-    ("", "ReplicationController"): _replication_controller,
     ("batch", "Job"): _job,
     ("batch", "CronJob"): _cron_job,
 }

@@ -18,6 +18,7 @@ from kvstore_kube.apiserver.registry.strategies.api_machinery import (
 )
 from kvstore_kube.apiserver.registry.strategies.certificates import CertificateRequestStrategy
 from kvstore_kube.apiserver.registry.strategies.core import (
+    EventStrategy,
     NamespaceStrategy,
     NodeStrategy,
     SecretStrategy,
@@ -27,7 +28,6 @@ from kvstore_kube.apiserver.registry.strategies.pods import PodStrategy
 from kvstore_kube.apiserver.registry.strategies.services import ServiceStrategy
 from kvstore_kube.apiserver.registry.strategies.workloads import (
     AutoscalerStrategy,
-    EventStrategy,
     JobStrategy,
     OrphaningStrategy,
 )

@@ -46,6 +46,12 @@ class NamespaceStrategy(Strategy):
         del obj["metadata"]["deletionGracePeriodSeconds"]
 
 
+class EventStrategy(Strategy):
+    """Events are deleted after an hour."""
+
+    ttl_s = 3600
+
+
 class NodeStrategy(Strategy):
     """Keeps the status on create, since a kubelet registers its node with a status."""
 

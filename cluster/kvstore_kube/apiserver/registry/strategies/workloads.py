@@ -1,4 +1,4 @@
-"""Strategies for jobs, replication controllers, autoscalers and events."""
+"""Strategies for jobs, replication controllers and autoscalers."""
 
 from kvstore_kube.apiserver.registry import autoscalers
 from kvstore_kube.apiserver.registry.call import RegistryCall
@@ -57,9 +57,3 @@ class AutoscalerStrategy(Strategy):
             is_status = call.subresource == "status"
             aside = autoscalers.OF_SPEC if is_status else autoscalers.OF_STATUS
             autoscalers.keep_annotations(new, old, aside)
-
-
-class EventStrategy(Strategy):
-    """Events are deleted after an hour."""
-
-    ttl_s = 3600
