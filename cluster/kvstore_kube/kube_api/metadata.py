@@ -12,7 +12,15 @@ from kvstore_kube.kube_api.field_errors import (
     required,
     too_long,
 )
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    compact,
+    list_at,
+    member,
+    object_at,
+    quoted,
+    string_at,
+)
 from kvstore_kube.kube_api.resource import Resource
 
 ANNOTATIONS_BYTES_MAX = 256 * 1024
@@ -109,6 +117,20 @@ def _owner_errors(owners: list[Any]) -> list[FieldError]:
             )
         )
     return errors
+
+
+def distinct_owners(owners: list[Any]) -> tuple[list[Any], list[str]]:
+    """Return the ownerReferences without exact duplicates, and the UID of each duplicate."""
+    if len(owners) <= 1:
+        return owners, []
+    kept: dict[str, Any] = {}
+    repeated = []
+    for owner in owners:
+        text = compact(owner)
+        if text in kept:
+            repeated.append(string_at(owner, "uid"))
+        kept.setdefault(text, owner)
+    return list(kept.values()), repeated
 
 
 def _shown(owner: Any) -> str:

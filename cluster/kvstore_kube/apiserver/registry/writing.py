@@ -18,8 +18,21 @@ from kvstore_kube.apiserver.storage.codec import (
 from kvstore_kube.apiserver.storage.store import Exists, Modified, Stored
 from kvstore_kube.kube_api.errors import ApiError, already_exists, invalid
 from kvstore_kube.kube_api.field_errors import FieldError, Problem
-from kvstore_kube.kube_api.metadata import kept_metadata, metadata_errors, metadata_update_errors
-from kvstore_kube.kube_api.objects import JsonObject, copied, member, object_at, same, string_at
+from kvstore_kube.kube_api.metadata import (
+    distinct_owners,
+    kept_metadata,
+    metadata_errors,
+    metadata_update_errors,
+)
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    copied,
+    list_at,
+    member,
+    object_at,
+    same,
+    string_at,
+)
 
 CREATE_ATTEMPTS = 8
 """How many random names to try for an object with `generateName`."""
@@ -60,6 +73,7 @@ async def create(
         raise ApiError(500, "", "resourceVersion should not be set on objects to be created")
     call.check_namespace(obj)
     _put_in_namespace(call, metadata)
+    _drop_repeated_owners(call, obj, is_admitted=call.is_patch)
     is_generated = not metadata.get("name") and bool(metadata.get("generateName"))
     for attempt in range(CREATE_ATTEMPTS):
         candidate = copied(obj) if is_generated else obj
@@ -107,6 +121,7 @@ async def _create_once(
         obj["metadata"] = {"name": call.name} | obj["metadata"]
     if attributes.webhook_results:
         obj = rules.defaulted(resource, obj)
+    _drop_repeated_owners(call, obj, is_admitted=True)
     await strategy.prepare_create(call, obj)
     attributes.obj = obj = rules.defaulted(resource, obj)
     _refuse(call, _metadata_errors(call, obj) + await rules.create_errors(resource, obj))
@@ -198,6 +213,8 @@ async def _updated(
     new, old = copied(new), copied(live)
     metadata = new["metadata"] = dict(object_at(new, "metadata"))
     _put_in_namespace(call, metadata)
+    if not call.is_patch:
+        _drop_repeated_owners(call, new, is_admitted=False)
     check_preconditions(call, metadata, old)
     new["metadata"] = kept_metadata(metadata, old["metadata"])
     if is_status:
@@ -218,6 +235,7 @@ async def _updated(
     if is_scale:
         assert attributes.obj is not None
         new = scaled(call, new, attributes.obj)
+    _drop_repeated_owners(call, new, is_admitted=True)
     _count_generation(call, new, old)
     problems = _metadata_errors(call, new)
     problems += metadata_update_errors(new["metadata"], old["metadata"])
@@ -302,9 +320,24 @@ def is_finalized(call: RegistryCall, obj: JsonObject) -> bool:
 
 
 def _put_in_namespace(call: RegistryCall, metadata: JsonObject) -> None:
-    """Set the namespace of the URL, which a body may leave out."""
+    """Set the namespace of the URL. Go clients send one even for cluster-scoped objects."""
     if call.resource.is_namespaced:
         metadata["namespace"] = call.namespace
+    else:
+        metadata.pop("namespace", None)
+
+
+def _drop_repeated_owners(call: RegistryCall, obj: JsonObject, *, is_admitted: bool) -> None:
+    """Remove the ownerReferences that equal an earlier one, with a warning."""
+    kept, repeated = distinct_owners(list_at(obj, "metadata", "ownerReferences"))
+    if repeated:
+        obj["metadata"]["ownerReferences"] = kept
+        call.warnings.append(
+            ".metadata.ownerReferences contains duplicate entries"
+            f"{' after mutating admission happens' if is_admitted else ''}; API server dedups owner"
+            " references in 1.20+, and may reject such requests as early as 1.24; please fix your"
+            f" requests; duplicate UID(s) observed: {', '.join(repeated)}"
+        )
 
 
 def check_preconditions(call: RegistryCall, metadata: JsonObject, old: JsonObject) -> None:
