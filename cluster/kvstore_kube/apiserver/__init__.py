@@ -19,6 +19,8 @@ The layers, from the top; imports only point down (see the contract in pyproject
     webhook_client       calls webhooks, at endpoints that `service_resolver` finds
     storage/             transactions on etcd keys, and the watch cache
     config               the settings
+    exchange             `Filter` and `Exchange`: all that the server knows of its filters
+    listener             the listening socket
     request/             parses a request: path, options, media types, body
     lazy_import          defers imports that only some requests need
 

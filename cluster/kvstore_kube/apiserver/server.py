@@ -37,8 +37,10 @@ from kvstore_kube.apiserver.endpoints.responses import (
     not_found_response,
 )
 from kvstore_kube.apiserver.endpoints.reviews import Reviews
+from kvstore_kube.apiserver.exchange import Exchange, Filter, ObservedRequest, filtered
 from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
+from kvstore_kube.apiserver.listener import Listener
 from kvstore_kube.apiserver.proxy import connect as proxied
 from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_client_cas
 from kvstore_kube.apiserver.request.bodies import BODY_BYTES_MAX
@@ -84,6 +86,9 @@ class ApiServer:
     ) -> None:
         self.config = config
         self.port = config.port
+        self.listener: Listener | None = None
+        self.filters: list[Filter] = []
+        """What each request passes through, from the outermost."""
         self._clock = clock or SystemClock()
         self._client = connect(config.endpoints, tls=_store_tls(config))
         store = Store(self._client, clock=self._clock)
@@ -154,11 +159,9 @@ class ApiServer:
             )
             runner = web.ServerRunner(self._server(), shutdown_timeout=SHUTDOWN_S)
             await runner.setup()
-            site = web.TCPSite(
-                runner, self.config.host, self.config.port, ssl_context=_ssl_context(self.config)
-            )
-            await site.start()
-            self.port = runner.addresses[0][1]
+            self.listener = Listener(runner, self.config.host, self.port, _ssl_context(self.config))
+            await self.listener.open()
+            self.port = self.listener.port
             await bootstrap.advertise(
                 self.context, self.config.advertised_host or self.config.host, self.port
             )
@@ -192,7 +195,7 @@ class ApiServer:
             writer: AbstractStreamWriter,
             task: asyncio.Task[None],
         ) -> web.BaseRequest:
-            return web.BaseRequest(
+            return ObservedRequest(
                 message, payload, protocol, writer, task, loop, client_max_size=BODY_BYTES_MAX
             )
 
@@ -206,22 +209,32 @@ class ApiServer:
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Serve one request."""
+        exchange = Exchange(request, read(request.method, request.rel_url.raw_path, request.query))
+        try:
+            self._identify(exchange)
+        except Exception as error:  # `_respond` reports it
+            exchange.failure = error
+        return await filtered(exchange, self.filters, self._handle)
+
+    async def _handle(self, exchange: Exchange) -> web.StreamResponse:
         flow: dict[str, str] = {}
-        response = await self._respond(request, flow)
+        response = await self._respond(exchange, flow)
         if not response.prepared:
             response.headers.update(flow)
         return response
 
-    async def _respond(self, request: web.BaseRequest, flow: dict[str, str]) -> web.StreamResponse:
-        """Run the filters and the handler; add the flow control headers to `flow`."""
-        info = RequestInfo(verb="", path="")
+    async def _respond(self, exchange: Exchange, flow: dict[str, str]) -> web.StreamResponse:
+        """Authorize and serve the request; add the flow control headers to `flow`."""
+        request, info = exchange.http, exchange.info
         try:
-            info = read(request.method, request.rel_url.raw_path, request.query)
-            user = self._user(request)
+            user = exchange.identified()
             async with self._flow_control.served(user, info) as headers:
                 flow.update(headers)
                 if not self.config.is_open:
                     self._rbac.check(user, action_of(info))
+                for one in () if info.is_resource else self.filters:
+                    if (response := await one.serve(exchange)) is not None:
+                        return response
                 return await self._serve(request, info, user, flow)
         except ApiError as error:
             return error_response(request, error)
@@ -281,15 +294,17 @@ class ApiServer:
             return not_found_response()
         return await self._aggregation.serve(request, user, service)
 
-    def _user(self, request: web.BaseRequest) -> User:
+    def _identify(self, exchange: Exchange) -> None:
         """Authenticate the request and apply impersonation.
 
         Raises:
             ApiError: 401, 403.
         """
         if self.config.is_open:
-            return LOOPBACK_USER
-        return self._authenticator.impersonated(self._authenticator.user(request), request)
+            exchange.user = exchange.authenticated = LOOPBACK_USER
+        else:
+            exchange.authenticated = self._authenticator.user(exchange.http)
+            exchange.user = self._authenticator.impersonated(exchange.authenticated, exchange.http)
 
 
 def _store_error(info: RequestInfo, failure: RpcError) -> ApiError:

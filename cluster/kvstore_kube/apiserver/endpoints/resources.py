@@ -6,6 +6,7 @@ from http import HTTPStatus
 
 from aiohttp import web
 
+from kvstore_kube.apiserver import exchange
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints import watching
 from kvstore_kube.apiserver.endpoints.event_stream import EventStream
@@ -205,19 +206,21 @@ async def _watch(request: ResourceRequest) -> web.StreamResponse:
         chosen = selection(
             request.resource, wanted.label_selector, f"metadata.name={request.info.name}"
         )
+    relay = served.relay if (served := exchange.current()) else None
     if is_web_socket(request.http):
         watch = watching.Watch(call, wanted, chosen, request.presenter(form), NoTransport())
         await watch.begin()
         try:
-            return await send_events(request.http, watch.lines())
+            return await send_events(request.http, (relay or aiter)(watch.lines()))
         finally:
             watch.end()
     stream = EventStream(request.http, request.headers, warning=request.resource.deprecation)
-    watch = watching.Watch(call, wanted, chosen, request.presenter(form), stream)
+    direct = NoTransport() if relay else stream
+    watch = watching.Watch(call, wanted, chosen, request.presenter(form), direct)
     await watch.begin()
     try:
         await stream.begin()
-        async for chunk in watch.lines():
+        async for chunk in (relay or aiter)(watch.lines()):
             await stream.write(chunk)
         return await stream.end()
     except ConnectionError:
