@@ -53,13 +53,19 @@ EXIT_EMPTY_HISTORY = 4
     show_default=True,
     help="Time limit for a search, after which the result is inconclusive.",
 )
-def check(
+@click.option(
+    "--allow-empty",
+    is_flag=True,
+    help="Pass a history in which no operation succeeded, as Knossos does, with a warning.",
+)
+def check(  # noqa: PLR0913 - one for each option
     *,
     path: Path,
     models: tuple[str, ...],
     file_format: str,
     html: Path | None,
     seconds: float,
+    allow_empty: bool,
 ) -> None:
     """Check the recorded history in PATH for consistency violations.
 
@@ -86,7 +92,7 @@ def check(
     if not history.has_evidence:
         why = "no successful operation" if history.operations else "no operations and no watches"
         click.echo(f"{path} has {why}: nothing was checked", err=True)
-        context.exit(EXIT_EMPTY_HISTORY)
+        context.exit(0 if allow_empty else EXIT_EMPTY_HISTORY)
     click.echo(report.text, nl=False)
     if html is not None:
         html.write_text(timeline(report), encoding="utf-8")

@@ -86,6 +86,17 @@ def test_a_history_without_a_success_does_not_pass(tmp_path: Path) -> None:
     assert "no successful operation: nothing was checked" in result.output
 
 
+def test_allow_empty_gives_the_verdict_of_knossos_and_still_warns(tmp_path: Path) -> None:
+    path = tmp_path / "history.edn"
+    read = "{:process 0 :type :invoke :f :read} {:process 0 :type %s :f :read :value 7}"
+    path.write_text(read % ":fail")
+    result = CliRunner().invoke(main, ["check", "--allow-empty", str(path)])
+    assert result.exit_code == 0
+    assert "nothing was checked" in result.output
+    path.write_text(read % ":ok")
+    assert CliRunner().invoke(main, ["check", "--allow-empty", str(path)]).exit_code == 1
+
+
 def test_a_misspelled_field_is_an_input_error_and_not_a_violation(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     recorded = history(ok("a", "write", (0, 1), value=5), ok("b", "read", (2, 3), 5))
