@@ -5,6 +5,8 @@ operations of unknown outcome could have created the same revision.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from itertools import zip_longest
 
 from kvstore.check.components import components
@@ -94,6 +96,27 @@ class EtcdModel:
             return applied.keyspace
 
         return step
+
+
+class SharedEtcdModel(EtcdModel):
+    """A store whose revision also rises at any time, because other clients write to other keys."""
+
+    def __init__(self, history: History, revisions: Iterable[int]) -> None:
+        """`revisions` are all that the requests name; only the order relative to them matters."""
+        super().__init__(history)
+        self._start = history.start
+        # The next write then gets a named revision, or the first one after it.
+        self._stops = sorted({revision - back for revision in revisions for back in (0, 1)})
+
+    def _calls(self, operations: Sequence[Operation]) -> Iterator[Call[Keyspace]]:
+        yield from super()._calls(operations)
+        for stop in self._stops:
+            text = f"other clients write up to revision {stop}"
+            yield Call(None, self._start, FOREVER, partial(_advanced, revision=stop), text)
+
+
+def _advanced(state: Keyspace, revision: int) -> Keyspace | None:
+    return replace(state, revision=revision) if state.revision < revision else None
 
 
 def describe_keyspace(state: Keyspace) -> str:

@@ -6,7 +6,7 @@ If all of these hold, a last search looks for one order that explains them toget
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from kvstore.check.etcd_model import EtcdModel, keys_of
+from kvstore.check.etcd_model import EtcdModel, SharedEtcdModel, keys_of
 from kvstore.check.history import History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, frozen, items
 from kvstore.check.leases import check_leases
@@ -34,6 +34,8 @@ _NOT_MODELED = (
     *("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"),
 )
 """Options of etcd's requests that change their effect or result, and that the model lacks."""
+_SHARED_STORE_STEPS = 100_000
+"""This search is exponential in the number of revisions named, so more steps would rarely help."""
 _RECORD_REVISIONS = (
     "the history uses revisions, but no result has the header's; record `revision` in each "
     "result, and the history's `start_revision`"
@@ -162,10 +164,27 @@ def _from_any_start(
             return Finding(guarantee=violation.guarantee, verdict=verdict, summary=summary)
         if verdict is Verdict.UNKNOWN:
             return violation.unproven(_RECORD_REVISIONS)
-    if not observed or _has_unrecorded_lock_keys(history):
-        # Results are recorded without any revision for stores that others write to as well.
+    if _has_unrecorded_lock_keys(history):
         return violation.unproven(_RECORD_REVISIONS)
+    if not observed:
+        return _on_a_shared_store(history, operations, violation, budget)
     return replace(violation, steps=(*violation.steps, "no other start revision explains it"))
+
+
+def _on_a_shared_store(
+    history: History, operations: Sequence[Operation], violation: Finding, budget: Budget
+) -> Finding:
+    """Search with gaps between revisions: results lack them if others write to the store too."""
+    model = SharedEtcdModel(history, _revisions_used(history))
+    match verdict_of(operations, model, budget.part(_SHARED_STORE_STEPS)):
+        case Verdict.HOLDS:
+            summary = "an order was found for a store in which other clients write to other keys"
+            return Finding(guarantee=violation.guarantee, verdict=Verdict.HOLDS, summary=summary)
+        case Verdict.VIOLATED:
+            why = "neither another start revision nor writes to other keys explain it"
+            return replace(violation, steps=(*violation.steps, why))
+        case _:
+            return violation.unproven(_RECORD_REVISIONS)
 
 
 def _revisions_used(history: History) -> set[int]:

@@ -81,7 +81,7 @@ class Session:
         self._client = Client(**options, timing=Timing())
         self._witness: Witness | None = None
         self._open: tuple[Operation, ...] = ()
-        self._has_evidence = False
+        self._has_checked = False
         self._has_used_model = False
         self._not_witnessed = ""
 
@@ -116,12 +116,12 @@ class Session:
     @property
     def has_evidence(self) -> bool:
         """Whether an example was checked, also by the model if there is one."""
-        return self._has_evidence and (self._model is None or self._has_used_model)
+        return self._has_checked and (self._model is None or self._has_used_model)
 
     @property
     def has_only_errors(self) -> bool:
         """Whether calls have failed, and no example was checked."""
-        return bool(self.last_error) and not self._has_evidence
+        return bool(self.last_error) and not self._has_checked
 
     def require_evidence(self) -> None:
         """Fail if no example was checked; a history without a response holds on any store.
@@ -131,7 +131,7 @@ class Session:
         """
         if self.has_evidence:
             return
-        if self._has_evidence:
+        if self._has_checked:
             raise NothingJudged(
                 f"{type(self._model).__name__} checked nothing: none of its operations succeeded. "
                 "Record them with `client.call`, and name their kinds in the model's `kinds`."
@@ -195,7 +195,7 @@ class Session:
             report = _checked(history, models, model)
         if not report.history.is_complete and report.verdict is Verdict.UNKNOWN:
             return report, False
-        self._has_evidence = True
+        self._has_checked = True
         return report, report.verdict is not Verdict.HOLDS
 
     def _check_store(

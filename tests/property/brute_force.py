@@ -5,6 +5,7 @@ It tries every order of the operations, without caches, pruning or partitions.
 
 from collections.abc import Iterator
 from copy import deepcopy
+from dataclasses import replace
 from operator import eq, lt, ne
 from typing import Any
 
@@ -30,6 +31,10 @@ class Spec:
 
     def shows(self, recorded: Any, result: Any) -> bool:
         return recorded == result
+
+    def steps(self, operation: Operation) -> list[Operation]:
+        """Return the atomic steps of an operation."""
+        return [operation]
 
     def expiries(self) -> dict[int, float]:
         """Return each lease that may expire by itself, with the earliest time for that."""
@@ -58,7 +63,8 @@ def is_possible(history: History, spec: Spec) -> bool:
             for after, rest, then in _moves(state, left, now, 1e9 if deadline is None else deadline)
         )
 
-    return continues(spec, [o for o in history.operations if o.outcome is not Outcome.REFUSED], -1)
+    done = (o for o in history.operations if o.outcome is not Outcome.REFUSED)
+    return continues(spec, [step for operation in done for step in spec.steps(operation)], -1)
 
 
 def _moves(
@@ -159,7 +165,7 @@ class Store(Spec):
         self.token = 0
 
     def copy(self) -> "Store":
-        other = Store()
+        other = type(self)()
         for name, value in vars(self).items():
             setattr(other, name, value.copy() if isinstance(value, dict | list) else value)
         return other
@@ -171,8 +177,22 @@ class Store(Spec):
             return len(recorded) == len(result) and all(map(self.shows, recorded, result))
         return recorded == result
 
+    def steps(self, operation: Operation) -> list[Operation]:
+        """An etcd member fills in these headers separately, from its own state, which may lag."""
+        header = operation.fields.get("revision")
+        if header is None or operation.kind not in {"keep_alive", "time_to_live", "compact"}:
+            return [operation]
+        rest = {name: value for name, value in operation.fields.items() if name != "revision"}
+        if operation.kind == "compact":  # the member has applied the compaction by then
+            rest["at_most"] = header
+        return [replace(operation, result=rest), replace(operation, kind="header", result=header)]
+
     def explains(self, operation: Operation, now: float) -> bool:
         result: Any = operation.result
+        if operation.kind == "header":
+            return result <= self.revision
+        if operation.kind == "compact" and "at_most" in operation.fields:
+            return self.revision <= result["at_most"] and self.apply(operation, now) != REJECTED
         if operation.outcome is Outcome.OK and operation.arguments.get("serializable"):
             return any(
                 self.shows(result, _found(keys, operation.arguments) | {"revision": revision})
@@ -298,6 +318,20 @@ class Store(Spec):
             if end > self.revision or got != [e for e in due if watch.range_end or e[1] == "a"]:
                 return False
         return True
+
+
+class SharedStore(Store):
+    """A store in which other clients write to other keys, up to revision `LAST`."""
+
+    LAST = 6
+    """Above every revision that a generated request names."""
+
+    def expiries(self) -> dict[int, float]:
+        return {0: -1} if self.revision < self.LAST else {}
+
+    def expire(self, lease: int) -> None:
+        self.past[self.revision + 1] = self.past[self.revision]
+        self.revision += 1
 
 
 def _found(keys: dict[str, Any], arguments: Any) -> dict[str, Any]:

@@ -16,24 +16,10 @@ from kvstore.check.models import RegisterModel
 from kvstore.check.shrink import shrunk
 from kvstore.check.store_evidence import mentions
 from kvstore.check.verdict import Budget
-from tests.property.brute_force import Keys, Spec, Store, is_possible
+from tests.property.brute_force import Keys, SharedStore, Spec, Store, is_possible
 from tests.property.small_histories import REVISIONS, WORLDS, QueueModel, mutated, valid_history
 
 HISTORIES = 2000
-
-
-def without_loose_headers(tried: History) -> History:
-    """Drop the header revisions that are exact for the brute force, but not in etcd.
-
-    A member fills them in from its own state, before a renewal and after a lookup or a compaction.
-    """
-    operations = tuple(
-        replace(o, result={name: o.fields[name] for name in o.fields.keys() - {"revision"}})
-        if o.kind in {"keep_alive", "time_to_live", "compact"}
-        else o
-        for o in tried.operations
-    )
-    return replace(tried, operations=operations)
 
 
 def compared(name: str, seed: int) -> str:
@@ -47,6 +33,8 @@ def compared(name: str, seed: int) -> str:
     specs: list[Spec] = [world.spec()]
     if world.has_unknown_start and not any("revision" in o.fields for o in tried.operations):
         specs = [Store(revision) for revision in range(1, 12)]
+        if not any(mentions(o.result, frozenset(REVISIONS)) for o in tried.operations):
+            specs.append(SharedStore())  # this is how a store with other writers is recorded
     possible = any(is_possible(tried, spec) for spec in specs)
 
     report = check(tried, models=world.models, model=None if world.models else QueueModel())
@@ -56,16 +44,7 @@ def compared(name: str, seed: int) -> str:
     if not tried.has_evidence:
         assert report.verdict is Verdict.UNKNOWN, where
         return "no evidence"
-    if report.verdict is Verdict.UNKNOWN:
-        # A history without any revision in its results may be of a store that others write to.
-        assert world.has_unknown_start, where
-        assert not possible, where
-        assert not any(mentions(o.result, frozenset(REVISIONS)) for o in tried.operations), where
-    elif report.verdict is Verdict.VIOLATED:
-        assert not possible, f"accused: {where}"
-    elif not possible:
-        assert is_possible(without_loose_headers(tried), world.spec()), f"missed: {where}"
-        return "holds with a loose header"
+    assert report.verdict is (Verdict.HOLDS if possible else Verdict.VIOLATED), where
     return report.verdict.value
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from kvstore.check import Operation, Verdict, check, read_history, timeline, write_history
 from kvstore.check.json_value import Json
+from kvstore.check.verdict import Budget
 from tests.unit.check.worlds import history, ok, refused
 
 
@@ -58,7 +59,11 @@ def test_without_any_revisions_other_writers_may_explain_a_compare() -> None:
         ]
 
     tried = history(*compared(0, 0), *compared(57, 1), *compared(90, 2))
-    assert check(tried).verdict is Verdict.UNKNOWN
+    assert check(tried).verdict is Verdict.HOLDS
+    backward = history(*compared(0, 0), *compared(90, 1), *compared(57, 2))
+    assert check(backward).verdict is Verdict.VIOLATED
+    many = history(*(one for n in range(300) for one in compared(7 * n, n)))
+    assert check(many, budget=Budget(steps=5000)).verdict is not Verdict.VIOLATED
 
 
 @pytest.mark.parametrize(
