@@ -10,8 +10,8 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.catalogue import BUILT_IN
-from kvstore_kube.kube_api.go_fields import go_fields
 from kvstore_kube.kube_api.schema import Form, Schema, schema_of
 
 FILE = Path(__file__).parent.parent / "kvstore" / "console" / "page" / "kubernetes.json"
@@ -56,7 +56,7 @@ class Types:
         if name in self._numbers:
             return self._numbers[name]
         number = self._numbers[name] = self._new()
-        for field in go_fields(schema.name).values():
+        for field in schema.go_fields.values():
             held = schema.properties.get(field.name)
             if held is None:
                 continue
@@ -78,7 +78,8 @@ def tables() -> Mapping[str, object]:
     """Return the content of the file."""
     types, kinds = Types(), {}
     for resource in BUILT_IN:
-        schema = schema_of(resource.gvk)
+        with release.serve(release.Release(release.MINORS[-1])):
+            schema = schema_of(resource.gvk)
         if schema is not None and "metadata" in schema.properties:
             kinds[f"{resource.gvk.api_version} {resource.kind}"] = types.struct(schema, schema.name)
     return {"kinds": kinds, "types": types.fields}

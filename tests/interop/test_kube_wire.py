@@ -6,25 +6,28 @@ from pathlib import Path
 
 import pytest
 
-from kvstore_kube.kube_api import protobuf
-from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api import protobuf, release
+from kvstore_kube.kube_api.catalogue import served
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import definition
 
 TESTDATA = os.environ.get("KVSTORE_KUBERNETES_TESTDATA", "")
 """A colon-separated list of directories."""
+RELEASE = release.Release(int(os.environ.get("KVSTORE_KUBERNETES_MINOR", release.DEFAULT.minor)))
 WITHOUT = {"APIService"}
 """Kinds whose Go module has no such fixtures."""
 
 pytestmark = pytest.mark.skipif(not TESTDATA, reason="run by tests/interop/scripts/kube_wire.sh")
 
 
-@pytest.mark.parametrize(
-    "resource",
-    [one for one in BUILT_IN if one.kind not in WITHOUT],
-    ids=lambda one: f"{one.api_version}.{one.kind}",
-)
+@release.serve(RELEASE)
+def resources() -> list[Resource]:
+    return [one for one in served() if one.kind not in WITHOUT]
+
+
+@pytest.mark.parametrize("resource", resources(), ids=lambda one: f"{one.api_version}.{one.kind}")
+@release.serve(RELEASE)
 def test_a_kind_is_read_and_written_as_go_does(resource: Resource) -> None:
     name = f"{resource.group or 'core'}.{resource.version}.{resource.kind}"
     places = [Path(place) for place in TESTDATA.split(":")]

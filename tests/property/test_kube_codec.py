@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvstore_kube.kube_api import protobuf
-from kvstore_kube.kube_api.catalogue import BUILT_IN, BY_KIND
+from kvstore_kube.kube_api.catalogue import BY_KIND, served
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.resource import Resource
@@ -18,7 +18,7 @@ from tests.support.schema_values import values
 
 @st.composite
 def objects(draw: st.DrawFn) -> tuple[Resource, dict[str, Any]]:
-    resource = draw(st.sampled_from(BUILT_IN))
+    resource = draw(st.sampled_from(served()))
     return resource, draw(values(definition(resource.definition)))
 
 
@@ -74,7 +74,7 @@ WRONG = {Form.STRING: 5, Form.INTEGER: "x", Form.BOOLEAN: "x", Form.LIST: {}, Fo
 @settings(max_examples=60, deadline=None)
 @given(st.data())
 def test_the_error_of_a_wrong_type_has_its_path(data: st.DataObject) -> None:
-    resource = data.draw(st.sampled_from(BUILT_IN))
+    resource = data.draw(st.sampled_from(served()))
     schema = definition(resource.definition)
     path, value = data.draw(wrong_fields(schema))
     body: dict[str, Any] = {}
@@ -111,7 +111,7 @@ def strict_fields(schema: Schema) -> dict[str, Schema]:
 
 
 def test_an_object_with_only_untyped_fields_still_rejects_a_number() -> None:
-    deployment = next(each for each in BUILT_IN if each.kind == "Deployment")
+    deployment = next(each for each in served() if each.kind == "Deployment")
     body = {"spec": {"strategy": {"rollingUpdate": 5}}}
     with pytest.raises(ApiError, match=r"\.spec\.strategy\.rollingUpdate of type"):
         decoded(body, definition(deployment.definition), BY_KIND[deployment.gvk].gvk)

@@ -16,6 +16,7 @@ from kvstore_kube.apiserver.registry import writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import RpcError
+from kvstore_kube.kube_api import catalogue
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 
@@ -58,13 +59,16 @@ _GROUP_PRIORITIES = {
     "coordination.k8s.io": 16500,
     "node.k8s.io": 16300,
     "discovery.k8s.io": 16200,
+    "resource.k8s.io": 16200,
     "flowcontrol.apiserver.k8s.io": 16100,
+    "storagemigration.k8s.io": 15800,
 }
 """The groupPriorityMinimum of each API group, which orders the groups in discovery."""
 _VERSION_PRIORITIES = {
     ("", "v1"): 1,
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
     ("autoscaling", "v2"): 30,
+    ("resource.k8s.io", "v1"): 21,
 }
 _VERSION_PRIORITY_DEFAULT = 15
 
@@ -244,10 +248,10 @@ async def _replace(context: ServerContext, wanted: JsonObject) -> None:
 
 
 def api_services() -> Iterator[JsonObject]:
-    """Yield an APIService for each built-in group version, with Kubernetes 1.33's priorities."""
-    for group, priority in _GROUP_PRIORITIES.items():
-        yield _api_service(group, "v1", priority)
-    yield _api_service("autoscaling", "v2", _GROUP_PRIORITIES["autoscaling"])
+    """Yield an APIService for each built-in group version, except that of APIServices."""
+    for group, version in dict.fromkeys((one.group, one.version) for one in catalogue.served()):
+        if group in _GROUP_PRIORITIES:
+            yield _api_service(group, version, _GROUP_PRIORITIES[group])
 
 
 def _api_service(group: str, version: str, priority: int) -> JsonObject:

@@ -6,9 +6,8 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from kvstore_kube.apiserver.request.user import User
+from kvstore_kube.kube_api.release import Release
 
-MAJOR, MINOR = "1", "33"
-VERSION = "v1.33.0"
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 
 
@@ -74,6 +73,12 @@ class Config:
     accepts_anonymous: bool = True
     disabled_plugins: Collection[str] = ()
     """The names of disabled admission plugins."""
+    minor: int | None = None
+    """The release to serve. None means that of the stored cluster, or the default for a new one."""
+
+    def release(self, minor: int) -> Release:
+        """Return release 1.`minor` as it is configured."""
+        return Release(minor)
 
     def problems(self) -> list[str]:
         """Return an error message for each invalid setting."""

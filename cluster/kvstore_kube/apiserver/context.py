@@ -64,6 +64,11 @@ class Resources:
         """Return all versions of a resource's objects, including its own and unserved ones."""
         return self._by_prefix.get(resource.key_prefix, [resource])
 
+    def set_built_in(self, built_in: Iterable[Resource]) -> None:
+        """Replace all built-in resources."""
+        self._built_in = tuple(built_in)
+        self._index()
+
     def set_custom(self, custom: Sequence[CustomResource]) -> None:
         """Replace all custom resources; unserved ones are only returned by `versions`."""
         self._custom = tuple(custom)

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import ssl
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from http import HTTPStatus
 from ipaddress import IPv4Network
@@ -19,7 +19,7 @@ from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock, SystemClock
 from kvstore.base.entropy import Entropy, SystemEntropy
 from kvstore.base.trust import client_context, trust
-from kvstore_kube.apiserver import bootstrap
+from kvstore_kube.apiserver import bootstrap, stored_release
 from kvstore_kube.apiserver.admission.chain import SERVICE_ACCOUNT, plugins
 from kvstore_kube.apiserver.authentication.authenticator import Authenticator
 from kvstore_kube.apiserver.authorization import default_roles
@@ -59,7 +59,7 @@ from kvstore_kube.apiserver.storage.store import (
     is_too_large,
 )
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
-from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api import catalogue, release
 from kvstore_kube.kube_api.errors import (
     ApiError,
     internal,
@@ -89,6 +89,8 @@ class ApiServer:
         self.listener: Listener | None = None
         self.filters: list[Filter] = []
         """What each request passes through, from the outermost."""
+        self.release = release.current()
+        """The release that is served; it is read from the store when the server starts."""
         self._clock = clock or SystemClock()
         self._client = connect(config.endpoints, tls=_store_tls(config))
         store = Store(self._client, clock=self._clock)
@@ -97,7 +99,7 @@ class ApiServer:
             cache=WatchCache(store, root=config.root),
             clock=self._clock,
             entropy=entropy or SystemEntropy(),
-            resources=Resources(BUILT_IN),
+            resources=Resources(()),
             root=config.root,
             service_network=IPv4Network(config.service_range),
         )
@@ -125,7 +127,6 @@ class ApiServer:
             accepts_anonymous=config.accepts_anonymous and not config.allows_all,
         )
         self._reviews = Reviews(self._authenticator, self._rbac, is_open=config.is_open)
-        self.context.plugins = plugins(self.context, self._rbac, without=config.disabled_plugins)
         self._component_statuses = ComponentStatuses(
             self.context, config.endpoints, _store_tls(config)
         )
@@ -139,8 +140,24 @@ class ApiServer:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Serve during the block, which begins when the cache is loaded and the port is open."""
-        async with self._client, asyncio.TaskGroup() as tasks:
+        """Serve during the block, which begins when the cache is loaded and the port is open.
+
+        Raises:
+            ReleaseError: the cluster's release cannot be served as configured.
+        """
+        async with self._client, AsyncExitStack() as stack:
+            self.release = await stored_release.settle(self.context.store, self.config)
+            with release.serve(self.release):  # for the server's tasks, not for the caller's block
+                await stack.enter_async_context(self._running())
+            yield
+
+    @asynccontextmanager
+    async def _running(self) -> AsyncIterator[None]:
+        self.context.resources.set_built_in(catalogue.served())
+        self.context.plugins = plugins(
+            self.context, self._rbac, without=self.config.disabled_plugins
+        )
+        async with asyncio.TaskGroup() as tasks:
             following = tasks.create_task(self.context.cache.run())
             await self.context.cache.is_ready.wait()
             roles = () if self.config.is_minimal else default_roles.objects()
@@ -210,11 +227,12 @@ class ApiServer:
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Serve one request."""
         exchange = Exchange(request, read(request.method, request.rel_url.raw_path, request.query))
-        try:
-            self._identify(exchange)
-        except Exception as error:  # `_respond` reports it
-            exchange.failure = error
-        return await filtered(exchange, self.filters, self._handle)
+        with release.serve(self.release):
+            try:
+                self._identify(exchange)
+            except Exception as error:  # `_respond` reports it
+                exchange.failure = error
+            return await filtered(exchange, self.filters, self._handle)
 
     async def _handle(self, exchange: Exchange) -> web.StreamResponse:
         flow: dict[str, str] = {}

@@ -7,13 +7,16 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import click
 import uvloop
 
 from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import ISSUER, AggregatorFiles, Config, TlsFiles
+from kvstore_kube.cli import release_options
 from kvstore_kube.cli.logs import log_to_standard_error
+from kvstore_kube.kube_api.release import ReleaseError
 
 _CA_BUNDLE_VARIABLE = "SSL_CERT_FILE"
 _YOUNG_OBJECTS = 100_000
@@ -117,6 +120,7 @@ _count = click.IntRange(min=0)
     is_flag=True,
     help="Disable authentication and authorization, and allow serving without TLS.",
 )
+@release_options.options
 def apiserver(  # noqa: PLR0913  # one parameter per flag
     *,
     endpoints: str,
@@ -143,6 +147,7 @@ def apiserver(  # noqa: PLR0913  # one parameter per flag
     max_requests_inflight: int,
     max_mutating_requests_inflight: int,
     insecure: bool,
+    **flags: Any,
 ) -> None:
     """Run the Kubernetes API server until SIGINT or SIGTERM.
 
@@ -192,6 +197,7 @@ def apiserver(  # noqa: PLR0913  # one parameter per flag
         requests_in_flight_max=max_requests_inflight,
         changes_in_flight_max=max_mutating_requests_inflight,
         is_open=insecure,
+        **release_options.settings(flags),
     )
     serve(config)
 
@@ -201,7 +207,8 @@ def serve(config: Config) -> None:
 
     Raises:
         click.UsageError: the configuration or one of its keys is invalid.
-        click.ClickException: the port is in use, or a file cannot be read.
+        click.ClickException: the port is in use, a file cannot be read, or the release cannot be
+            served.
     """
     if problems := [*config.problems(), *_unusable_keys(config)]:
         raise click.UsageError("\n".join(problems))
@@ -210,13 +217,13 @@ def serve(config: Config) -> None:
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(_serve(config))
-    except* OSError as group:
+    except* (OSError, ReleaseError) as group:
         problem = "\n".join(map(str, _single(group)))
     if problem:  # `except*` would wrap an exception raised inside it in a group
         raise click.ClickException(problem)
 
 
-def _single(group: BaseExceptionGroup[OSError]) -> Iterator[OSError]:
+def _single(group: BaseExceptionGroup[Exception]) -> Iterator[Exception]:
     for error in group.exceptions:
         if isinstance(error, BaseExceptionGroup):
             yield from _single(error)

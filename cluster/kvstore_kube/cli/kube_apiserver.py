@@ -14,13 +14,14 @@ import click
 from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import (
     ISSUER,
-    VERSION,
     AggregatorFiles,
     Config,
     TlsFiles,
 )
+from kvstore_kube.cli import release_options
 from kvstore_kube.cli.apiserver import serve
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, NEVER_ON, PLUGINS, WITHOUT_EFFECT
+from kvstore_kube.kube_api import release
 
 CERTIFICATE_STEM = "apiserver"
 """`--cert-dir` holds `apiserver.crt` and `apiserver.key`."""
@@ -31,7 +32,7 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
 
 
 @click.command(
-    epilog="All other flags of kube-apiserver 1.33 are accepted and ignored.",
+    epilog="All other flags of kube-apiserver are accepted and ignored.",
     context_settings={"token_normalize_func": lambda name: name.replace("_", "-")},
 )
 @click.option(
@@ -179,7 +180,8 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     show_default=True,
     help="Added to --max-requests-inflight. If both are 0, there is no limit.",
 )
-@click.version_option(VERSION, message="Kubernetes %(version)s")
+@release_options.options
+@click.version_option(release.DEFAULT.version, message="Kubernetes %(version)s")
 @click.option("-v", "--v", is_flag=False, flag_value="0", hidden=True)
 def kube_apiserver(**flags: Any) -> None:
     """Run kvstore's Kubernetes API server with kube-apiserver's flags, until SIGINT or SIGTERM."""
@@ -273,6 +275,7 @@ def _config(flags: Mapping[str, Any]) -> Config:
         changes_in_flight_max=flags["max_mutating_requests_inflight"],
         allows_all=_ALWAYS_ALLOW in modes,
         accepts_anonymous=flags["anonymous_auth"],
+        **release_options.settings(flags),
         disabled_plugins=frozenset(_listed(flags["disable_admission_plugins"])),
     )
 

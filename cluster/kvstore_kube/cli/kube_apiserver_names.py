@@ -42,7 +42,7 @@ WITHOUT_EFFECT = _names("""
     authorization-webhook-cache-authorized-ttl authorization-webhook-cache-unauthorized-ttl
     authorization-webhook-config-file authorization-webhook-version contention-profiling
     cors-allowed-origins debug-socket-path default-watch-cache-size delete-collection-workers
-    disable-http2-serving disabled-metrics egress-selector-config-file emulated-version
+    disable-http2-serving disabled-metrics egress-selector-config-file
     emulation-forward-compatible enable-aggregator-routing enable-bootstrap-token-auth
     enable-garbage-collector enable-logs-handler enable-priority-and-fairness
     encryption-provider-config encryption-provider-config-automatic-reload

@@ -3,12 +3,17 @@
 Table columns are in `tables`, schemas in `schema`, and the rest in `defaults` and `validation`. A
 resource that is not listed here is not served. It must not appear in discovery either, because
 controllers watch everything that discovery lists.
+
+`BUILT_IN`, `BY_KIND` and `BY_PLURAL` have the resources of all releases. `served` picks those of
+the current one, by `data/resources.txt`.
 """
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from functools import cache
 from typing import Any
 
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.resource import ALL_VERBS, Kind, Resource, Subresource
 
 READ_WRITE = ("get", "patch", "update")
@@ -274,7 +279,15 @@ _GROUPS = [
                 sub="approval status",
                 select="spec.signerName",
             )
-            | _CLUSTER
+            | _CLUSTER,
+            # Its name has the signer's name as a prefix, which its validation checks.
+            _row("ClusterTrustBundle", select="spec.signerName") | _CLUSTER | _STRICT | _PATH_NAMED,
+            _row(
+                "PodCertificateRequest",
+                sub="status",
+                select="spec.signerName spec.podName spec.nodeName",
+            )
+            | _STRICT,
         ],
     ),
     _group(
@@ -310,10 +323,11 @@ _GROUPS = [
         "v1",
         [
             _row("CSIDriver") | _CLUSTER | _STRICT,
-            _row("CSINode") | _CLUSTER | _STRICT,
+            _row("CSINode", sub="status") | _CLUSTER | _STRICT,
             _row("CSIStorageCapacity", plural="csistoragecapacities") | _STRICT,
             _row("StorageClass", plural="storageclasses", short="sc") | _CLUSTER,
             _row("VolumeAttachment", sub="status") | _CLUSTER | _STRICT,
+            _row("VolumeAttributesClass", plural="volumeattributesclasses", short="vac") | _CLUSTER,
         ],
     ),
     _group(
@@ -325,6 +339,8 @@ _GROUPS = [
             | _COUNTED
             | _STRICT
             for kind, plural, sub in (
+                ("MutatingAdmissionPolicy", "mutatingadmissionpolicies", ""),
+                ("MutatingAdmissionPolicyBinding", "", ""),
                 ("MutatingWebhookConfiguration", "", ""),
                 ("ValidatingAdmissionPolicy", "validatingadmissionpolicies", "status"),
                 ("ValidatingAdmissionPolicyBinding", "", ""),
@@ -366,6 +382,19 @@ _GROUPS = [
     ),
     _group("discovery.k8s.io", "v1", [_row("EndpointSlice") | _COUNTED]),
     _group(
+        "resource.k8s.io",
+        "v1",
+        [
+            _row("DeviceClass", plural="deviceclasses") | _CLUSTER | _COUNTED,
+            _row("DeviceTaintRule", sub="status") | _CLUSTER | _COUNTED | _STRICT,
+            _row("ResourceClaim", sub="status"),
+            _row("ResourceClaimTemplate"),
+            _row("ResourceSlice", select="spec.nodeName spec.driver spec.pool.name")
+            | _CLUSTER
+            | _COUNTED,
+        ],
+    ),
+    _group(
         "flowcontrol.apiserver.k8s.io",
         "v1",
         [
@@ -373,10 +402,62 @@ _GROUPS = [
             _row("PriorityLevelConfiguration", sub="status") | _CLUSTER | _COUNTED,
         ],
     ),
+    _group(
+        "storagemigration.k8s.io",
+        "v1",
+        [_row("StorageVersionMigration", sub="status") | _CLUSTER | _STRICT],
+    ),
 ]
+_GATES = {
+    "ClusterTrustBundle": "ClusterTrustBundle",
+    "PodCertificateRequest": "PodCertificateRequest",
+    "StorageVersionMigration": "StorageVersionMigrator",
+}
+"""The kinds that are only served while a feature gate is on."""
+_FIELDS_SINCE = {("ResourceSlice", "spec.pool.name"): 37}
+"""The selectable fields that are newer than their kind."""
 
 BUILT_IN: tuple[Resource, ...] = (*_CORE, *(resource for group in _GROUPS for resource in group))
 BY_KIND: Mapping[Kind, Resource] = {resource.gvk: resource for resource in BUILT_IN}
 BY_PLURAL: Mapping[tuple[str, str, str], Resource] = {
     (resource.group, resource.version, resource.plural): resource for resource in BUILT_IN
 }
+
+
+def served() -> tuple[Resource, ...]:
+    """Return the built-in resources of the current release."""
+    return _served(release.current())
+
+
+def is_served(resource: Resource) -> bool:
+    """Return whether the current release has a built-in resource."""
+    return any(one.gvk == resource.gvk for one in served())
+
+
+@cache
+def _served(current: release.Release) -> tuple[Resource, ...]:
+    known = release.table("resources", current.minor)
+    return tuple(
+        _as_of(one, current.minor)
+        for one in BUILT_IN
+        if _path(one) in known and (one.kind not in _GATES or current.enabled(_GATES[one.kind]))
+    )
+
+
+def _as_of(resource: Resource, minor: int) -> Resource:
+    """Return a resource without the subresources and selectable fields of later releases."""
+    known, path = release.table("resources", minor), _path(resource)
+    result = replace(
+        resource,
+        subresources=tuple(one for one in resource.subresources if f"{path}/{one.name}" in known),
+        fields={
+            name: field
+            for name, field in resource.fields.items()
+            if minor >= _FIELDS_SINCE.get((resource.kind, name), minor)
+        },
+    )
+    return resource if result == resource else result
+
+
+def _path(resource: Resource) -> str:
+    return f"{resource.group}/{resource.version}/{resource.plural}"

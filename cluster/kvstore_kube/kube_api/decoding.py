@@ -208,7 +208,7 @@ def _always_printed(schema: Schema) -> list[tuple[str, Schema]]:
             (name, field)
             for name, field in schema.properties.items()
             if field.go is not None
-            and not field.go.is_pointer
+            and not (field.go.is_pointer or field.go.omits_zero)
             and (
                 field.go.is_always_printed
                 or field.form in _NEVER_EMPTY - {Form.RAW, Form.SCHEMA_OR_OTHER}

@@ -1,11 +1,13 @@
 """Properties of Kubernetes' Go struct fields that OpenAPI lacks, loaded from `data`."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from functools import cache
-from pathlib import Path
 
-_DATA = Path(__file__).parent / "data"
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.objects import JsonObject
+
+_FLAGS = "*!~"
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,10 +21,12 @@ class GoField:
     numbers: tuple[int, ...]
     is_pointer: bool
     is_always_printed: bool
+    omits_zero: bool = False
+    """Whether JSON omits even a zero struct or time, which `omitempty` does not."""
 
 
 @cache
-def go_fields(definition: str) -> Mapping[str, GoField]:
+def go_fields(definition: str, minor: int) -> Mapping[str, GoField]:
     """Return a type's fields by JSON name, including those of embedded structs.
 
     An unlisted type has no known fields, and is serialized as the client sent it.
@@ -30,38 +34,25 @@ def go_fields(definition: str) -> Mapping[str, GoField]:
     fields: dict[str, GoField] = {}
     package = definition.rpartition(".")[0]
     number = 0
-    for word in _lines().get(definition, ()):
-        name, _, flags = word.partition(":")
-        digits = flags.rstrip("*!")
+    for word in release.table("go_fields", minor).get(definition, "").split():
+        name, _, digits = word.rstrip(_FLAGS).partition(":")
         number = int(digits) if digits else number + 1
-        flags = word.removeprefix(name.rstrip("*!"))
         if name.startswith("^"):
-            embedded = go_fields(f"{package}.{name[1:]}").values()
+            embedded = go_fields(name[1:] if "." in name else f"{package}.{name[1:]}", minor)
             fields |= {
-                one.name: GoField(
-                    one.name, (number, *one.numbers), one.is_pointer, one.is_always_printed
-                )
-                for one in embedded
+                one.name: replace(one, numbers=(number, *one.numbers)) for one in embedded.values()
             }
         else:
-            bare = name.rstrip("*!")
-            fields[bare] = GoField(bare, (number,), "*" in flags, "!" in flags)
+            fields[name] = GoField(name, (number,), "*" in word, "!" in word, "~" in word)
     return fields
 
 
-@cache
-def _lines() -> Mapping[str, tuple[str, ...]]:
-    return {name: tuple(words.split()) for name, words in _read("go_fields.txt")}
+def zero_metadata() -> JsonObject:
+    """Return an empty ObjectMeta as Go prints it in the current release."""
+    return {} if release.since(34) else {"creationTimestamp": None}
 
 
-@cache
-def enums() -> Mapping[str, list[str]]:
-    """Return the allowed values of enum fields, keyed by `definition.field`."""
-    return {name: texts.split("|") for name, texts in _read("enums.txt")}
-
-
-def _read(name: str) -> Iterator[tuple[str, str]]:
-    for line in (_DATA / name).read_text().splitlines():
-        head, colon, rest = line.partition(": ")
-        if colon and not line.startswith("#"):
-            yield head, rest
+def enum_values(definition: str, field: str) -> list[str]:
+    """Return the values that an enum field allows in the current release; none for other fields."""
+    texts = release.table("enums", release.current().minor).get(f"{definition}.{field}")
+    return [] if texts is None else texts.split("|")

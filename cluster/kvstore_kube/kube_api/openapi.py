@@ -8,15 +8,14 @@ Each kind therefore has its schema and a single path: the object's PATCH operati
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from kvstore_kube.kube_api.catalogue import BUILT_IN
-from kvstore_kube.kube_api.go_fields import enums
+from kvstore_kube.kube_api import catalogue, release
+from kvstore_kube.kube_api.go_fields import enum_values
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import (
     INT_OR_STRING,
     OBJECT_META,
     QUANTITY,
-    RELEASE,
     definitions,
     references,
 )
@@ -41,7 +40,6 @@ _PARAMETERS = (
 )
 _EITHER = {INT_OR_STRING: ("integer", "string"), QUANTITY: ("string", "number")}
 """Types that version 2 can only describe as a string."""
-_INFO = {"title": "Kubernetes", "version": RELEASE}
 
 _TYPE_META = ("apiVersion", "kind", "metadata")
 _NOT_IN_V2 = ("allOf", "anyOf", "oneOf", "not", "nullable")
@@ -72,7 +70,7 @@ def document_v3(
     schemas = _closure([*wanted, OBJECT_META]) | result
     return {
         "openapi": "3.0.0",
-        "info": _INFO,
+        "info": _info(),
         "paths": {_item_path(resource): _item_v3(resource) for resource in resources},
         "components": {"schemas": {name: _schema_v3(name, one) for name, one in schemas.items()}},
     }
@@ -89,12 +87,17 @@ def document_v2(
         _schema_name(resource): _of_kind(schema_v2(schema), resource)
         for resource, schema in zip(custom, custom_schemas, strict=True)
     }
+    built_in = catalogue.served()
     return {
         "swagger": "2.0",
-        "info": _INFO,
-        "paths": {_item_path(resource): _item_v2(resource) for resource in (*BUILT_IN, *custom)},
-        "definitions": _closure(resource.definition for resource in BUILT_IN) | result,
+        "info": _info(),
+        "paths": {_item_path(resource): _item_v2(resource) for resource in (*built_in, *custom)},
+        "definitions": _closure(resource.definition for resource in built_in) | result,
     }
+
+
+def _info() -> JsonObject:
+    return {"title": "Kubernetes", "version": release.current().version}
 
 
 def _closure(names: Iterable[str]) -> JsonObject:
@@ -117,7 +120,7 @@ def _schema_v3(name: str, schema: JsonObject) -> JsonObject:
         }
     result: JsonObject = _referring(schema)
     for field, one in object_at(result, "properties").items():
-        if texts := enums().get(f"{name}.{field}"):
+        if texts := enum_values(name, field):
             holder = one.get("items") or one.get("additionalProperties") or one
             holder["enum"] = texts
     return result

@@ -15,7 +15,6 @@ from struct import Struct
 from typing import Any
 
 from kvstore_kube.kube_api.decoding import printed_time
-from kvstore_kube.kube_api.go_fields import go_fields
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, read_json
 from kvstore_kube.kube_api.schema import Form, Schema
 
@@ -107,7 +106,7 @@ def _table(schema: Schema) -> dict[int, _Field]:
 
 def _build_table(schema: Schema) -> dict[int, _Field]:
     table: dict[int, _Field] = {}
-    for go in go_fields(schema.name).values():
+    for go in schema.go_fields.values():
         held = schema.properties.get(go.name)
         if held is None:
             continue

@@ -1,10 +1,11 @@
-"""The Kubernetes release that is served, and its feature gates.
+"""The Kubernetes release that is served, its feature gates, and its generated tables.
 
 Nearly every rule of defaulting and validation may depend on the release, so it is a context
 variable rather than an argument: a server calls `serve` before it starts its tasks, and they
 inherit the value. A cache of anything that depends on the release must have it in its key.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -13,6 +14,11 @@ from functools import cache
 from pathlib import Path
 
 MINORS = range(33, 38)
+_DATA = Path(__file__).parent / "data"
+
+
+class ReleaseError(ValueError):
+    """A release, feature gate or API version cannot be served."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +27,14 @@ class Release:
 
     minor: int
     overrides: frozenset[tuple[str, bool]] = frozenset()
+
+    def __str__(self) -> str:
+        return f"1.{self.minor}"
+
+    @property
+    def version(self) -> str:
+        """The version that components report: `v1.37.0`."""
+        return f"v{self}.0"
 
     def enabled(self, gate: str) -> bool:
         """Return whether a feature gate is on.
@@ -64,7 +78,39 @@ def serve(release: Release) -> Iterator[None]:
         _current.reset(token)
 
 
+def minor_of(version: str) -> int:
+    """Return 35 for `1.35`, `v1.35.2` or `1.35.x`.
+
+    Raises:
+        ReleaseError: the version is malformed, or is not served.
+    """
+    found = re.fullmatch(r"v?1\.([0-9]{1,3})(\.([0-9]+|x|\*))?", version.strip())
+    if found is None or int(found[1]) not in MINORS:
+        served = f"1.{MINORS[0]} to 1.{MINORS[-1]}"
+        raise ReleaseError(f"Kubernetes {version!r} is not supported; use one of {served}")
+    return int(found[1])
+
+
+@cache
+def table(name: str, minor: int) -> Mapping[str, str]:
+    """Return the lines of `data/NAME.txt` that hold for a release, by key.
+
+    `tools/generate_kubernetes_data.py` describes the tables.
+    """
+    found = {}
+    for line in _lines(name):
+        key, span, value = line.split(" ", 2)
+        first, _, last = span[:-1].partition("-")
+        if int(first) <= minor <= int(last or minor):
+            found[key] = value
+    return found
+
+
 @cache
 def _gates() -> Mapping[str, str]:
-    lines = (Path(__file__).parent / "data" / "feature_gates.txt").read_text().splitlines()
-    return dict(line.split() for line in lines if not line.startswith("#"))
+    return dict(line.split() for line in _lines("feature_gates"))
+
+
+def _lines(name: str) -> list[str]:
+    lines = (_DATA / f"{name}.txt").read_text().splitlines()
+    return [line for line in lines if not line.startswith("#")]

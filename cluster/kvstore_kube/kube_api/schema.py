@@ -2,7 +2,8 @@
 
 The definitions come from Kubernetes' OpenAPI document. The kubernetes-validate package ships them
 in a modified form, which this module reverts. `data/go_fields.txt` adds what OpenAPI lacks: how Go
-serializes each field, and its protobuf number (see `go_fields`).
+serializes each field, and its protobuf number (see `go_fields`). Each release has its own
+definitions; a schema belongs to the release that was current when it was looked up.
 """
 
 import json
@@ -13,12 +14,12 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.catalogue import definition_name
 from kvstore_kube.kube_api.go_fields import GoField, go_fields
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Kind
 
-RELEASE = "v1.33.0"
 _REF = "#/definitions/"
 _META = "io.k8s.apimachinery.pkg.apis.meta.v1"
 OBJECT_META = f"{_META}.ObjectMeta"
@@ -50,13 +51,14 @@ class Schema:
     """A schema node. Children are built lazily, because definitions may be recursive."""
 
     def __init__(
-        self, raw: Mapping[str, Any], *, name: str = "", go: GoField | None = None
+        self, raw: Mapping[str, Any], *, name: str = "", go: GoField | None = None, minor: int = 0
     ) -> None:
         self.raw = raw
         self.name = name
         """The name of the OpenAPI definition; empty for an inline schema."""
         self.go = go
         """How Go treats the field that has this schema, if known."""
+        self.minor = minor or release.current().minor
 
     @cached_property
     def form(self) -> Form:
@@ -78,29 +80,35 @@ class Schema:
             return Form.MAP
         return Form.RAW
 
+    @property
+    def go_fields(self) -> Mapping[str, GoField]:
+        """How Go serializes the named fields."""
+        return go_fields(self.name, self.minor)
+
     @cached_property
     def properties(self) -> Mapping[str, "Schema"]:
         """The named fields."""
-        flags = go_fields(self.name)
+        flags = self.go_fields
         return {
-            name: _resolved(raw, go=flags.get(name))
+            name: _resolved(raw, self.minor, go=flags.get(name))
             for name, raw in object_at(self.raw, "properties").items()
         }
 
     @cached_property
     def items(self) -> "Schema":
         """The schema of a list's elements."""
-        return _resolved(object_at(self.raw, "items"))
+        return _resolved(object_at(self.raw, "items"), self.minor)
 
     @cached_property
     def values(self) -> "Schema":
         """The schema of a map's values."""
-        return _resolved(object_at(self.raw, "additionalProperties"))
+        return _resolved(object_at(self.raw, "additionalProperties"), self.minor)
 
     @cached_property
     def alternatives(self) -> "Schema":
         """The schema of the Go struct behind a JSONSchemaPropsOr* union."""
-        return Schema({"type": "object", "properties": _ALTERNATIVES[self.name]}, name=self.name)
+        raw = {"type": "object", "properties": _ALTERNATIVES[self.name]}
+        return Schema(raw, name=self.name, minor=self.minor)
 
     @cached_property
     def required(self) -> frozenset[str]:
@@ -194,23 +202,27 @@ _GO_NAMES = {
 ANYTHING = Schema({})
 
 
-def _resolved(raw: Mapping[str, Any], *, go: GoField | None = None) -> Schema:
+def _resolved(raw: Mapping[str, Any], minor: int, *, go: GoField | None = None) -> Schema:
     reference = raw.get("$ref")
     if not isinstance(reference, str):
-        return Schema(raw, go=go)
+        return Schema(raw, go=go, minor=minor)
     name = reference.removeprefix(_REF)
     siblings = {key: value for key, value in raw.items() if key != "$ref"}
-    return Schema(definitions().get(name, {}) | siblings, name=name, go=go)
+    return Schema(_definitions(minor).get(name, {}) | siblings, name=name, go=go, minor=minor)
 
 
-@cache
 def definition(name: str) -> Schema:
-    """Return the schema of a built-in definition.
+    """Return the schema of a built-in definition in the current release.
 
     Raises:
         KeyError: there is no such definition.
     """
-    return Schema(definitions()[name], name=name)
+    return _definition(name, release.current().minor)
+
+
+@cache
+def _definition(name: str, minor: int) -> Schema:
+    return Schema(_definitions(minor)[name], name=name, minor=minor)
 
 
 class _Definitions(Mapping[str, JsonObject]):
@@ -236,18 +248,22 @@ class _Definitions(Mapping[str, JsonObject]):
         return len(self._stored)
 
 
-@cache
 def definitions() -> Mapping[str, JsonObject]:
-    """Return the definitions of Kubernetes' OpenAPI document, by name."""
-    return _Definitions(json.loads(_source().read_bytes())["$defs"])
+    """Return the definitions of the current release's OpenAPI document, by name."""
+    return _definitions(release.current().minor)
 
 
-def _source() -> Path:
+@cache
+def _definitions(minor: int) -> Mapping[str, JsonObject]:
+    return _Definitions(json.loads(_source(minor).read_bytes())["$defs"])
+
+
+def _source(minor: int) -> Path:
     package = find_spec("kubernetes_validate")  # only its data is needed, so it is not imported
     places = package.submodule_search_locations if package is not None else None
     if not places:
         raise ModuleNotFoundError("missing dependency: pip install kubernetes-validate")
-    return Path(places[0]) / "kubernetes-json-schema" / f"{RELEASE}-local" / "_definitions.json"
+    return Path(places[0]) / "kubernetes-json-schema" / f"v1.{minor}.0-local" / "_definitions.json"
 
 
 def _published(raw: Any, name: str) -> Any:

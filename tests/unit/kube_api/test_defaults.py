@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.catalogue import BUILT_IN, BY_PLURAL
+from kvstore_kube.kube_api.catalogue import BY_PLURAL, served
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.schema import definition
@@ -148,7 +148,7 @@ def test_limits_of_containers_follow_their_maximum_and_minimum() -> None:
 
 
 def test_defaults_are_set_once_and_do_not_change_the_input() -> None:
-    for resource in BUILT_IN:
+    for resource in served():
         empty, _ = decoded(
             {"metadata": {"name": "x"}}, definition(resource.definition), resource.gvk
         )

@@ -4,7 +4,7 @@ import json
 from itertools import groupby
 from typing import Any
 
-from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api.catalogue import served
 from kvstore_kube.kube_api.openapi import document_v2, document_v3
 from kvstore_kube.kube_api.openapi_protobuf import encoded
 from kvstore_kube.kube_api.resource import Resource
@@ -12,7 +12,7 @@ from kvstore_kube.kube_api.resource import Resource
 
 def test_every_document_has_all_definitions_to_which_it_refers() -> None:
     key = lambda resource: (resource.group, resource.version)  # noqa: E731
-    for _, resources in groupby(sorted(BUILT_IN, key=key), key):
+    for _, resources in groupby(sorted(served(), key=key), key):
         document = document_v3(list(resources))
         assert not dangling(
             json.dumps(document), "#/components/schemas/", document["components"]["schemas"]
@@ -26,7 +26,7 @@ def dangling(text: str, prefix: str, schemas: dict[str, object]) -> set[str]:
 
 
 def test_patch_advertises_field_validation_and_patch_types() -> None:
-    deployments = next(one for one in BUILT_IN if one.plural == "deployments")
+    deployments = next(one for one in served() if one.plural == "deployments")
     custom = Resource(group="example.com", version="v1", kind="Widget", plural="widgets")
     document = document_v3([deployments, custom], {"widgets": {"type": "object"}})
     built_in = document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
@@ -41,7 +41,7 @@ def test_patch_advertises_field_validation_and_patch_types() -> None:
 
 def test_fields_keep_their_descriptions_and_types() -> None:
     """A v3 `$ref` cannot have siblings, so it is wrapped in allOf to keep the description."""
-    deployments = next(one for one in BUILT_IN if one.plural == "deployments")
+    deployments = next(one for one in served() if one.plural == "deployments")
     schemas = document_v3([deployments])["components"]["schemas"]
     spec = schemas["io.k8s.api.apps.v1.Deployment"]["properties"]["spec"]
     assert spec["description"] == "Specification of the desired behavior of the Deployment."

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.catalogue import BUILT_IN, BY_PLURAL
+from kvstore_kube.kube_api.catalogue import BY_PLURAL, served
 from kvstore_kube.kube_api.tables import custom_printer, printer_of, table
 from kvstore_kube.kube_api.tables.cells import duration_text
 from kvstore_kube.kube_api.tables.json_path import (
@@ -155,7 +155,7 @@ def test_nodes_services_and_deployments() -> None:
 
 
 def test_every_kind_prints_an_empty_object_with_a_cell_for_every_column() -> None:
-    for resource in BUILT_IN:
+    for resource in served():
         found = table(printer_of(resource), [{"metadata": {"name": "x"}}], NOW)
         assert len(found["rows"][0]["cells"]) == len(found["columnDefinitions"]), resource.kind
 

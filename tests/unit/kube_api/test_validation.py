@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api import validation
-from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api.catalogue import served
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.field_errors import aggregate
@@ -19,7 +19,7 @@ OWNER = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
 
 
 def resource(plural: str) -> Resource:
-    return next(one for one in BUILT_IN if one.plural == plural)
+    return next(one for one in served() if one.plural == plural)
 
 
 def complete(plural: str, **body: Any) -> dict[str, Any]:
@@ -191,7 +191,7 @@ def test_only_the_size_of_a_claim_may_change() -> None:
 
 
 def test_every_kind_is_validated_without_a_crash_and_an_unchanged_one_may_be_updated() -> None:
-    for kind in BUILT_IN:
+    for kind in served():
         obj, _ = decoded({"metadata": {"name": "x"}}, definition(kind.definition), kind.gvk)
         obj = defaulted(kind.gvk, obj)
         validation.create_errors(kind.gvk, obj)

@@ -15,6 +15,7 @@ from kvstore_kube.apiserver.storage.store import RpcError, Store, Tls, connect
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import method_not_allowed, not_found
 from kvstore_kube.kube_api.field_selectors import METADATA_NAME
+from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
 from kvstore_kube.kube_api.times import unix_of
 
@@ -67,7 +68,7 @@ class ComponentStatuses:
         return {
             "kind": "ComponentStatus",
             "apiVersion": "v1",
-            "metadata": {"name": name, "creationTimestamp": None},
+            "metadata": {"name": name} | zero_metadata(),
             "conditions": [condition],
         }
 

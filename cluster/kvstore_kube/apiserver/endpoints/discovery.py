@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from kvstore_kube.apiserver.request.negotiation import media_types
 from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api.crd import CustomResource
+from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Kind, Resource, Subresource
 
@@ -39,9 +40,7 @@ def aggregated(resources: Iterable[Resource], version: str, *, is_core: bool) ->
             continue
         items.append(
             {
-                "metadata": {"name": group, "creationTimestamp": None}
-                if group
-                else {"creationTimestamp": None},
+                "metadata": ({"name": group} if group else {}) | zero_metadata(),
                 "versions": [
                     {
                         "version": name,

@@ -7,7 +7,6 @@ from http import HTTPStatus
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.config import MAJOR, MINOR, VERSION
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints import discovery
 from kvstore_kube.apiserver.endpoints.responses import (
@@ -19,7 +18,7 @@ from kvstore_kube.apiserver.endpoints.responses import (
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.serviceaccount.tokens import KEY_SET_PATH
 from kvstore_kube.apiserver.storage.codec import encode
-from kvstore_kube.kube_api import openapi, openapi_protobuf
+from kvstore_kube.kube_api import openapi, openapi_protobuf, release
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.errors import method_not_allowed
 from kvstore_kube.kube_api.objects import JsonObject, compact
@@ -228,7 +227,7 @@ def _hash(resources: Sequence[Resource], group: str, name: str) -> str:
         for r in resources
         if (r.group, r.version) == (group, name)
     )
-    return discovery.etag(f"{VERSION} {members}".encode()).strip('"')[:_HASH_CHARS]
+    return discovery.etag(f"{release.current()} {members}".encode()).strip('"')[:_HASH_CHARS]
 
 
 def _cached(request: web.BaseRequest, body: bytes, content_type: str) -> web.Response:
@@ -243,14 +242,15 @@ def _cached(request: web.BaseRequest, body: bytes, content_type: str) -> web.Res
 def version() -> JsonObject:
     """Return the content of `/version`."""
     machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
+    served = release.current()
     return {
-        "major": MAJOR,
-        "minor": MINOR,
-        "emulationMajor": MAJOR,
-        "emulationMinor": MINOR,
-        "minCompatibilityMajor": MAJOR,
-        "minCompatibilityMinor": str(int(MINOR) - 1),
-        "gitVersion": f"{VERSION}+kvstore",
+        "major": "1",
+        "minor": str(served.minor),
+        "emulationMajor": "1",
+        "emulationMinor": str(served.minor),
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": str(served.minor - 1),
+        "gitVersion": f"{served.version}+kvstore",
         "gitCommit": "",
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",

@@ -17,6 +17,7 @@ from kvstore_kube.apiserver.storage.codec import (
     object_of,
 )
 from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
+from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.tables import partial_object, table
@@ -114,7 +115,7 @@ class Presenter:
 
     def bookmark_line(self, revision: int, *, ends_initial_events: bool = False) -> bytes:
         """Encode a BOOKMARK event: the watch has sent all changes up to `revision`."""
-        metadata: JsonObject = {"resourceVersion": str(revision), "creationTimestamp": None}
+        metadata: JsonObject = {"resourceVersion": str(revision)} | zero_metadata()
         if ends_initial_events:
             metadata["annotations"] = {INITIAL_EVENTS_END: "true"}
         if self.form.shape is Shape.TABLE:

@@ -17,6 +17,7 @@ from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.access_selectors import evaluation_error, selector_errors
 from kvstore_kube.kube_api.errors import bad_request, invalid, method_not_allowed
 from kvstore_kube.kube_api.field_errors import FieldError, Printed
+from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 
 _ATTRIBUTES = (
@@ -52,7 +53,7 @@ class Reviews:
         form = form_of(request.http.headers.get("Accept", ""), has_rows=False)
         call = request.write_call()
         review = await request.object(call)
-        metadata: JsonObject = {"creationTimestamp": None} | object_at(review, "metadata")
+        metadata: JsonObject = zero_metadata() | object_at(review, "metadata")
         self._check_metadata(request, metadata)
         if request.resource.is_namespaced:
             metadata["namespace"] = request.info.namespace
@@ -61,7 +62,7 @@ class Reviews:
         if request.resource.plural == _WHOAMI:
             result["metadata"] = {"creationTimestamp": request.context.now()}
         elif request.resource.plural == _RULES:
-            result |= {"metadata": {"creationTimestamp": None}, "spec": {}}
+            result |= {"metadata": zero_metadata(), "spec": {}}
         return object_response(request.http, result, code=HTTPStatus.CREATED, form=form)
 
     def _check_metadata(self, request: ResourceRequest, metadata: JsonObject) -> None:

@@ -1,0 +1,51 @@
+"""Chooses the release to serve, and records it in the store: a cluster keeps its release."""
+
+import json
+import logging
+
+from kvstore_kube.apiserver.config import Config
+from kvstore_kube.apiserver.storage.store import Exists, Modified, Store, Stored
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.release import Release, ReleaseError
+
+logger = logging.getLogger(__name__)
+
+KEY = "kvstore.release"
+"""The key below the root. No resource's prefix is a prefix of it, and its value is an object."""
+UNRECORDED_MINOR = 33
+"""The release of a cluster that was created before releases were recorded."""
+
+
+async def settle(store: Store, config: Config) -> Release:
+    """Return the configured release, else the cluster's, else the default; and record it.
+
+    Raises:
+        ReleaseError: the release cannot be served with the configured gates and APIs.
+    """
+    key = f"{config.root}{KEY}"
+    while True:
+        stored = await store.get(key)
+        chosen = config.release(config.minor or await _minor(store, config.root, stored))
+        value = json.dumps({"release": str(chosen)}).encode()
+        try:
+            if stored is None:
+                await store.create(key, value)
+            elif stored.value != value:
+                await store.update(key, value, seen=stored.revision)
+                logger.info("the cluster's release is now %s", chosen)
+        except (Exists, Modified):
+            continue  # another server was faster, and its choice holds unless ours is explicit
+        return chosen
+
+
+async def _minor(store: Store, root: str, stored: Stored | None) -> int:
+    if stored is None:
+        is_new = await store.get(f"{root}namespaces/default") is None
+        return release.current().minor if is_new else UNRECORDED_MINOR
+    try:
+        return release.minor_of(json.loads(stored.value)["release"])
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise ReleaseError(
+            f"cannot serve the release that {stored.key} records ({error}):"
+            " choose one with --emulated-version"
+        ) from error
