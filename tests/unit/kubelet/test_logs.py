@@ -154,3 +154,17 @@ def test_the_hostname_of_a_node_is_preferred_over_its_ip() -> None:
     assert kubelet_url(node, is_tls=True) == "https://n1:1234"
     del node["status"]["addresses"][1]
     assert kubelet_url(node, is_tls=False) == "http://[::1]:1234"
+
+
+async def test_follow_ends_at_the_byte_limit(two_lines: Path) -> None:
+    more = [FIRST, FIRST]
+
+    def is_running() -> bool:  # first called when the lines that were present have been read
+        with two_lines.open("ab") as file:
+            file.write(more.pop() if more else b"")
+        return bool(more)
+
+    options = LogOptions(follows=True, bytes_max=14)
+    async with asyncio.timeout(10):
+        found = [line async for line in lines(two_lines, options, is_running)]
+    assert b"".join(found) == b"one\ntwo\none\non"

@@ -3,8 +3,8 @@
 import asyncio
 import os
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, aclosing
 from dataclasses import dataclass
 from io import SEEK_CUR, BufferedReader
 from pathlib import Path
@@ -91,21 +91,30 @@ async def lines(
         FileNotFoundError: the container has no output yet, or its log was removed.
     """
     left = options.bytes_max
-    with ExitStack() as opened:
-        files = [opened.enter_context(one) for one in _open(path)]
-        for line in _present(files, options):
+    async with aclosing(_unlimited(path, options, is_running)) as selected:
+        async for line in selected:
             yield line if left is None else line[:left]
             left = None if left is None else left - len(line)
             if left is not None and left <= 0:
                 return
+
+
+async def _unlimited(
+    path: Path, options: LogOptions, is_running: Callable[[], bool]
+) -> AsyncGenerator[bytes]:
+    with ExitStack() as opened:
+        files = [opened.enter_context(one) for one in _open(path)]
+        for line in _present(files, options):
+            yield line
         if options.follows:
-            async for line in _follow(path, files[-1], options, is_running):
-                yield line
+            async with aclosing(_follow(path, files[-1], options, is_running)) as later:
+                async for line in later:
+                    yield line
 
 
 async def _follow(
     path: Path, file: BufferedReader, options: LogOptions, is_running: Callable[[], bool]
-) -> AsyncIterator[bytes]:
+) -> AsyncGenerator[bytes]:
     rest = b""
     with ExitStack() as opened:
         while True:
