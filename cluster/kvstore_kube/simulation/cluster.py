@@ -23,6 +23,8 @@ from kvstore_kube.informer.connection import Connection, from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.leader_election import LeadershipLost
 from kvstore_kube.informer.resources import NAMESPACES
+from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.simulation import wording
@@ -164,9 +166,24 @@ class SimulatedCluster:
             raise TypeError(f"pass a Resource such as CONFIG_MAPS, not {resource!r}")
         key = (resource.api_version, resource.plural)
         if key not in self._applied:
+            self._check_defined(resource)
             self._applied[key] = AppliedObjects(self._world, resource)
         self._applied[key].refresh()
         return self._applied[key]
+
+    def _check_defined(self, resource: Resource) -> None:
+        """Fail for a resource that never existed, since it would always seem to be empty.
+
+        The error is an AssertionError, so that `until` can wait for a worker to create the CRD.
+        """
+        if (resource.group, resource.version, resource.plural) in BY_PLURAL:
+            return
+        defined = {key_of(change.object) for change in self.history(DEFINITIONS)}
+        if f"{resource.plural}.{resource.group}" not in defined:
+            raise AssertionError(
+                f"{resource.api_version} has no resource {resource.plural!r}: it is not built in,"
+                f" and the CRDs are {sorted(defined)}"
+            )
 
     async def until(
         self,

@@ -1,6 +1,7 @@
 """The simulated control plane: each fault does what it says, and the test itself suffers none."""
 
 import asyncio
+from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 
@@ -260,3 +261,14 @@ def test_the_api_server_survives_an_outage_of_the_store_while_it_establishes_a_c
         await kube.until(lambda: is_established(*kube.objects(DEFINITIONS)))
 
     assert "exits" not in passes(test)
+
+
+def test_a_misspelled_resource_is_an_error_rather_than_empty():
+    async def test(world):
+        kube = await start_cluster(world, crds=[WIDGET_CRD], controllers="")
+        assert kube.objects(WIDGETS) == []
+        for known in (WIDGETS, CONFIG_MAPS):
+            with pytest.raises(AssertionError, match="has no resource 'wigdets'"):
+                kube.objects(replace(known, plural="wigdets"))
+
+    passes(test)
