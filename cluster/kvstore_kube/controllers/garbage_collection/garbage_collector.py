@@ -28,7 +28,7 @@ from kvstore_kube.informer.discovery import IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import Reflector
 from kvstore_kube.informer.store import Change, Store
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 
 logger = logging.getLogger(__name__)
@@ -111,7 +111,7 @@ class GarbageCollector(Controller):
             change.old is not None and uid_of(change.old) != uid_of(change.new)
         ):
             assert change.old is not None, "a change of nothing"
-            for uid in sorted(self._graph.remove(uid_of(change.old))):
+            for uid in sorted(self._graph.remove_deleted(uid_of(change.old))):
                 self.enqueue(uid)
         if change.new is not None:
             for uid in sorted(self._graph.put(resource, change.new)):
@@ -138,6 +138,8 @@ class GarbageCollector(Controller):
 
     async def _verify(self, node: Node) -> None:
         """Look up a virtual owner in the API server, and enqueue its dependents if it is gone."""
+        if self._graph.is_deleted(node.uid):
+            return  # its dependents were enqueued then
         ref = self._ref_of(*node.claimed)
         if ref is None or await self._owner(ref, node.uid) is not None:
             self._verify_later(node.uid)
@@ -245,13 +247,16 @@ class GarbageCollector(Controller):
                 namespace,
                 string_at(owner, "name"),
             )
+            if ref is not None and ref.resource.is_namespaced and not namespace:
+                self._warn_invalid_namespace(dependent, owner)
+                found.solid.append(uid)  # it cannot be looked up, so it may exist
+                continue
+            if self._graph.is_deleted(uid):
+                found.dangling.append(uid)
+                continue
             if ref is None:
                 found.solid.append(uid)  # its kind is not served now, but it may exist
                 self._verify_later(uid)
-                continue
-            if ref.resource.is_namespaced and not namespace:
-                self._warn_invalid_namespace(dependent, owner)
-                found.solid.append(uid)  # it cannot be looked up, so it may exist
                 continue
             live = await self._owner(ref, uid)
             if live is None:
@@ -259,7 +264,7 @@ class GarbageCollector(Controller):
                 if node is not None and node.ref is not None and node.ref.namespace != namespace:
                     self._warn_invalid_namespace(dependent, owner)
                 found.dangling.append(uid)
-            elif self._waits(live) and member(owner, "blockOwnerDeletion") is True:
+            elif self._waits(live):
                 found.waiting.append(uid)
             else:
                 found.solid.append(uid)

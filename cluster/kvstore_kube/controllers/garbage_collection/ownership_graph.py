@@ -1,9 +1,11 @@
 """The graph of owners and dependents across all resources. Pure.
 
 Nodes are objects, keyed by UID. An object known only from the ownerReferences of others is
-*virtual*: it has not been observed yet, or was deleted. Only the API server can say which.
+*virtual*: it has not been observed yet, or was deleted. Unless its deletion was observed, only the
+API server can say which.
 """
 
+from collections import OrderedDict
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.ownership import uid_of
@@ -13,6 +15,8 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
+_DELETED_MAX = 1000
+"""How many deleted objects without dependents are remembered, for dependents that are seen late."""
 
 
 @dataclass(slots=True)
@@ -28,6 +32,8 @@ class Node:
     is_terminating: bool = False
     finalizers: list[str] = field(default_factory=list)
     dependents: set[str] = field(default_factory=set)
+    is_deleted: bool = False
+    """For a virtual node: whether its deletion was observed."""
 
     @property
     def waits_for_dependents(self) -> bool:
@@ -47,6 +53,15 @@ class OwnershipGraph:
 
     def __init__(self) -> None:
         self._nodes: dict[str, Node] = {}
+        self._deleted: OrderedDict[str, None] = OrderedDict()
+
+    def is_deleted(self, uid: str) -> bool:
+        """Whether an owner was seen to be deleted.
+
+        The API server cannot confirm that once the owner's kind is no longer served.
+        """
+        node = self._nodes.get(uid)
+        return uid in self._deleted or (node is not None and node.is_deleted)
 
     def node(self, uid: str) -> Node | None:
         """Return the node with this UID, if any."""
@@ -64,7 +79,8 @@ class OwnershipGraph:
         if node is None:
             node = self._nodes[uid] = Node(uid)
         before = {string_at(owner, "uid") for owner in node.owners}
-        node.ref = ref_to(resource, value)
+        self._deleted.pop(uid, None)
+        node.ref, node.is_deleted = ref_to(resource, value), False
         node.owners = [dict(owner) for owner in list_at(value, "metadata", "ownerReferences")]
         node.is_terminating = is_deleting(value)
         node.finalizers = list(list_at(value, "metadata", "finalizers"))
@@ -76,8 +92,18 @@ class OwnershipGraph:
             self._disown(gone, uid)
         return self._affected(node) | (before - after)
 
+    def remove_deleted(self, uid: str) -> set[str]:
+        """Remove an object whose deletion was observed, and return the UIDs to reconcile."""
+        affected = self.remove(uid)
+        if uid in self._nodes:
+            self._nodes[uid].is_deleted = True
+        self._deleted[uid] = None
+        if len(self._deleted) > _DELETED_MAX:
+            self._deleted.popitem(last=False)
+        return affected
+
     def remove(self, uid: str) -> set[str]:
-        """Remove a deleted object, and return the UIDs to reconcile."""
+        """Remove an object that cannot be found, and return the UIDs to reconcile."""
         node = self._nodes.get(uid)
         if node is None:
             return set()
