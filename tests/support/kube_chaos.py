@@ -54,7 +54,7 @@ def chaos(
 
     With `kills`, pods fail too; `node_step` plays the nodes.
     """
-    world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
+    world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose", "drop"])
     for _ in range(steps):
         choice = rng.randrange(1 << 16)
         match rng.randrange(12):

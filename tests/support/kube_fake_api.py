@@ -50,7 +50,10 @@ class Collection:
 
 
 Fault = Callable[[str, Resource], str]
-"""Called before each write; returns "", "refuse" (no effect) or "lose" (effect, no response)."""
+"""Called before each write; returns "" or a fault.
+
+The faults are "refuse" (no effect), "lose" (effect, no response) and "drop" (neither).
+"""
 
 
 def _no_fault(_verb: str, _resource: Resource) -> str:
@@ -216,6 +219,8 @@ class FakeApi:
         fault = self.fault(verb, resource)
         if fault == "refuse":
             raise errors.internal("injected fault")
+        if fault == "drop":
+            raise Unreachable("injected fault")
         return fault == "lose"
 
     def _respond(self, value: JsonObject, *, is_lost: bool) -> JsonObject:

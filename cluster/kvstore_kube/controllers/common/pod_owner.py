@@ -66,15 +66,16 @@ class PodOwnerController(Controller):
     def expectations_met(self, key: str) -> bool:
         """Whether the cache reflects all earlier writes.
 
-        If not, requeue the key for their expiry.
+        If not, requeue the key for the time when they are overdue.
         """
         if self._expectations.are_met(key, self.clock.monotonic()):
             return True
-        self.queue.add_at(key, self._expectations.expires_at(key))
+        self.queue.add_at(key, self._expectations.check_at(key))
         return False
 
     async def claimed(self, owner: JsonObject) -> list[JsonObject]:
         """Adopt and release pods, and return those that the owner controls."""
+        await self._check_overdue(owner)
         pods = [
             pod
             for pod in candidates(self._pods, owner)
@@ -84,6 +85,29 @@ class PodOwnerController(Controller):
         return await claim(
             self._api, self._resource, owner, PODS, found, finalizer=self.pod_finalizer
         )
+
+    async def _check_overdue(self, owner: JsonObject) -> None:
+        """Stop waiting for writes if the cache has all the pods that the API server has."""
+        key, uid = key_of(owner), uid_of(owner)
+        if not self._expectations.are_overdue(key, self.clock.monotonic()):
+            return
+        selector = self.selector(owner)
+        live = await self._api.list(
+            PODS, namespace=string_at(owner, "metadata", "namespace"), labels=str(selector)
+        )
+
+        def states(pods: Iterable[JsonObject]) -> dict[str, bool]:
+            return {
+                uid_of(pod): is_deleting(pod)
+                for pod in pods
+                if controller_uids(pod) == [uid]
+                and selector.matches(member(pod, "metadata", "labels") or {})
+            }
+
+        if states(live.items) == states(self._pods.by_index("controller", uid)):
+            self._expectations.forget(key)
+        else:
+            self._expectations.postpone(key, self.clock.monotonic())
 
     async def create_pods(
         self, key: str, owner: JsonObject, pods: Sequence[JsonObject]

@@ -21,7 +21,7 @@ from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector, pods_of, services_of
-from kvstore_kube.informer.store import Change, Store
+from kvstore_kube.informer.store import Change, Store, split_key
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
 
 ENDPOINTS_MAX = 100
@@ -174,6 +174,7 @@ class EndpointSliceController(Controller):
 
     async def reconcile(self, key: str) -> None:
         """Write the slices of one Service."""
+        await self._check_overdue(key)
         service = self._services.get(key)
         present = self._slices.by_index("service", key)
         if service is None:
@@ -185,7 +186,7 @@ class EndpointSliceController(Controller):
             return
         if not self._expectations.are_met(key, self.clock.monotonic()):
             # A new slice is not in the cache yet, and would be created again.
-            self.queue.add_at(key, self._expectations.expires_at(key))
+            self.queue.add_at(key, self._expectations.check_at(key))
             return
         steps = self._plans(service, present)
         await self._create(key, service, [one for step in steps for one in step.create])
@@ -194,6 +195,18 @@ class EndpointSliceController(Controller):
                 await self._api.update(ENDPOINT_SLICES, one)
             for one in step.delete:
                 await self._delete(one)
+
+    async def _check_overdue(self, key: str) -> None:
+        """Stop waiting for new slices if the cache has all that the API server has."""
+        if not self._expectations.are_overdue(key, self.clock.monotonic()):
+            return
+        namespace, name = split_key(key)
+        labels = f"{SERVICE_NAME}={name},{MANAGED_BY}={CONTROLLER}"
+        live = await self._api.list(ENDPOINT_SLICES, namespace=namespace, labels=labels)
+        if set(map(uid_of, live.items)) == set(map(uid_of, self._slices.by_index("service", key))):
+            self._expectations.forget(key)
+        else:
+            self._expectations.postpone(key, self.clock.monotonic())
 
     def _plans(self, service: JsonObject, present: list[JsonObject]) -> list[SlicePlan]:
         """Return a plan for each set of ports and address family, and one for obsolete slices."""
