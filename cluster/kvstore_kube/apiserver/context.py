@@ -70,9 +70,22 @@ class Resources:
         self._index()
 
     def set_custom(self, custom: Sequence[CustomResource]) -> None:
-        """Replace all custom resources; unserved ones are only returned by `versions`."""
-        self._custom = tuple(custom)
+        """Replace all custom resources; unserved ones are only returned by `versions`.
+
+        Those that have the URL, kind or keys of a built-in resource are left out.
+        """
+        taken = {(r.api_version, name) for r in self._built_in for name in (r.plural, r.kind)}
+        self._custom = tuple(
+            r
+            for r in custom
+            if taken.isdisjoint({(r.api_version, r.plural), (r.api_version, r.kind)})
+            and not self.overlaps_built_in(r)
+        )
         self._index()
+
+    def overlaps_built_in(self, resource: Resource) -> bool:
+        """Whether a custom resource's objects would have the keys of a built-in resource's."""
+        return any(r.key_prefix == resource.key_prefix for r in self._built_in)
 
     def set_remote(self, remote: Mapping[tuple[str, str], tuple[Resource, ...]]) -> None:
         """Replace the resources of aggregated API servers."""

@@ -9,6 +9,7 @@ from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.apiserver.webhook_client import CallFailed, WebhookClient
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.crd.conversion import ConversionFailed, converted, review
+from kvstore_kube.kube_api.crd.shaping import custom_loaded
 from kvstore_kube.kube_api.errors import internal
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at
 
@@ -70,7 +71,7 @@ class Converter:
                 for entry in entries
             }
             missing = [entry for entry, known in found.items() if known is None]
-            stored = [decode(entry.value) for entry in missing]
+            stored = [custom_loaded(decode(entry.value), resource) for entry in missing]
             result = await self.objects(resource, stored, version)
             for entry, obj in zip(missing, result, strict=True):
                 converted_entry = Entry(entry.key, stored_bytes(obj), entry.revision)

@@ -1,6 +1,7 @@
 """Establishes CRDs, serves their custom resources, and finalizes deleted CRDs."""
 
 import logging
+from collections.abc import Callable
 from functools import cached_property
 
 from kvstore_kube.apiserver.bootstrap import MANAGER
@@ -12,14 +13,10 @@ from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.crd import custom_resources, established
-from kvstore_kube.kube_api.crd.definition import (
-    CLEANUP_FINALIZER,
-    CustomResource,
-    is_established,
-)
+from kvstore_kube.kube_api.crd import CustomResource, custom_resources, established
+from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, is_established, with_condition
 from kvstore_kube.kube_api.errors import ApiError
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 
 logger = logging.getLogger(__name__)
 
@@ -27,6 +24,13 @@ DEFINITIONS = BY_PLURAL["apiextensions.k8s.io", "v1", "customresourcedefinitions
 IDLE_S = 3600.0
 RECHECK_S = 0.5
 """How often to retry a CRD that still has objects to delete, or whose update failed."""
+_CHANGED_MEANWHILE = ("NotFound", "Conflict")
+_DELETING = (
+    "Terminating",
+    "True",
+    "InstanceDeletionInProgress",
+    "CustomResource deletion is in progress",
+)
 
 
 class _Definition:
@@ -41,6 +45,12 @@ class _Definition:
         """The resources that the CRD defines; empty until it is established."""
         return custom_resources(self.content) if is_established(self.content) else []
 
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """What determines how the objects are served."""
+        paths = (("metadata", "uid"), ("spec",), ("status", "acceptedNames"))
+        return tuple(member(self.content, *path) for path in paths)
+
 
 class CustomResources:
     """Reconciles the CRDs in the watch cache. Safe to run on several servers concurrently."""
@@ -48,6 +58,7 @@ class CustomResources:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         self._read: dict[str, _Definition] = {}
+        self._served: dict[str, _Definition] = {}
         self._is_unfinished = False
 
     async def run(self) -> None:
@@ -68,26 +79,28 @@ class CustomResources:
         definitions = [one.content for one in self._definitions()]
         if any(map(_is_terminating, definitions)):
             self._serve()  # first, so that no new objects are created
-        for definition in definitions:
+        for index, definition in enumerate(definitions):
             try:
                 if _is_terminating(definition):
                     await self._clean_up(definition)
-                else:
-                    await self._establish(definition, definitions)
-            except ApiError as error:
-                if error.reason in {"NotFound", "Conflict"}:
-                    continue  # changed concurrently: the next pass sees the change
-                logger.warning("cannot update a CRD: %s", error.message)  # rejected by admission
+                else:  # the next ones must see which names this one got
+                    definitions[index] = await self._establish(definition, definitions)
+            except (ApiError, RpcError) as failure:
                 self._is_unfinished = True
-            except RpcError as failure:
-                logger.warning("cannot update a CRD: %s", failure)
-                self._is_unfinished = True
+                if not (isinstance(failure, ApiError) and failure.reason in _CHANGED_MEANWHILE):
+                    logger.warning("cannot update a CRD: %s", failure)
         self._serve()
 
     def _serve(self) -> None:
-        self._context.resources.set_custom(
-            [resource for definition in self._definitions() for resource in definition.served]
-        )
+        context, before = self._context, self._served
+        self._served = {one.entry.key: one for one in self._definitions() if one.served}
+        context.resources.set_custom([r for one in self._served.values() for r in one.served])
+        for key, old in before.items():
+            new, resource = self._served.get(key), old.served[0]
+            is_stale = new is None or (new is not old and new.identity != old.identity)
+            if is_stale and not context.resources.overlaps_built_in(resource):
+                # Their clients watch again, and get objects shaped by the new schema, or 404.
+                context.cache.end_watchers(context.prefix(resource))
 
     def _definitions(self) -> list[_Definition]:
         """Return all CRDs, reusing the parsed form of those that have not changed."""
@@ -100,43 +113,52 @@ class CustomResources:
             self._read[entry.key] = known
         return list(self._read.values())
 
-    async def _establish(self, definition: JsonObject, others: list[JsonObject]) -> None:
+    async def _establish(self, definition: JsonObject, others: list[JsonObject]) -> JsonObject:
         now = self._context.now()
-        wanted = established(definition, others, now)
-        if wanted.get("status") == definition.get("status"):
-            return
+        return await self._set_status(definition, lambda one: established(one, others, now))
 
+    async def _set_status(
+        self, definition: JsonObject, changed: Callable[[JsonObject], JsonObject]
+    ) -> JsonObject:
+        """Store the status that `changed` gives a CRD, unless it has it; return the CRD."""
+        if changed(definition)["status"] == definition.get("status"):
+            return definition
         call = self._call(definition)
 
         async def change(live: JsonObject) -> JsonObject:
-            result = live | {"status": established(live, others, now)["status"]}
-            return rules.owned_by_update(call, result, live)
+            return rules.owned_by_update(call, changed(live), live)
 
-        await writing.modify(call, change)
+        return (await writing.modify(call, change)).obj
+
+    async def _delete_objects(self, resource: CustomResource) -> bool:
+        """Delete all objects of a resource, and return whether they are gone."""
+        if self._context.resources.overlaps_built_in(resource):
+            return True  # the objects under its keys are not its own
+        are_gone = True
+        for entry in list(self._context.cache.range(self._context.prefix(resource))):
+            metadata = object_at(entry.decoded(), "metadata")
+            call = RegistryCall(
+                context=self._context,
+                resource=resource,
+                user=LOOPBACK_USER,
+                namespace=string_at(metadata, "namespace"),
+                name=string_at(metadata, "name"),
+            )
+            _, is_gone = await deleting.delete(call, DeleteOptions())
+            are_gone = are_gone and is_gone
+        return are_gone
 
     async def _clean_up(self, definition: JsonObject) -> None:
         """Delete the custom objects of a terminating CRD, then remove its finalizer."""
         if CLEANUP_FINALIZER not in list_at(definition, "metadata", "finalizers"):
             return
-        stored = [one for one in custom_resources(definition) if one.is_stored]
-        left = False
-        for (
-            resource
-        ) in stored:  # all versions share their objects; the storage version needs no webhook
-            for entry in list(self._context.cache.range(self._context.prefix(resource))):
-                obj = entry.decoded()
-                call = RegistryCall(
-                    context=self._context,
-                    resource=resource,
-                    user=LOOPBACK_USER,
-                    namespace=string_at(obj, "metadata", "namespace"),
-                    name=string_at(obj, "metadata", "name"),
-                )
-                _, is_gone = await deleting.delete(call, DeleteOptions())
-                left = left or not is_gone
-        if left:
-            self._is_unfinished = True
-            return  # some have finalizers: `run` retries until they are gone
+        # All versions share their objects, and the storage version needs no webhook.
+        stored = next((one for one in custom_resources(definition) if one.is_stored), None)
+        if stored is not None and not await self._delete_objects(stored):
+            self._is_unfinished = True  # some have finalizers: `run` retries until they are gone
+            now = self._context.now()
+            await self._set_status(definition, lambda one: with_condition(one, _DELETING, now))
+            return
 
         async def change(live: JsonObject) -> JsonObject:
             kept = [

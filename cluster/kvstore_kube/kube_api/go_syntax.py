@@ -4,12 +4,21 @@
 """
 
 from collections.abc import Iterable, Mapping
+from decimal import Decimal
 from typing import Any
 
 from kvstore_kube.kube_api.field_errors import Printed
 from kvstore_kube.kube_api.objects import list_at, member, quoted, string_at
 
 _REQUIREMENT = "v1.LabelSelectorRequirement"
+_TYPES = {
+    bool: "bool",
+    int: "int64",
+    float: "float64",
+    str: "string",
+    list: "[]interface {}",
+    type(None): "<nil>",
+}
 
 
 def go_map(value: Mapping[str, Any] | None) -> Printed:
@@ -41,6 +50,19 @@ def go_printed(value: Any) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     return "<nil>" if value is None else str(value)
+
+
+def go_float(number: float) -> str:
+    """Format a float like `%v`: `0.5`, `3`, `1e+06`."""
+    exact = Decimal(repr(number)).normalize()
+    if not exact.is_finite() or exact.adjusted() in range(-4, 6):
+        return f"{exact:f}"
+    return f"{exact.scaleb(-exact.adjusted()):f}e{exact.adjusted():+03d}"
+
+
+def go_type(value: Any) -> str:
+    """Return the Go type that holds a JSON value, as `%T` prints it."""
+    return _TYPES.get(type(value), "map[string]interface {}")
 
 
 def go_selector(selector: Any) -> Printed:

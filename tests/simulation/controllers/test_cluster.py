@@ -14,7 +14,7 @@ from kvstore_kube.controllers.catalogue import UnknownControllers
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.resources import CONFIG_MAPS, LEASES, resource
-from kvstore_kube.kube_api.crd.definition import is_established
+from kvstore_kube.kube_api.crd.status import is_established
 from kvstore_kube.simulation import start_cluster
 from tests.simulation.controllers import built_in
 from tests.simulation.controllers.mistakes import child_of

@@ -43,7 +43,7 @@ async def test_a_large_object_is_validated_in_a_thread(
     monkeypatch.setattr(
         rules,
         "custom_errors",
-        lambda *given: threads.append(threading.current_thread()) or real(*given),
+        lambda *given, **named: threads.append(threading.current_thread()) or real(*given, **named),
     )
     widget = {"apiVersion": "example.org/v1", "kind": "Widget", "metadata": {"name": "w"}}
     fits = await rules.create_errors(widgets, widget | {"text": "a" * length})

@@ -12,10 +12,9 @@ from kvstore_kube.kube_api.crd import (
     custom_errors,
     custom_resources,
     definition_errors,
-    definition_update_errors,
     established,
 )
-from kvstore_kube.kube_api.crd.definition import version_priority
+from kvstore_kube.kube_api.crd.resources import version_priority
 from kvstore_kube.kube_api.crd.rules import compiled
 from kvstore_kube.kube_api.field_errors import aggregate
 
@@ -154,7 +153,7 @@ def test_defaults_replace_absent_and_null_fields(version: CustomResource) -> Non
         ),
         ({"size": 1, "tags": ["a", "a"]}, 'spec.tags[1]: Duplicate value: "a"'),
         (
-            {"size": 1, "ports": [{"port": 1}, {"port": 1, "protocol": "TCP"}]},
+            {"size": 1, "ports": [{"port": 1, "protocol": "TCP"}] * 2},
             'spec.ports[1]: Duplicate value: {"port":1,"protocol":"TCP"}',
         ),
         (
@@ -318,7 +317,7 @@ def test_rules_see_cel_types_and_escaped_names(rule: str) -> None:
         "some__thing": whole,
         "share": {"type": "number"},
         "labels": {"type": "object", "additionalProperties": text},
-        "inner": {"type": "object", "x-kubernetes-embedded-resource": True},
+        "inner": EMBEDDED["properties"]["template"] | {"properties": {}},
     }
     rules = [{"rule": rule, "optionalOldSelf": "oldSelf" in rule}]
     spec = {"type": "object", "properties": properties, "x-kubernetes-validations": rules}
@@ -468,13 +467,15 @@ def test_a_definition_is_established_once_and_keeps_the_time() -> None:
     assert established(first, [], "2027-01-01T00:00:00Z") == first
     late = crd() | {"metadata": {"name": "others.example.com"}}
     refused = established(late, [first], NOW)["status"]["conditions"][0]
-    assert (refused["status"], refused["message"]) == ("False", '"Widget" is already in use')
+    assert (refused["status"], refused["message"]) == ("False", '"WidgetList" is already in use')
 
 
 def test_group_scope_and_names_cannot_change() -> None:
     changed = crd()
     changed["spec"] = changed["spec"] | {"scope": "Cluster"}
-    assert "spec.scope: Invalid value" in aggregate(definition_update_errors(changed, crd()))
+    assert "spec.scope: Invalid value" in aggregate(
+        definition_errors(changed, established(crd(), [], NOW))
+    )
 
 
 def test_versions_are_preferred_as_kubernetes_does() -> None:

@@ -17,6 +17,7 @@ from kvstore_kube.apiserver.storage.codec import (
     object_of,
 )
 from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
+from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
@@ -35,6 +36,14 @@ class Presenter:
     """Used to compute the Age column of tables."""
     include_object: str = "Metadata"
     """The `includeObject` policy for table rows: Metadata, Object or None."""
+
+    @property
+    def _schema_key(self) -> tuple[str, int]:
+        """Identifies how stored objects are shaped, which a change of a CRD changes."""
+        resource = self.resource
+        return resource.api_version, resource.generation if isinstance(
+            resource, CustomResource
+        ) else 0
 
     @property
     def meta_api_version(self) -> str:
@@ -101,13 +110,13 @@ class Presenter:
         """
         if self.form.shape is Shape.TABLE:
             return ""
-        return f"{self.resource.api_version} {self.form} {selection.labels} {selection.fields}"
+        return f"{self._schema_key} {self.form} {selection.labels} {selection.fields}"
 
     def change_line(self, event: str, change: Change, entry: Entry, *, is_first: bool) -> bytes:
         """Encode a change as a watch event, sharing the result with watchers of the same form."""
         if self.form.shape is Shape.TABLE:
             return self.event_line(event, entry, is_first=is_first)
-        form = (event, self.resource.api_version, self.form)
+        form = (event, self._schema_key, self.form)
         line = change.lines.get(form)
         if line is None:
             line = change.lines[form] = self.event_line(event, entry, is_first=False)

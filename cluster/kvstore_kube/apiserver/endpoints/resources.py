@@ -291,7 +291,7 @@ async def patched(
     apply = patching.patcher(call, patch, patching.Target.of(call.resource))
 
     async def make(live: JsonObject) -> JsonObject:
-        return apply(rules.served_form(call.resource, live))
+        return apply(live)
 
     return await writing.update(call, make, is_status=is_status)
 
@@ -303,7 +303,7 @@ async def _applied(
     make = patching.applier(call, patch, target, is_status=is_status)
 
     async def change(live: JsonObject) -> JsonObject:
-        return make(rules.served_form(call.resource, live) if live else None)
+        return make(live or None)
 
     return await writing.update(
         call, change, may_create=not is_status, owns=rules.owned_already, is_status=is_status

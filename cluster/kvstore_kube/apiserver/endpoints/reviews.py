@@ -40,7 +40,9 @@ class Reviews:
 
     def serves(self, request: ResourceRequest) -> bool:
         """Whether the resource is a review."""
-        return request.resource.plural in self._evaluators and not request.info.subresource
+        resource = request.resource
+        is_review = resource.plural in self._evaluators and not resource.is_custom
+        return is_review and not request.info.subresource
 
     async def serve(self, request: ResourceRequest) -> web.StreamResponse:
         """Evaluate a review, and return it with its status filled in.

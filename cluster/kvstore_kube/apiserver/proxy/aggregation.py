@@ -151,7 +151,7 @@ class Aggregation:
             while not watcher.has_ended:
                 try:
                     is_healthy = await self.refresh()
-                except RpcError as failure:
+                except (ApiError, RpcError) as failure:
                     logger.warning("cannot update an APIService: %s", failure)
                     is_healthy = False
                 await watcher.take(AVAILABLE_PAUSE_S if is_healthy else UNAVAILABLE_PAUSE_S)

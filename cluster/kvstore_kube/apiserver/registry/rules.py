@@ -16,6 +16,7 @@ from kvstore_kube.kube_api.crd import (
     custom_defaulted,
     custom_errors,
 )
+from kvstore_kube.kube_api.crd.shaping import custom_loaded, custom_pruned
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.field_errors import FieldError, Printed
 from kvstore_kube.kube_api.objects import JsonObject, object_at, same
@@ -69,7 +70,7 @@ def defaulted(resource: Resource, obj: JsonObject) -> JsonObject:
 async def create_errors(resource: Resource, obj: JsonObject) -> list[FieldError]:
     """Validate a new object, except for its metadata."""
     if isinstance(resource, CustomResource):
-        return await _custom_errors(obj, resource, None)
+        return await _custom_errors(obj, resource, None, is_status=False)
     return validation.create_errors(resource.gvk, obj)
 
 
@@ -78,23 +79,27 @@ async def update_errors(
 ) -> list[FieldError]:
     """Validate an updated object, except for its metadata."""
     if isinstance(resource, CustomResource):
-        return await _custom_errors(new, resource, old)
+        return await _custom_errors(new, resource, old, is_status=subresource == "status")
     return validation.update_errors(resource.gvk, new, old, subresource=subresource)
 
 
 async def _custom_errors(
-    obj: JsonObject, resource: CustomResource, old: JsonObject | None
+    obj: JsonObject, resource: CustomResource, old: JsonObject | None, *, is_status: bool
 ) -> list[FieldError]:
     """Validate a custom object; use a thread for a large one, so as not to block the event loop."""
     if len(encode(obj)) <= INLINE_VALIDATION_BYTES_MAX:
-        return custom_errors(obj, resource, old)
-    return await asyncio.to_thread(custom_errors, obj, resource, old)
+        return custom_errors(obj, resource, old, is_status=is_status)
+    return await asyncio.to_thread(custom_errors, obj, resource, old, is_status=is_status)
 
 
 def served_form(resource: Resource, obj: JsonObject) -> JsonObject:
     """Convert a stored object to the version of `resource`, without calling a webhook."""
     if isinstance(resource, CustomResource):
-        return custom_defaulted(obj | {"apiVersion": resource.api_version}, resource)
+        if not resource.conversion:  # otherwise it was loaded before the webhook converted it
+            obj = custom_loaded(obj, resource)
+            if obj["apiVersion"] == resource.api_version:
+                return obj
+        return custom_pruned(obj | {"apiVersion": resource.api_version}, resource)
     conversion = conversion_of(resource)
     return obj if conversion is None else conversion.to_served(obj)
 

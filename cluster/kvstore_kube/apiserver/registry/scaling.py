@@ -5,7 +5,7 @@ from kvstore_kube.apiserver.registry.patching import ApplyFunction
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.apply import scale_managers, workload_managers
 from kvstore_kube.kube_api.crd import CustomResource
-from kvstore_kube.kube_api.crd.definition import ScalePaths
+from kvstore_kube.kube_api.crd.resources import ScalePaths
 from kvstore_kube.kube_api.errors import invalid
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, with_member
 from kvstore_kube.kube_api.resource import Resource

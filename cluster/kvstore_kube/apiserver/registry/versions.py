@@ -8,18 +8,20 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
 from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
 from kvstore_kube.kube_api.crd import CustomResource
+from kvstore_kube.kube_api.crd.shaping import custom_loaded, custom_stored
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 
 
 async def served(call: RegistryCall, obj: JsonObject) -> JsonObject:
-    """Return an object in the version of the call's resource.
+    """Return a stored object in the version of the call's resource.
 
     Raises:
         ApiError: 500, its conversion webhook failed.
     """
     resource = call.resource
     if isinstance(resource, CustomResource) and resource.conversion:
+        obj = custom_loaded(obj, resource)
         obj = (await call.context.converter.objects(resource, [obj], resource.api_version))[0]
     return rules.served_form(resource, obj)
 
@@ -32,17 +34,11 @@ async def stored(call: RegistryCall, obj: JsonObject) -> JsonObject:
     """
     resource = call.resource
     if isinstance(resource, CustomResource):
-        version = _stored_version(call, resource)
-        return (await call.context.converter.objects(resource, [obj], version))[0]
+        version = next((one for one in resource.versions.values() if one.is_stored), resource)
+        (obj,) = await call.context.converter.objects(resource, [obj], version.api_version)
+        return custom_stored(obj, version)
     conversion = conversion_of(resource)
     return obj if conversion is None else conversion.to_stored(obj)
-
-
-def _stored_version(call: RegistryCall, resource: CustomResource) -> str:
-    """Return the version in which objects are stored; it need not be served."""
-    versions = call.context.resources.versions(resource)
-    found = (one for one in versions if isinstance(one, CustomResource) and one.is_stored)
-    return next(found, resource).api_version
 
 
 async def converted(

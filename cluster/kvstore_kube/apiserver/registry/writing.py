@@ -136,17 +136,16 @@ async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
     if call.options.is_dry_run:
         if (stored := await context.store.get(call.key)) is not None:
             raise _taken(call, stored)
-        return Written(obj, is_created=True)
+        return Written(await versions.stored(call, obj), is_created=True)
     await strategy.reserve(call, obj, None)
     try:
-        revision = await context.store.create(
-            call.key, stored_bytes(await versions.stored(call, obj)), ttl_s=strategy.ttl_s
-        )
+        kept = await versions.stored(call, obj)
+        revision = await context.store.create(call.key, stored_bytes(kept), ttl_s=strategy.ttl_s)
     except Exists:
         await strategy.release(call, obj, None)
         raise _taken(call, await context.store.get(call.key)) from None
     await context.created(call.attributes(Operation.CREATE, obj))
-    return Written(with_revision(obj, revision), is_created=True)
+    return Written(with_revision(kept, revision), is_created=True)
 
 
 def _taken(call: RegistryCall, stored: Stored | None) -> ApiError:

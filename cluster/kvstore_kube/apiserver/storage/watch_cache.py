@@ -435,11 +435,12 @@ class WatchCache:
         self._advance(revision)
         self.is_ready.set()
 
-    def end_watchers(self) -> None:
-        """End all watches."""
+    def end_watchers(self, prefix: str = "") -> None:
+        """End all watches, or those of keys that begin with `prefix`."""
         for partition in self._partitions.values():
             for watcher in partition.watchers:
-                watcher.end()
+                if watcher.prefix.startswith(prefix):
+                    watcher.end()
 
     async def _follow(self) -> None:
         async with self._store.watch(self._root, start_revision=self.revision + 1) as watch:

@@ -1,363 +1,287 @@
-"""CustomResourceDefinitions: validation, status, and the resources that they define."""
+"""Validates CustomResourceDefinitions.
+
+Kubernetes validates its internal form of a CRD, in which whatever all versions share is at the top
+of the spec. Error paths follow that form: `spec.validation`, `spec.subresources`.
+"""
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator
 from typing import Any
 
-from kvstore_kube.kube_api import names
-from kvstore_kube.kube_api.catalogue import READ_WRITE, SCALE
-from kvstore_kube.kube_api.crd.conversion import REVIEW_VERSIONS
-from kvstore_kube.kube_api.crd.embedded import with_type_meta
-from kvstore_kube.kube_api.crd.structural import structural_errors
-from kvstore_kube.kube_api.field_errors import (
-    FieldError,
-    duplicate,
-    forbidden,
-    invalid,
-    not_supported,
-    required,
-)
+from kvstore_kube.kube_api import names, release
+from kvstore_kube.kube_api.crd.conversion_checks import ca_bundle_errors, conversion_errors
+from kvstore_kube.kube_api.crd.embedded import kind_errors
+from kvstore_kube.kube_api.crd.formats import is_known_format
+from kvstore_kube.kube_api.crd.nodes import subschemas
+from kvstore_kube.kube_api.crd.schema_checks import schema_errors, selectable_field_errors
+from kvstore_kube.kube_api.crd.status import APPROVAL, approval, is_established
+from kvstore_kube.kube_api.field_errors import FieldError, invalid, not_supported, required
 from kvstore_kube.kube_api.metadata import IMMUTABLE
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    integer_at,
-    list_at,
-    member,
-    object_at,
-    same,
-    string_at,
-)
-from kvstore_kube.kube_api.resource import Kind, Resource, Subresource
-from kvstore_kube.kube_api.schema import Schema
-from kvstore_kube.kube_api.tables import custom_printer
-from kvstore_kube.kube_api.tables.cells import Printer
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
 
-CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
-
-
-@dataclass(frozen=True, slots=True)
-class ScalePaths:
-    """The field paths behind the scale subresource; `label_selector` may be empty."""
-
-    spec_replicas: tuple[str, ...]
-    status_replicas: tuple[str, ...]
-    label_selector: tuple[str, ...] = ()
+_PARTS = {
+    "schema": "validation",
+    "subresources": "subresources",
+    "additionalPrinterColumns": "additionalPrinterColumns",
+    "selectableFields": "selectableFields",
+}
+"""The fields of a version that all versions may share, and their names in the spec if they do."""
+_COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
+_COLUMN_FORMATS = ("byte", "date", "date-time", "double", "float", "int32", "int64", "password")
+_SCALE_PATHS = {
+    "specReplicasPath": (".spec",),
+    "statusReplicasPath": (".status",),
+    "labelSelectorPath": (".spec", ".status"),
+}
+_WARNING_BYTES_MAX = 256
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CustomResource(Resource):
-    """One version of a custom resource."""
+def definition_errors(definition: JsonObject, old: JsonObject | None = None) -> list[FieldError]:
+    """Validate a new CRD, or an update of `old`.
 
-    schema: Schema
-    """The object schema, including apiVersion, kind and metadata."""
-    open_api: JsonObject
-    """The `openAPIV3Schema` as written in the CRD."""
-    printer: Printer
-    scale: ScalePaths | None = None
-    is_served: bool = True
-    """Whether clients may use this version; if not, objects are still converted to and from it."""
-    is_stored: bool = False
-    """Whether objects are stored in this version."""
-    deprecation: str = ""
-    """The warning for clients if the version is deprecated."""
-    generation: int = 0
-    """The CRD's generation, which increases when its schemas or conversion change."""
-    is_terminating: bool = False
-    """Whether the CRD is being deleted, which forbids creating objects."""
-    conversion: JsonObject = field(default_factory=dict)
-    """The CRD's `spec.conversion` if it uses a webhook; otherwise empty."""
-
-
-_VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "update", "watch")
-"""In the order of discovery."""
-
-
-def custom_resources(definition: JsonObject) -> list[CustomResource]:
-    """Return one resource for each version of a CRD, in discovery's priority order."""
-    versions = [
-        _version(definition, version) for version in list_at(definition, "spec", "versions")
-    ]
-    return sorted(versions, key=lambda one: version_priority(one.version))
-
-
-_VERSION = re.compile(r"v([1-9]\d*)(?:(alpha|beta)([1-9]\d*))?")
-_STABILITY = {None: 0, "beta": 1, "alpha": 2}
-
-
-def version_priority(version: str) -> tuple[int, int, int, str]:
-    """Return a key that sorts versions as Kubernetes does: v2, v1, v1beta1, then by name."""
-    found = _VERSION.fullmatch(version)
-    if found is None:
-        return len(_STABILITY), 0, 0, version
-    return _STABILITY[found[2]], -int(found[1]), -int(found[3] or 0), ""
-
-
-def _version(definition: JsonObject, version: JsonObject) -> CustomResource:
-    spec = object_at(definition, "spec")
-    accepted = object_at(definition, "spec", "names")
-    group, name = string_at(spec, "group"), string_at(version, "name")
-    kind = Kind(group, name, string_at(accepted, "kind"))
-    subresources = object_at(version, "subresources")
-    paths = [string_at(one, "jsonPath") for one in list_at(version, "selectableFields")]
-    open_api = object_at(version, "schema", "openAPIV3Schema")
-    return CustomResource(
-        group=group,
-        version=name,
-        kind=kind.kind,
-        plural=string_at(accepted, "plural"),
-        singular=string_at(accepted, "singular") or kind.kind.lower(),
-        list_kind=string_at(accepted, "listKind") or f"{kind.kind}List",
-        short_names=tuple(list_at(accepted, "shortNames")),
-        categories=tuple(list_at(accepted, "categories")),
-        is_namespaced=string_at(spec, "scope") != "Cluster",
-        subresources=_subresources(subresources, kind),
-        key_prefix=f"{group}/{string_at(accepted, 'plural')}",
-        fields={path.removeprefix("."): path.removeprefix(".") for path in paths},
-        tracks_generation=True,
-        needs_resource_version=True,
-        schema=Schema(with_type_meta(open_api, is_root=True)),
-        open_api=open_api,
-        printer=custom_printer(list_at(version, "additionalPrinterColumns")),
-        scale=_scale(object_at(subresources, "scale")) if "scale" in subresources else None,
-        is_served=version.get("served") is True,
-        is_stored=version.get("storage") is True,
-        deprecation=_deprecation(version, kind),
-        conversion=_conversion(spec),
-        generation=integer_at(definition, "metadata", "generation"),
-        verbs=_VERBS,
-        is_terminating=member(definition, "metadata", "deletionTimestamp") is not None,
-    )
-
-
-def _conversion(spec: JsonObject) -> JsonObject:
-    found = object_at(spec, "conversion")
-    return found if string_at(found, "strategy") == "Webhook" else {}
-
-
-def _deprecation(version: JsonObject, kind: Kind) -> str:
-    if version.get("deprecated") is not True:
-        return ""
-    given = string_at(version, "deprecationWarning")
-    return given or f"{kind.api_version} {kind.kind} is deprecated"
-
-
-def _subresources(declared: JsonObject, kind: Kind) -> tuple[Subresource, ...]:
-    result = []
-    if declared.get("scale") is not None:
-        result.append(Subresource("scale", READ_WRITE, SCALE))
-    if declared.get("status") is not None:
-        result.append(Subresource("status", READ_WRITE, kind))
-    return tuple(result)
-
-
-def _scale(paths: JsonObject) -> ScalePaths:
-    return ScalePaths(
-        *(
-            tuple(filter(None, string_at(paths, name).split(".")))
-            for name in ("specReplicasPath", "statusReplicasPath", "labelSelectorPath")
-        )
-    )
-
-
-def definition_errors(definition: JsonObject) -> list[FieldError]:
-    """Validate a CRD."""
-    spec = object_at(definition, "spec")
-    group, plural = string_at(spec, "group"), string_at(spec, "names", "plural")
+    A stored CRD may predate today's rules, so an error that it already has is not reported.
+    """
+    spec, before = object_at(definition, "spec"), object_at(old, "spec")
     errors = []
     name = string_at(definition, "metadata", "name")
-    if name and name != f"{plural}.{group}":
+    wanted = f"{string_at(spec, 'names', 'plural')}.{string_at(spec, 'group')}"
+    if old is None and name and name != wanted:
         errors.append(invalid("metadata.name", name, 'must be spec.names.plural+"."+spec.group'))
-    errors += _group_errors(group)
-    scope = string_at(spec, "scope")
-    if not scope:
-        errors.append(required("spec.scope"))
-    elif scope not in ("Cluster", "Namespaced"):
-        errors.append(not_supported("spec.scope", scope, ("Cluster", "Namespaced")))
-    errors += _conversion_errors(object_at(spec, "conversion"), "spec.conversion")
-    if spec.get("preserveUnknownFields") is True:
-        errors.append(invalid("spec.preserveUnknownFields", True, "must be false"))  # noqa: FBT003
-    errors += _versions_errors(list_at(spec, "versions"))
-    return errors + _names_errors(object_at(spec, "names"))
+    if old is None or spec != before:
+        found = list(_spec_errors(spec))
+        known = set(map(_identity, _spec_errors(before))) if found and old is not None else set()
+        errors += [one for one in found if _identity(one) not in known]
+        errors += _change_errors(spec, old) if old is not None else ()
+        errors += _stored_version_errors(definition)
+    state = approval(definition)
+    if state is not None and (old is None or (approval(old) or ("",))[0] != state[0]):
+        where = f"metadata.annotations[{APPROVAL}]"
+        if state[0] == "MissingAnnotation":
+            errors.append(required(where, state[1]))
+        elif state[0] == "InvalidAnnotation":
+            errors.append(invalid(where, definition["metadata"]["annotations"][APPROVAL], state[1]))
+    if spec.get("preserveUnknownFields") and not before.get("preserveUnknownFields"):
+        why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in"
+        why += " spec.versions[*].schema instead"
+        errors.append(invalid("spec.preserveUnknownFields", spec["preserveUnknownFields"], why))
+    return errors
 
 
-def _group_errors(group: str) -> list[FieldError]:
+def definition_status_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
+    """Validate a write to the status of a CRD."""
+    accepted = object_at(new, "status", "acceptedNames")
+    if accepted == object_at(old, "status", "acceptedNames"):
+        return []
+    return list(_names_errors(accepted, "status.acceptedNames"))
+
+
+def _identity(error: FieldError) -> tuple[str, str]:
+    """Identify an error whichever version it is in, because adding a version moves the others."""
+    path = re.sub(r"^spec\.versions\[\d+\]\.", "spec.", error.path)
+    return re.sub(r"^spec\.schema\.", "spec.validation.", path), error.body
+
+
+def _change_errors(spec: JsonObject, old: JsonObject) -> Iterator[FieldError]:
+    fixed: list[tuple[str, ...]] = [("group",), ("names", "plural")]
+    if is_established(old):
+        fixed = [("scope",), ("names", "kind"), *fixed]
+        if not ca_bundle_errors(object_at(old, "spec")):
+            yield from ca_bundle_errors(spec)
+    for path in fixed:
+        if (value := member(spec, *path)) != member(old, "spec", *path):
+            yield invalid(f"spec.{'.'.join(path)}", value, IMMUTABLE)
+
+
+def _stored_version_errors(definition: JsonObject) -> Iterator[FieldError]:
+    path, stored = "status.storedVersions", list_at(definition, "status", "storedVersions")
+    versions = list_at(definition, "spec", "versions")
+    declared = {string_at(one, "name"): one.get("storage") for one in versions}
+    if not stored and not any(one.get("storage") for one in versions):
+        yield invalid(path, None, "must have at least one stored version")
+    for name, is_storage in declared.items():
+        if is_storage and stored and name not in stored:
+            yield invalid(path, stored, f"must have the storage version {name}")
+    for index, name in enumerate(stored):
+        if name not in declared:
+            why = (
+                f"missing from spec.versions; {name} was previously a storage version, and must"
+                " remain in spec.versions until a storage migration ensures no data remains"
+                f" persisted in {name} and removes {name} from status.storedVersions"
+            )
+            yield invalid(f"{path}[{index}]", name, why)
+
+
+def _spec_errors(spec: JsonObject) -> Iterator[FieldError]:
+    group, scope = string_at(spec, "group"), string_at(spec, "scope")
     if not group:
-        return [required("spec.group")]
-    problems = names.dns_subdomain(group)
-    if not problems and "." not in group:
-        problems = ["should be a domain with at least one dot"]
-    return [invalid("spec.group", group, one) for one in problems]
+        yield required("spec.group")
+    elif problems := names.dns_subdomain(group):
+        yield invalid("spec.group", group, ",".join(problems))
+    elif "." not in group:
+        yield invalid("spec.group", group, "should be a domain with at least one dot")
+    if not scope:
+        yield required("spec.scope")
+    elif scope not in ("Cluster", "Namespaced"):
+        yield not_supported("spec.scope", scope, ("Cluster", "Namespaced"))
+    versions = list_at(spec, "versions")
+    shared = [part for part in _PARTS if versions and _is_shared(part, versions)]
+    yield from _versions_errors(spec, shared)
+    for name in ("plural", "singular", "kind", "listKind"):
+        if not string_at(spec, "names", name):
+            yield required(f"spec.names.{name}")
+    yield from _names_errors(object_at(spec, "names"), "spec.names")
+    for part in shared:
+        yield from _part_errors(part, versions, f"spec.{_PARTS[part]}")
+    yield from conversion_errors(spec)
 
 
-def _conversion_errors(conversion: JsonObject, path: str) -> list[FieldError]:
-    strategy, webhook = string_at(conversion, "strategy") or "None", member(conversion, "webhook")
-    if strategy not in ("None", "Webhook"):
-        return [not_supported(f"{path}.strategy", strategy, ("None", "Webhook"))]
-    if strategy == "None":
-        why = "should not be set when strategy is not set to Webhook"
-        return [] if webhook is None else [forbidden(f"{path}.webhookClientConfig", why)]
-    client, errors = member(webhook, "clientConfig"), []
-    if not client:
-        why = "required when strategy is set to Webhook"
-        errors.append(required(f"{path}.webhookClientConfig", why))
-    elif bool(string_at(client, "url")) == bool(member(client, "service")):
-        why = "exactly one of url or service is required"
-        errors.append(required(f"{path}.webhookClientConfig", why))
-    versions = list_at(webhook, "conversionReviewVersions")
-    if not set(versions) & set(REVIEW_VERSIONS):
-        why = f"must include at least one of {', '.join(REVIEW_VERSIONS)}"
-        errors.append(invalid(f"{path}.conversionReviewVersions", versions, why))
-    return errors
+def _is_shared(part: str, versions: list[Any]) -> bool:
+    return all(one.get(part) == versions[0].get(part) for one in versions[1:])
 
 
-def _names_errors(declared: JsonObject) -> list[FieldError]:
-    errors = []
-    for name in ("plural", "singular"):
-        value = string_at(declared, name)
-        problems = names.dns_1035_label(value)
-        errors += (
-            [invalid(f"spec.names.{name}", value, one) for one in problems]
-            if value
-            else [required(f"spec.names.{name}")]
-        )
-    for name in ("kind", "listKind"):
-        value = string_at(declared, name)
-        mixed = "may have mixed case, but should otherwise match: "
-        problems = names.dns_1035_label(value.lower())
-        errors += (
-            [invalid(f"spec.names.{name}", value, mixed + one) for one in problems]
-            if value
-            else [required(f"spec.names.{name}")]
-        )
-    if string_at(declared, "kind") == string_at(declared, "listKind") != "":
-        why = "kind and listKind may not be the same"
-        errors.append(invalid("spec.names.listKind", string_at(declared, "listKind"), why))
-    return errors
-
-
-def _versions_errors(versions: list[Any]) -> list[FieldError]:
-    errors = []
-    seen: set[str] = set()
-    stored = [version for version in versions if version.get("storage") is True]
-    if len(stored) != 1:
-        why = "must have exactly one version marked as storage version"
-        errors.append(invalid("spec.versions", versions, why))
+def _versions_errors(spec: JsonObject, shared: list[str]) -> Iterator[FieldError]:
+    versions = list_at(spec, "versions")
+    for index, version in enumerate(versions):
+        if member(version, "schema", "openAPIV3Schema") is None:
+            why = "" if release.since(34) else "schemas are required"
+            yield required(f"spec.versions[{index}].schema.openAPIV3Schema", why)
+    if spec.get("preserveUnknownFields") and any("default" in one for one in _schemas(spec)):
+        why = "must be false in order to use defaults in the schema"
+        yield invalid("spec.preserveUnknownFields", spec["preserveUnknownFields"], why)
     for index, version in enumerate(versions):
         path = f"spec.versions[{index}]"
-        name = string_at(version, "name")
-        errors += [invalid(f"{path}.name", name, one) for one in names.dns_1035_label(name)]
-        if name in seen:
-            errors.append(duplicate(f"{path}.name", name))
-        seen.add(name)
-        errors += _path_errors(version, path)
-    return errors + _schema_errors(versions)
+        yield from _label_errors(f"{path}.name", string_at(version, "name"))
+        warning = version.get("deprecationWarning")
+        for why in _warning_problems(warning, version) if warning is not None else ():
+            yield invalid(f"{path}.deprecationWarning", warning, why)
+        for part in _PARTS:
+            if part not in shared:
+                yield from _part_errors(part, [version], f"{path}.{part}")
+    yield from _version_list_errors(versions)
 
 
-def _schema_errors(versions: list[Any]) -> list[FieldError]:
-    """Validate the versions' schemas. Errors in a schema shared by all are reported once."""
-    schemas = [member(version, "schema", "openAPIV3Schema") for version in versions]
-    if schemas and schemas[0] and all(same(schema, schemas[0]) for schema in schemas):
-        return structural_errors(schemas[0], "spec.validation.openAPIV3Schema")
-    errors = []
-    for index, schema in enumerate(schemas):
-        path = f"spec.versions[{index}].schema.openAPIV3Schema"
-        if isinstance(schema, Mapping):
-            errors += structural_errors(schema, path)
-        else:
-            errors.append(required(path, "schemas are required"))
-    return errors
+def _version_list_errors(versions: list[Any]) -> Iterator[FieldError]:
+    declared = [string_at(one, "name") for one in versions]
+    if len(set(declared)) < len(declared):
+        yield invalid("spec.versions", versions, "must contain unique version names")
+    if sum(one.get("storage") is True for one in versions) != 1:
+        why = "must have exactly one version marked as storage version"
+        yield invalid("spec.versions", versions, why)
+    if declared and declared[0]:
+        yield from _label_errors("spec.version", declared[0])
 
 
-def _path_errors(version: JsonObject, path: str) -> list[FieldError]:
-    errors = []
-    for index, column in enumerate(list_at(version, "additionalPrinterColumns")):
-        where = f"{path}.additionalPrinterColumns[{index}].JSONPath"
-        text = string_at(column, "jsonPath")
-        if not text:
-            errors.append(required(where))
-        elif not text.startswith("."):
-            errors.append(invalid(where, text, "must be a simple json path starting with ."))
-    scale = member(version, "subresources", "scale")
-    for name in ("specReplicasPath", "statusReplicasPath") if scale is not None else ():
-        text = string_at(scale, name)
-        root = "." + name.partition("Replicas")[0] + "."
-        if not text.startswith(root):
-            where = f"{path}.subresources.scale.{name}"
-            errors.append(invalid(where, text, f"should be a json path under {root[:-1]}"))
-    return errors
+def _warning_problems(warning: str, version: JsonObject) -> Iterator[str]:
+    if not version.get("deprecated"):
+        yield "can only be set for deprecated versions"
+        return
+    if len(warning.encode()) > _WARNING_BYTES_MAX:
+        yield f"must be <= {_WARNING_BYTES_MAX} characters long"
+    if not warning:
+        yield "must not be an empty string"
+    elif not warning.isprintable():
+        first = next(at for at, one in enumerate(warning) if not one.isprintable())
+        found = f"non-printable character found at index {len(warning[:first].encode())}"
+        yield f"must only contain printable UTF-8 characters; {found}"
 
 
-def definition_update_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    """Validate an update of a CRD."""
-    errors = definition_errors(new)
-    for path in (("group",), ("scope",), ("names", "plural"), ("names", "kind")):
-        value = member(new, "spec", *path)
-        if value != member(old, "spec", *path):
-            errors.append(invalid(f"spec.{'.'.join(path)}", value, IMMUTABLE))
-    served = {string_at(version, "name") for version in list_at(new, "spec", "versions")}
-    for index, version in enumerate(list_at(new, "status", "storedVersions")):
-        if version not in served:
-            why = f"must appear in spec.versions: {version}"
-            errors.append(invalid(f"status.storedVersions[{index}]", version, why))
-    return errors
+def _part_errors(part: str, versions: list[Any], path: str) -> Iterator[FieldError]:
+    """Validate one of `_PARTS`, which `versions` share."""
+    value, schema = versions[0].get(part), member(versions[0], "schema", "openAPIV3Schema")
+    if part == "schema" and schema is not None:
+        has_status = any(member(one, "subresources", "status") is not None for one in versions)
+        yield from schema_errors(schema, f"{path}.openAPIV3Schema", has_status=has_status)
+    elif part == "subresources" and member(value, "scale") is not None:
+        yield from _scale_errors(value["scale"], f"{path}.scale")
+    elif part == "additionalPrinterColumns":
+        for index, column in enumerate(value or ()):
+            yield from _column_errors(column, f"{path}[{index}]")
+    elif part == "selectableFields" and value:
+        yield from _selectable_errors(value, versions, path)
 
 
-def established(definition: JsonObject, others: Iterable[JsonObject], now: str) -> JsonObject:
-    """Return a CRD with its status, after checking its names against the `others`.
-
-    An established CRD keeps its names; a later one with the same names gets NamesAccepted=False.
-    """
-    spec = object_at(definition, "spec")
-    wanted = object_at(spec, "names")
-    clash = _clash(definition, others)
-    stored = [string_at(one, "name") for one in list_at(spec, "versions") if one.get("storage")]
-    before = object_at(definition, "status")
-    versions = list(dict.fromkeys([*list_at(before, "storedVersions"), *stored]))
-    accepted = {
-        "NamesAccepted": ("True", "NoConflicts", "no conflicts found"),
-        "Established": ("True", "InitialNamesAccepted", "the initial names have been accepted"),
-    }
-    if clash:
-        accepted = {
-            "NamesAccepted": ("False", "KindConflict", clash),
-            "Established": ("False", "NotAccepted", "not all names are accepted"),
-        }
-    conditions = [_condition(before, (kind, *values), now) for kind, values in accepted.items()]
-    kept = [one for one in list_at(before, "conditions") if one.get("type") not in accepted]
-    status = {
-        "conditions": conditions + kept,
-        "acceptedNames": {"plural": "", "kind": ""} if clash else wanted,
-        "storedVersions": versions,
-    }
-    return definition | {"status": status}
+def _selectable_errors(fields: list[Any], versions: list[Any], path: str) -> Iterator[FieldError]:
+    for version in versions:
+        found = selectable_field_errors(
+            fields, object_at(version, "schema", "openAPIV3Schema"), path
+        )
+        if errors := list(found):
+            yield from errors
+            return
 
 
-def is_established(definition: JsonObject) -> bool:
-    """Whether a CRD is established, so that its resources are served."""
-    return any(
-        one.get("type") == "Established" and one.get("status") == "True"
-        for one in list_at(definition, "status", "conditions")
-    )
+def _label_errors(path: str, name: str) -> Iterator[FieldError]:
+    if problems := names.dns_1035_label(name):
+        yield invalid(path, name, ",".join(problems))
 
 
-def _condition(before: JsonObject, values: tuple[str, str, str, str], now: str) -> JsonObject:
-    """Build a condition from (type, status, reason, message), keeping its transition time."""
-    names = ("type", "status", "reason", "message")
-    for one in list_at(before, "conditions"):
-        if (one.get("type"), one.get("status")) == values[:2]:
-            now = string_at(one, "lastTransitionTime") or now
-    return dict(zip(names, values, strict=True)) | {"lastTransitionTime": now}
+def _names_errors(declared: JsonObject, path: str) -> Iterator[FieldError]:
+    for name in ("plural", "singular", "kind", "listKind"):
+        if value := string_at(declared, name):
+            check = _label_errors if name in ("plural", "singular") else kind_errors
+            yield from check(f"{path}.{name}", value)
+    for index, value in enumerate(list_at(declared, "shortNames")):
+        yield from _label_errors(f"{path}.shortNames[{index}]", value)
+    if (kind := string_at(declared, "kind")) and kind == declared.get("listKind"):
+        yield invalid(f"{path}.listKind", kind, "kind and listKind may not be the same")
+    for index, value in enumerate(list_at(declared, "categories")):
+        yield from _label_errors(f"{path}.categories[{index}]", value)
 
 
-def _clash(definition: JsonObject, others: Iterable[JsonObject]) -> str:
-    group = string_at(definition, "spec", "group")
-    name = string_at(definition, "metadata", "name")
-    kind = string_at(definition, "spec", "names", "kind")
-    for other in others:
-        is_other = string_at(other, "metadata", "name") != name
-        if is_other and string_at(other, "spec", "group") == group and is_established(other):
-            taken = object_at(other, "status", "acceptedNames")
-            if string_at(taken, "kind") == kind or string_at(taken, "listKind") == kind:
-                return f'"{kind}" is already in use'
-    return ""
+def _column_errors(column: JsonObject, path: str) -> Iterator[FieldError]:
+    if not column.get("name"):
+        yield required(f"{path}.name")
+    for name, allowed in (("type", _COLUMN_TYPES), ("format", _COLUMN_FORMATS)):
+        value, why = string_at(column, name), f"must be one of {','.join(allowed)}"
+        if value and value not in allowed:
+            yield invalid(f"{path}.{name}", value, why)
+        elif not value and name == "type":
+            yield required(f"{path}.type", why)
+    yield from _json_path_errors(string_at(column, "jsonPath"), f"{path}.JSONPath", ("",))
+
+
+def _scale_errors(scale: JsonObject, path: str) -> Iterator[FieldError]:
+    for name, roots in _SCALE_PATHS.items():
+        if (text := string_at(scale, name)) or name != "labelSelectorPath":
+            yield from _json_path_errors(text, f"{path}.{name}", roots)
+
+
+def _json_path_errors(text: str, path: str, roots: tuple[str, ...]) -> Iterator[FieldError]:
+    if not text:
+        yield required(path)
+    elif not text.startswith("."):
+        yield invalid(path, text, "must be a simple json path starting with .")
+    elif not any(text.startswith(f"{root}.") for root in roots):
+        shown = roots[0] if len(roots) == 1 else f"either {' or '.join(roots)}"
+        yield invalid(path, text, f"should be a json path under {shown}")
+
+
+def _schemas(spec: JsonObject) -> Iterator[Any]:
+    for version in list_at(spec, "versions"):
+        yield from subschemas(object_at(version, "schema", "openAPIV3Schema"))
+
+
+def definition_warnings(definition: JsonObject, old: JsonObject | None) -> list[str]:
+    """Warn of what a write newly puts into the schemas and Kubernetes will ignore."""
+    spec, before = object_at(definition, "spec"), object_at(old, "spec")
+    if not release.since(34) or spec == before:
+        return []
+    warnings = _warnings(spec)
+    known = _warnings(before) if warnings else []
+    return [one for one in warnings if one not in known]
+
+
+def _warnings(spec: JsonObject) -> list[str]:
+    formats, item_types = {}, set()
+    for schema in _schemas(spec):
+        name, kind = schema.get("format"), schema.get("type", "")
+        if name and (kind == "string" or release.since(36)) and not is_known_format(name, kind):
+            formats[f"unrecognized format {quoted(name)}"] = None
+        if schema.get("x-kubernetes-list-type") == "set" and release.since(37):
+            item_types.add(string_at(schema, "items", "type"))
+    return [*formats] + [
+        f'x-kubernetes-list-type: set for items of type "{kind}" is not supported by server-side'
+        " apply or CEL validation rules"
+        for kind in ("array", "object")
+        if kind in item_types
+    ]

@@ -1,15 +1,20 @@
-"""Prunes and defaults the custom objects that clients send."""
+"""Prunes and defaults custom objects: those that clients send, and those in the store."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
-from kvstore_kube.kube_api.crd.definition import CustomResource
-from kvstore_kube.kube_api.crd.embedded import TYPE_META, is_embedded
+from kvstore_kube.kube_api.crd.embedded import TYPE_META, with_decoded_metadata
+from kvstore_kube.kube_api.crd.nodes import Node, inner_path
+from kvstore_kube.kube_api.crd.resources import CustomResource
 from kvstore_kube.kube_api.decoding import decoded
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, copied, object_at
-from kvstore_kube.kube_api.resource import Kind
+from kvstore_kube.kube_api.errors import Undecodable
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, copied
 from kvstore_kube.kube_api.schema import OBJECT_META, definition
+
+_NOTHING = Node({})
+"""The schema of a value that has none: all fields of its objects are unknown."""
+_PLAIN_MAX = 1e21
+"""Go writes smaller whole numbers without a point or an exponent."""
 
 
 def custom_decoded(
@@ -18,95 +23,134 @@ def custom_decoded(
     """Return the object in a body, and the paths of the fields that were pruned.
 
     Raises:
-        ApiError: 400; a field of its metadata has the wrong type.
+        ApiError: 400; a field of its metadata, or of an embedded object's, has the wrong type.
     """
+    obj, strange = custom_head_decoded(body, resource)
     unknown: list[str] = []
-    others = {name: value for name, value in body.items() if name not in TYPE_META}
-    pruned = _Pruner(resource.gvk, unknown).pruned(others, resource.open_api, "")
-    metadata = _metadata(body, resource.gvk, unknown)
-    head = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": metadata}
-    return head | pruned, unknown
+    node, kind = resource.root(), resource.gvk
+    obj = pruned(obj, node, unknown, is_resource=True)
+    unknown.sort()
+    obj, problem = with_decoded_metadata(obj, node, "", unknown)
+    if problem is not None:
+        raise Undecodable(kind.kind, kind.version, str(problem), in_patch=str(problem))
+    return obj, strange + unknown
 
 
-def _metadata(
-    body: Mapping[str, Any], kind: Kind, unknown: list[str], path: str = ""
-) -> JsonObject:
-    read, strange = decoded(object_at(body, "metadata"), definition(OBJECT_META), kind)
-    unknown += [f"{path}metadata.{one}" for one in strange if one not in ("kind", "apiVersion")]
-    return {
-        name: value
-        for name, value in read.items()
-        if name not in ("kind", "apiVersion")
-        and not (name == "creationTimestamp" and value is None)
-    }
+def custom_head_decoded(
+    body: Mapping[str, Any], resource: CustomResource
+) -> tuple[JsonObject, list[str]]:
+    """Like `custom_decoded`, but only for apiVersion, kind and metadata."""
+    head = {"apiVersion": resource.api_version, "kind": resource.kind}
+    sent = body.get("metadata")
+    wrapper = definition(OBJECT_META)
+    read, strange = decoded(sent if isinstance(sent, dict) else {}, wrapper, resource.gvk)
+    metadata = {name: one for name, one in read.items() if name not in head and one is not None}
+    others = {name: one for name, one in body.items() if name not in TYPE_META}
+    unknown = [f"metadata.{one}" for one in strange]
+    return head | {"metadata": metadata} | others, unknown
 
 
-@dataclass(frozen=True, slots=True)
-class _Pruner:
-    """Drops fields that are not in the schema, and nulls that it does not allow."""
-
-    kind: Kind
-    unknown: list[str]
-    """The paths of the unknown fields that were pruned."""
-
-    def pruned(self, value: JsonValue, schema: Mapping[str, Any], path: str) -> Any:
-        """Return a value without the fields that its schema does not allow."""
-        if isinstance(value, dict):
-            return self._object(value, schema, path)
-        items = schema.get("items")
-        if isinstance(value, list) and isinstance(items, Mapping):
-            return [self.pruned(one, items, f"{path}[{at}]") for at, one in enumerate(value)]
-        return value
-
-    def _object(self, value: JsonObject, schema: Mapping[str, Any], path: str) -> JsonObject:
-        properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
-        is_kept = values is True or schema.get("x-kubernetes-preserve-unknown-fields") is True
-        is_whole = is_embedded(schema)
-        kept: JsonObject = {}
-        for name, one in value.items():
-            inner = f"{path}.{name}" if path else name
-            child = properties.get(name, values)
-            if is_whole and name in TYPE_META:
-                if name != "metadata" or not isinstance(one, dict):
-                    kept[name] = one
-                else:
-                    kept[name] = _metadata(value, self.kind, self.unknown, f"{path}.")
-            elif isinstance(child, Mapping):
-                if one is not None or child.get("nullable") or "default" in child:
-                    kept[name] = self.pruned(one, child, inner)
-            elif is_kept:
-                kept[name] = one
-            else:
-                self.unknown.append(inner)
-        return kept
-
-
-def custom_defaulted(obj: JsonObject, resource: CustomResource) -> JsonObject:
-    """Return a copy of an object with the defaults of its schema, which also replace nulls."""
-    result = _defaulted(obj, resource.open_api)
-    assert isinstance(result, dict)
+def custom_pruned(obj: JsonObject, resource: CustomResource) -> JsonObject:
+    """Return an object without the fields and nulls that a version's schema does not allow."""
+    result: JsonObject = pruned(obj, resource.root(), [], is_resource=True)
     return result
 
 
-def _defaulted(value: JsonValue, schema: Mapping[str, Any]) -> JsonValue:
-    if value is None and "default" in schema and not schema.get("nullable"):
-        value = copied(schema["default"])
+def custom_stored(obj: JsonObject, resource: CustomResource) -> JsonObject:
+    """Return an object of the storage version as it is written to the store."""
+    result: JsonObject = _with_integers(custom_pruned(obj, resource))
+    return result
+
+
+def custom_loaded(obj: JsonObject, resource: CustomResource) -> JsonObject:
+    """Prune and default a stored object by today's schema of the version that it was stored in."""
+    version = resource.versions.get(obj["apiVersion"], resource)
+    return custom_defaulted(custom_pruned(obj, version), version)
+
+
+def _with_integers(value: JsonValue) -> JsonValue:
+    """Write 3.0 as 3, which a Go client can read into an integer field."""
+    if type(value) is dict:
+        return {k: one if type(one) is str else _with_integers(one) for k, one in value.items()}
+    if type(value) is list:
+        return [_with_integers(one) for one in value]
+    is_whole = type(value) is float and value.is_integer() and abs(value) < _PLAIN_MAX
+    return int(value) if is_whole else value
+
+
+def pruned(
+    value: JsonValue, node: Node, unknown: list[str], *, is_resource: bool = False
+) -> JsonValue:
+    """Drop unknown fields, whose paths are appended to `unknown`, and forbidden nulls."""
     if isinstance(value, dict):
-        return _defaulted_object(value, schema)
-    items = schema.get("items")
-    if isinstance(value, list) and isinstance(items, Mapping):
-        return [_defaulted(one, items) for one in value]
-    return value
+        return _pruned_object(value, node, "", unknown, (is_resource, False))
+    return _pruned(value, node, "", unknown, keeps=False)
 
 
-def _defaulted_object(value: JsonObject, schema: Mapping[str, Any]) -> JsonObject:
-    properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
+def _pruned(
+    value: JsonValue, node: Node, path: str, unknown: list[str], *, keeps: bool
+) -> JsonValue:
+    """`keeps` says that an enclosing list preserves unknown fields."""
+    if isinstance(value, dict):
+        return _pruned_object(value, node, path, unknown, (False, keeps))
+    if not isinstance(value, list):
+        return value
+    items, keeps = node.items or _NOTHING, keeps or node.keeps_unknown
+    return [
+        _pruned(one, items, f"{path}[{at}]", unknown, keeps=keeps) for at, one in enumerate(value)
+    ]
+
+
+def _pruned_object(
+    value: JsonObject, node: Node, path: str, unknown: list[str], inherited: tuple[bool, bool]
+) -> JsonObject:
+    is_resource, keeps = inherited[0] or node.is_embedded, inherited[1] or node.keeps_unknown
+    fields, values = node.fields, node.values
+    kept: JsonObject = {}
+    for name, one in value.items():
+        child = fields.get(name, values)
+        if one is None and child is not None and not child.is_nullable and child.default is None:
+            continue
+        if is_resource and name in TYPE_META:
+            kept[name] = one
+        elif child is not None or "additionalProperties" in node.raw:
+            is_leaf = type(one) is str or not isinstance(one, dict | list)
+            kept[name] = (
+                one
+                if is_leaf
+                else _pruned(one, child or _NOTHING, inner_path(path, name), unknown, keeps=False)
+            )
+        elif keeps:
+            kept[name] = one
+        else:
+            unknown.append(inner_path(path, name))
+    return kept
+
+
+def custom_defaulted(obj: JsonObject, resource: CustomResource) -> JsonObject:
+    """Return an object with the defaults of its schema, which also replace nulls.
+
+    The result shares the parts that have no defaults with `obj`.
+    """
+    result: JsonObject = _defaulted(dict(obj), resource.root())
+    return result
+
+
+def _defaulted(value: JsonValue, node: Node) -> JsonValue:
+    if value is None and not node.is_nullable:
+        value = copied(node.default)
+    if not node.has_defaults:
+        return value
+    if isinstance(value, list) and node.items is not None:
+        return [_defaulted(one, node.items) for one in value]
+    if not isinstance(value, dict):
+        return value
     result = dict(value)
-    for name, child in properties.items():
-        if "default" in child and name not in result:
-            result[name] = copied(child["default"])
+    for name, default in node.defaults.items():
+        if name not in result:
+            result[name] = copied(default)
     for name, one in result.items():
-        child = properties.get(name, values)
-        if isinstance(child, Mapping):
+        child = node.fields.get(name, node.values)
+        if child is not None and (one is None or child.has_defaults):
             result[name] = _defaulted(one, child)
     return result

@@ -4,209 +4,158 @@ See "Specifying a structural schema" in the Kubernetes documentation. Everything
 defaulting need must be outside allOf, anyOf, oneOf and not.
 """
 
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from kvstore_kube.kube_api import patterns
-from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError, marked
-from kvstore_kube.kube_api.cel.syntax import selections
-from kvstore_kube.kube_api.crd.embedded import is_embedded
-from kvstore_kube.kube_api.crd.rule_values import escaped
-from kvstore_kube.kube_api.crd.rules import compiled
-from kvstore_kube.kube_api.crd.values import value_errors
-from kvstore_kube.kube_api.field_errors import (
-    FieldError,
-    forbidden,
-    invalid,
-    not_supported,
-    required,
-)
+from kvstore_kube.kube_api import patterns, release
+from kvstore_kube.kube_api.crd.nodes import JUNCTORS
+from kvstore_kube.kube_api.field_errors import FieldError, forbidden, invalid, required
 from kvstore_kube.kube_api.objects import list_at, object_at, string_at
 
-_TYPES = ("array", "boolean", "integer", "number", "object", "string")
-_STRUCTURE_IN_LOGIC = (
-    "type",
-    "default",
-    "additionalProperties",
-    "nullable",
-    "description",
-    "title",
-)
-_LOGIC = ("allOf", "anyOf", "oneOf")
-_FORBIDDEN = ("$ref", "definitions", "dependencies", "patternProperties", "additionalItems", "id")
+Raw = Mapping[str, Any]
 
-_TEXT: Mapping[str, Any] = {"type": "string"}
-_METADATA = {"type": "object", "properties": {"name": _TEXT, "generateName": _TEXT}}
-_TYPE_META: Mapping[str, Any] = {"apiVersion": _TEXT, "kind": _TEXT, "metadata": _METADATA}
+EMBEDDED = "x-kubernetes-embedded-resource"
+PRESERVES = "x-kubernetes-preserve-unknown-fields"
+_INT_OR_STRING = "x-kubernetes-int-or-string"
+_ROOT, _ITEMS, _FIELDS = "at the root", "for specified array items", "for specified object fields"
+_NOT_IN_JUNCTORS = {
+    "type": "empty",
+    "additionalProperties": "undefined",
+    "default": "undefined",
+    "title": "empty",
+    "description": "empty",
+    "nullable": "false",
+    PRESERVES: "false",
+    EMBEDDED: "false",
+    _INT_OR_STRING: "false",
+    "x-kubernetes-list-map-keys": "empty",
+    "x-kubernetes-list-type": "undefined",
+    "x-kubernetes-map-type": "undefined",
+    "x-kubernetes-validations": "empty",
+}
+"""The keywords that a junctor must not have, and the word for their absence."""
+_EITHER_TYPE = [{"type": "integer"}, {"type": "string"}]
+"""The one anyOf that may name types."""
+_TYPE_META = {"apiVersion": "string", "kind": "string", "metadata": "object"}
 
 
-def structural_errors(
-    schema: Mapping[str, Any], path: str, *, is_root: bool = True
-) -> list[FieldError]:
-    """Return an error for each violation of the structural schema rules."""
-    errors = _type_errors(schema, path, is_root=is_root)
-    errors += [
-        forbidden(f"{path}.{name}", f"{name} is not supported")
-        for name in _FORBIDDEN
-        if name in schema
-    ]
-    if schema.get("uniqueItems") is True:
-        errors.append(forbidden(f"{path}.uniqueItems", "uniqueItems cannot be set to true"))
-    errors += (
-        _list_errors(schema, path)
-        + _pattern_errors(schema, path)
-        + _rule_errors(schema, path, is_root=is_root)
-        + _default_errors(schema, path)
-    )
+def structural_errors(schema: Raw, path: str) -> list[FieldError]:
+    """Return an error for each violation of the structural schema rules, sorted by message."""
+    errors = [*_node_errors(schema, path, _ROOT)]
+    for alternative, where in alternatives(schema, path):
+        errors += _undeclared(alternative, where, schema, path)
+    return sorted(errors, key=str)
+
+
+def alternatives(schema: Raw, path: str) -> Iterator[tuple[Raw, str]]:
+    """Yield the schemas in a schema's junctors, with their paths."""
+    if isinstance(schema.get("not"), dict):
+        yield schema["not"], f"{path}.not"
+    for name in JUNCTORS:
+        for index, one in enumerate(schema.get(name) or ()):
+            yield one, f"{path}.{name}[{index}]"
+
+
+def _node_errors(schema: Raw, path: str, level: str) -> Iterator[FieldError]:
+    yield from _type_errors(schema, path, level)
+    if isinstance(schema.get("items"), dict):
+        yield from _node_errors(schema["items"], f"{path}.items", _ITEMS)
+    elif schema.get("type") == "array":
+        yield required(f"{path}.items", "must be specified")
     for name, child in object_at(schema, "properties").items():
-        errors += structural_errors(child, f"{path}.properties[{name}]", is_root=False)
-    if isinstance(schema.get("items"), Mapping):
-        errors += structural_errors(schema["items"], f"{path}.items", is_root=False)
-    values = schema.get("additionalProperties")
-    if isinstance(values, Mapping):
-        errors += structural_errors(values, f"{path}.additionalProperties", is_root=False)
-    if values is not None and schema.get("properties"):
-        errors.append(forbidden(f"{path}.additionalProperties", "must not be used with properties"))
-    for name in _LOGIC:
-        for index, one in enumerate(list_at(schema, name)):
-            errors += _logic_errors(one, f"{path}.{name}[{index}]")
-    if isinstance(schema.get("not"), Mapping):
-        errors += _logic_errors(schema["not"], f"{path}.not")
-    return errors
+        yield from _node_errors(child, f"{path}.properties[{name}]", _FIELDS)
+    if isinstance(values := schema.get("additionalProperties"), dict):
+        yield from _node_errors(values, f"{path}.additionalProperties", _FIELDS)
+    if schema.get(_INT_OR_STRING):
+        why = f"must be false if {_INT_OR_STRING} is true"
+        conflicting = [name for name in (PRESERVES, EMBEDDED) if schema.get(name)]
+        yield from (invalid(f"{path}.{name}", schema[name], why) for name in conflicting)
+    exempt = [one for one in (schema, *list_at(schema, "allOf")[:1]) if _is_either_type(one)]
+    yield from _constraint_errors(schema, path, exempt)
+    if level == _ROOT or schema.get(EMBEDDED):
+        yield from _resource_errors(schema, path, level)
 
 
-def _type_errors(schema: Mapping[str, Any], path: str, *, is_root: bool) -> list[FieldError]:
-    kind = schema.get("type")
-    is_free = bool(
-        schema.get("x-kubernetes-int-or-string")
-        or schema.get("x-kubernetes-preserve-unknown-fields")
-    )
-    if not kind:
-        why = (
-            "must not be empty at the root"
-            if is_root
-            else "must not be empty for specified object fields"
-        )
-        return [] if is_free and not is_root else [required(f"{path}.type", why)]
-    if kind not in _TYPES:
-        return [not_supported(f"{path}.type", kind, _TYPES)]
-    if is_root and kind != "object":
-        return [invalid(f"{path}.type", kind, "must be object at the root")]
-    if kind == "array" and not isinstance(schema.get("items"), Mapping):
-        return [required(f"{path}.items", "must be specified")]
-    return []
+def _is_either_type(schema: Raw) -> bool:
+    return schema.get("anyOf") == _EITHER_TYPE
 
 
-def _list_errors(schema: Mapping[str, Any], path: str) -> list[FieldError]:
-    kind = schema.get("x-kubernetes-list-type")
-    keys = list_at(schema, "x-kubernetes-list-map-keys")
-    where = f"{path}.x-kubernetes-list-map-keys"
-    if kind not in (None, "atomic", "set", "map"):
-        return [not_supported(f"{path}.x-kubernetes-list-type", kind, ("atomic", "set", "map"))]
-    if kind != "map":
-        return (
-            [forbidden(where, "must be unset if x-kubernetes-list-type is not map")] if keys else []
-        )
-    if not keys:
-        return [required(where, "must not be empty if x-kubernetes-list-type is map")]
-    items = object_at(schema, "items")
-    properties, needed = object_at(items, "properties"), list_at(items, "required")
-    errors = []
-    for index, key in enumerate(keys):
-        if key not in properties:
-            why = "entries must all be names of item properties"
-            errors.append(invalid(f"{where}[{index}]", key, why))
-        elif key not in needed and "default" not in properties[key]:
-            why = (
-                "this property is in x-kubernetes-list-map-keys, so it must have a default or be"
-                " a required property"
-            )
-            errors.append(required(f"{path}.items.properties[{key}].default", why))
-    return errors
+def _type_errors(schema: Raw, path: str, level: str) -> Iterator[FieldError]:
+    kind, where = string_at(schema, "type"), f"{path}.type"
+    if schema.get(EMBEDDED) and kind != "object":
+        why = f"must be object if {EMBEDDED} is true"
+        yield invalid(where, kind, why) if kind else required(where, why)
+    elif not (kind or schema.get(_INT_OR_STRING) or schema.get(PRESERVES)):
+        yield required(where, f"must not be empty {level}")
+    if level == _ROOT and kind not in ("", "object"):
+        yield invalid(where, kind, "must be object at the root")
 
 
-def _pattern_errors(schema: Mapping[str, Any], path: str) -> list[FieldError]:
-    pattern = string_at(schema, "pattern")
-    try:
-        patterns.check(pattern)
-    except patterns.PatternError as error:
-        return [
-            invalid(
-                f"{path}.pattern",
-                pattern,
-                f"must be a valid regular expression, but isn't: {error}",
-            )
-        ]
-    return []
+def _resource_errors(schema: Raw, path: str, level: str) -> Iterator[FieldError]:
+    """Check the schema of a whole object: the root, or an embedded resource."""
+    properties, has_values = object_at(schema, "properties"), "additionalProperties" in schema
+    for name, wanted in _TYPE_META.items():
+        if name in properties and (kind := string_at(properties[name], "type")) != wanted:
+            yield invalid(f"{path}.properties[{name}].type", kind, f"must be {wanted}")
+    if level == _ROOT and has_values:
+        yield forbidden(f"{path}.additionalProperties", "must not be used at the root")
+    if level == _ROOT and _restricts_metadata(object_at(properties, "metadata")):
+        why = "must not specify anything other than name and generateName, but metadata is"
+        yield forbidden(f"{path}.properties[metadata]", f"{why} implicitly specified")
+    if schema.get(EMBEDDED) and has_values:
+        yield forbidden(f"{path}.additionalProperties", f"must not be used if {EMBEDDED} is set")
+    if schema.get(EMBEDDED) and not (properties or schema.get(PRESERVES)):
+        why = f"must not be empty if {EMBEDDED} is true without {PRESERVES}"
+        yield required(f"{path}.properties", why)
 
 
-def _rule_errors(schema: Mapping[str, Any], path: str, *, is_root: bool) -> list[FieldError]:
-    errors = []
-    for index, rule in enumerate(list_at(schema, "x-kubernetes-validations")):
-        for name in ("rule", "messageExpression"):
-            text = string_at(rule, name)
-            where = f"{path}.x-kubernetes-validations[{index}].{name}"
-            if not text:
-                errors += [required(where, "rule is not specified")] if name == "rule" else []
-                continue
-            try:
-                compiled(text)
-                problem = undefined_field(text, schema, is_root=is_root)
-            except ExpressionSyntaxError as error:
-                problem = str(error)
-            if problem:
-                errors.append(invalid(where, text, f"compilation failed: {problem}"))
-    return errors
+def _restricts_metadata(schema: Raw) -> bool:
+    allowed = {"type", "default", "properties"}
+    if not release.since(36):
+        allowed |= {"example", "externalDocs"}
+    names = object_at(schema, "properties").keys()
+    return bool(schema.keys() - allowed or names - {"name", "generateName"})
 
 
-def _default_errors(schema: Mapping[str, Any], path: str) -> list[FieldError]:
-    """Validate a schema's default, whose errors would otherwise affect every object."""
-    default = schema.get("default")
-    if default is None:
-        return []
-    return [
-        replace(error, path=f"{path}.default.{error.path}".removesuffix(".").removesuffix(".<nil>"))
-        for error in value_errors(default, schema, "")
-    ]
+def _constraint_errors(schema: Raw, path: str, exempt: list[Raw]) -> Iterator[FieldError]:
+    """Check a pattern and the junctors; the schemas in `exempt` may have an anyOf of types."""
+    if pattern := schema.get("pattern"):
+        try:
+            patterns.check(pattern)
+        except patterns.PatternError as error:
+            why = f"must be a valid regular expression, but isn't: {error}"
+            yield invalid(f"{path}.pattern", pattern, why)
+    if any(schema is one for one in exempt):
+        schema = {name: one for name, one in schema.items() if name != "anyOf"}
+    for alternative, where in alternatives(schema, path):
+        yield from _alternative_errors(alternative, where, exempt)
 
 
-def _logic_errors(schema: Mapping[str, Any], path: str) -> list[FieldError]:
-    errors = _pattern_errors(schema, path)
-    for name in _STRUCTURE_IN_LOGIC:
-        if name not in schema:
-            continue
-        is_int_or_string = name == "type" and schema[name] in ("integer", "string")
-        if not is_int_or_string:
-            errors.append(forbidden(f"{path}.{name}", "must be empty to be structural"))
+def _alternative_errors(schema: Raw, path: str, exempt: list[Raw]) -> Iterator[FieldError]:
+    yield from _constraint_errors(schema, path, exempt)
+    if isinstance(schema.get("items"), dict):
+        yield from _alternative_errors(schema["items"], f"{path}.items", [])
     for name, child in object_at(schema, "properties").items():
-        errors += _logic_errors(child, f"{path}.properties[{name}]")
-    if isinstance(schema.get("items"), Mapping):
-        errors += _logic_errors(schema["items"], f"{path}.items")
-    for name in _LOGIC:
-        for index, one in enumerate(list_at(schema, name)):
-            errors += _logic_errors(one, f"{path}.{name}[{index}]")
-    if isinstance(schema.get("not"), Mapping):
-        errors += _logic_errors(schema["not"], f"{path}.not")
-    return errors
+        yield from _alternative_errors(child, f"{path}.properties[{name}]", [])
+        if name == "metadata":
+            why = "must not be specified in a nested context"
+            yield forbidden(f"{path}.properties[metadata]", why)
+    for name, absence in _NOT_IN_JUNCTORS.items():
+        value = schema.get(name)
+        is_set = value is not None if absence == "undefined" else bool(value)
+        if is_set and not (name == "additionalProperties" and value is False):
+            yield forbidden(f"{path}.{name}", f"must be {absence} to be structural")
 
 
-def undefined_field(text: str, schema: Mapping[str, Any], *, is_root: bool) -> str:
-    """Return CEL's error for the first undefined field that a rule selects, or "".
-
-    Only chains such as `self.a.b` are checked: the results of macros and functions are untyped
-    here.
-    """
-    for start, names in selections(text, ("self", "oldSelf")):
-        at: Mapping[str, Any] = schema
-        is_resource = is_root or is_embedded(schema)
-        for place, name in names:
-            known = {escaped(one): child for one, child in object_at(at, "properties").items()}
-            if not known or at.get("additionalProperties"):
-                break  # a map, or of unknown structure
-            known |= _TYPE_META if is_resource else {}
-            if name not in known:
-                return marked(text, start + place, f"undefined field '{name}'")
-            at = known[name]
-            is_resource = is_embedded(at)
-    return ""
+def _undeclared(part: Raw, part_path: str, schema: Any, path: str) -> Iterator[FieldError]:
+    """Yield an error for each field that a junctor constrains but the schema does not declare."""
+    if not isinstance(schema, dict):
+        yield required(path, f"because it is defined in {part_path}")
+        return
+    for alternative, where in alternatives(part, part_path):
+        yield from _undeclared(alternative, where, schema, path)
+    if isinstance(items := part.get("items"), dict):
+        yield from _undeclared(items, f"{part_path}.items", schema.get("items"), f"{path}.items")
+    for name, child in object_at(part, "properties").items():
+        step, declared = f".properties[{name}]", object_at(schema, "properties").get(name)
+        yield from _undeclared(child, part_path + step, declared, path + step)

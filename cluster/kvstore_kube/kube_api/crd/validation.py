@@ -1,17 +1,19 @@
-"""Validates custom objects: schema constraints, list keys and CEL rules."""
+"""Validates custom objects: schema constraints, scale, list keys and CEL rules."""
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
-from kvstore_kube.kube_api.apply.structure import StructureError, elements
-from kvstore_kube.kube_api.crd.definition import CustomResource
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.crd.embedded import embedded_errors
-from kvstore_kube.kube_api.crd.former import ABSENT
+from kvstore_kube.kube_api.crd.former import ABSENT, former_member
+from kvstore_kube.kube_api.crd.nodes import Node
+from kvstore_kube.kube_api.crd.resources import CustomResource, ScalePaths
 from kvstore_kube.kube_api.crd.rules import has_rules, rules_errors
-from kvstore_kube.kube_api.crd.values import inner_path, value_errors
+from kvstore_kube.kube_api.crd.values import value_errors
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, duplicate, invalid
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue
-from kvstore_kube.kube_api.schema import Schema
+from kvstore_kube.kube_api.go_syntax import go_printed, go_type
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, list_at, quoted
 
 _BLOCKING = {
     Problem.NOT_SUPPORTED,
@@ -21,60 +23,124 @@ _BLOCKING = {
     Problem.TYPE_INVALID,
 }
 """Errors that prevent the evaluation of CEL rules, which rely on well-typed values."""
+_REPLICAS_MAX = 2**31 - 1
+_STANDARD_FINALIZERS = ("orphan", "foregroundDeletion", "kubernetes")
 
 
 def custom_errors(
-    obj: JsonObject, resource: CustomResource, old: JsonObject | None = None
+    obj: JsonObject,
+    resource: CustomResource,
+    old: JsonObject | None = None,
+    *,
+    is_status: bool = False,
 ) -> list[FieldError]:
-    """Validate a custom object against its schema, list keys and CEL rules.
+    """Validate a custom object; with `is_status`, a write to its status subresource.
 
     Validation ratchets: unchanged invalid values are accepted, so that a stricter schema does not
     block updates to other fields.
     """
-    raw, before = resource.open_api, ABSENT if old is None else old
-    errors = value_errors(obj, raw, "", before) + embedded_errors(obj, raw, "")
-    if old is None or not _list_errors(old, resource.schema, ""):
-        errors += _list_errors(obj, resource.schema, "")
-    if not has_rules(raw):
-        return errors
+    root, before = resource.root(), ABSENT if old is None else old
+    errors = []
+    if not is_status:
+        errors += value_errors(obj, root, "", before)
+    elif "status" in obj and "status" in root.fields:
+        status = root.fields["status"]
+        errors += value_errors(obj["status"], status, "status", former_member(before, "status"))
+    if resource.scale is not None:
+        errors += _scale_errors(obj, old, resource.scale, is_status=is_status)
+    if not is_status:
+        errors += _new_errors(obj, old, root)
+    repeated = list(_list_errors(obj, root, ""))
+    if repeated and not any(_list_errors(old, root, "")):
+        errors += repeated
+    return errors + _rules_errors(obj, resource, before, errors)
+
+
+def _rules_errors(
+    obj: JsonObject, resource: CustomResource, old: Any, errors: list[FieldError]
+) -> list[FieldError]:
+    if not has_rules(resource.open_api):
+        return []
     if any(error.problem in _BLOCKING for error in errors):
         why = (
             "some validation rules were not checked because the object was invalid; correct the"
             " existing errors to complete validation"
         )
-        return [*errors, invalid("<nil>", "null", why)]
-    return errors + rules_errors(obj, raw, before)
+        return [invalid("<nil>", None if release.since(34) else "null", why)]
+    return rules_errors(obj, resource.open_api, old)
 
 
-def _list_errors(value: JsonValue, schema: Schema, path: str) -> list[FieldError]:
-    """Return an error for each duplicate item in a `set` or `map` list."""
-    errors: list[FieldError] = []
-    if isinstance(value, dict):
-        for name, one in value.items():
-            child = schema.properties.get(name)
-            if child is None and isinstance(schema.raw.get("additionalProperties"), Mapping):
-                child = schema.values
-            if child is not None and name != "metadata":
-                errors += _list_errors(one, child, inner_path(path, name))
-    elif isinstance(value, list) and isinstance(schema.raw.get("items"), Mapping):
-        for index, one in enumerate(value):
-            errors += _list_errors(one, schema.items, f"{path}[{index}]")
-        if schema.list_type in ("map", "set"):
-            errors += _repeated(value, schema, path)
-    return errors
+def _new_errors(obj: JsonObject, old: JsonObject | None, root: Node) -> list[FieldError]:
+    """Return the errors in embedded resources that the old object did not have."""
+    errors = list(embedded_errors(obj, root, ""))
+    known = list(embedded_errors(old, root, "")) if errors else []
+    return [one for one in errors if one not in known]
 
 
-def _repeated(value: list[Any], schema: Schema, path: str) -> list[FieldError]:
-    errors, seen = [], set()
-    for index, one in enumerate(value):
-        try:
-            ((element, _),) = elements([one], schema, ())
-        except StructureError:
-            continue  # the `required` check reports a missing key
-        if element in seen:
-            shown = one
-            if schema.list_type == "map":
-                shown = {key: one.get(key) for key in schema.list_keys}
-            errors.append(duplicate(f"{path}[{index}]", shown))
-        seen.add(element)
-    return errors
+def _scale_errors(
+    obj: JsonObject, old: JsonObject | None, paths: ScalePaths, *, is_status: bool
+) -> Iterator[FieldError]:
+    fields = [(paths.status_replicas, 0), (paths.label_selector, "")]
+    for path, zero in fields if is_status else [(paths.spec_replicas, 0), *fields]:
+        error = _scale_error(obj, path, zero) if path else None
+        if error is not None and (old is None or error != _scale_error(old, path, zero)):
+            yield error
+
+
+def _scale_error(obj: JsonObject, path: tuple[str, ...], zero: int | str) -> FieldError | None:
+    where = "".join(f".{name}" for name in path)
+    value: Any = obj
+    for depth, name in enumerate(path, 1):
+        if value is None or (isinstance(value, dict) and name not in value):
+            return None
+        if not isinstance(value, dict):
+            return invalid(where, zero, _accessor_error(path[:depth], value, {}))
+        value = value[name]
+    if type(value) is not type(zero):
+        return invalid(where, zero, _accessor_error(path, value, zero))
+    if isinstance(value, str) or 0 <= value <= _REPLICAS_MAX:
+        return None
+    bound = "a non-negative integer" if value < 0 else f"less than or equal to {_REPLICAS_MAX}"
+    return invalid(where, value, f"should be {bound}")
+
+
+def _accessor_error(path: tuple[str, ...], value: JsonValue, wanted: JsonValue) -> str:
+    found = f"{go_printed(value)} is of the type {go_type(value)}"
+    return f".{'.'.join(path)} accessor error: {found}, expected {go_type(wanted)}"
+
+
+def _list_errors(value: JsonValue, node: Node, path: str) -> Iterator[FieldError]:
+    """Yield an error for each key that is repeated in a `set` or `map` list."""
+    if isinstance(value, list) and node.list_type in ("map", "set"):
+        yield from _repeated(value, node, path)
+    for one, child, where in node.children(value, path):
+        if child.has_unique_items:
+            yield from _list_errors(one, child, where)
+
+
+def _repeated(items: list[Any], node: Node, path: str) -> Iterator[FieldError]:
+    if node.list_type == "map":
+        for index, one in enumerate(items):
+            if one is not None and not isinstance(one, dict):
+                why = "must be an object for an array of list-type map"
+                yield invalid(f"{path}[{index}]", one, why)
+                return
+        items = [{key: one[key] for key in node.keys if key in (one or ())} for one in items]
+    seen: Counter[str] = Counter()
+    for index, one in enumerate(items if len(items) > 1 else ()):
+        seen[text := compact(one)] += 1
+        if seen[text] == 2:  # noqa: PLR2004
+            yield duplicate(f"{path}[{index}]", one)
+
+
+def finalizer_warnings(obj: JsonObject, old: JsonObject | None) -> list[str]:
+    """Warn of new finalizers without a domain, which built-in kinds refuse."""
+    added = set(list_at(obj, "metadata", "finalizers"))
+    added -= {*list_at(old, "metadata", "finalizers"), *_STANDARD_FINALIZERS}
+    return [
+        f"metadata.finalizers: {quoted(name)}: prefer a domain-qualified finalizer name"
+        f"{' including a path (/)' if '.' in name else ''} to avoid accidental conflicts with"
+        " other finalizer writers"
+        for name in sorted(added)
+        if "/" not in name
+    ]

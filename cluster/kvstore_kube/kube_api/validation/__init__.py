@@ -22,7 +22,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from kvstore_kube.kube_api.crd import definition_errors, definition_update_errors
+from kvstore_kube.kube_api.crd import definition_errors, definition_status_errors
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Kind
@@ -62,19 +62,24 @@ def _merged(table: str) -> dict[tuple[str, str], Any]:
     return {key: one for module in _MODULES for key, one in getattr(module, table, {}).items()}
 
 
+_DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
 _CHECKS: Mapping[tuple[str, str], Check] = {
     ("", "Pod"): pods.pod_errors,
     ("", "PodTemplate"): pods.pod_template_errors,
-    ("apiextensions.k8s.io", "CustomResourceDefinition"): definition_errors,
     **_merged("CHECKS"),
 }
 _UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
     ("", "Pod"): pod_updates.pod_update_errors,
-    ("apiextensions.k8s.io", "CustomResourceDefinition"): definition_update_errors,
     **_merged("UPDATE_CHECKS"),
 }
-_WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("WRITE_CHECKS")
-_STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("STATUS_CHECKS")
+_WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = {
+    _DEFINITION: definition_errors,
+    **_merged("WRITE_CHECKS"),
+}
+_STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
+    _DEFINITION: definition_status_errors,
+    **_merged("STATUS_CHECKS"),
+}
 _PART_CHECKS: Mapping[str, UpdateCheck] = {
     "ephemeralcontainers": pod_updates.ephemeral_errors,
     "resize": pod_updates.resize_errors,

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from kvstore_kube.apiserver.registry.strategies.api_machinery import (
     ApiServiceStrategy,
+    CustomStrategy,
     DefinitionStrategy,
     FlowSchemaStrategy,
     ServiceRangeStrategy,
@@ -52,6 +53,7 @@ _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("flowcontrol.apiserver.k8s.io", "flowschemas"): FlowSchemaStrategy(),
     ("networking.k8s.io", "servicecidrs"): ServiceRangeStrategy(),
 }
+_CUSTOM = CustomStrategy()
 
 _RETURNS_DELETED_OBJECT = frozenset(
     {
@@ -65,6 +67,8 @@ _RETURNS_DELETED_OBJECT = frozenset(
 
 def strategy_of(resource: Resource) -> Strategy:
     """Return the strategy of a resource."""
+    if resource.is_custom:
+        return _CUSTOM
     return _BY_RESOURCE.get((resource.group, resource.plural), DEFAULT)
 
 

@@ -6,7 +6,9 @@ They set the status that kube-apiserver's built-in controllers would set.
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.crd.definition import CLEANUP_FINALIZER
+from kvstore_kube.kube_api.crd.definition import definition_warnings
+from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, stored_versions
+from kvstore_kube.kube_api.crd.validation import finalizer_warnings
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
 
 _DANGLING = "Dangling"
@@ -75,19 +77,34 @@ def _condition(call: RegistryCall, kind: str, status: str, reason: str, message:
     }
 
 
-class DefinitionStrategy(Strategy):
-    """Defaults a CRD's names and begins its deletion; `crd_controller` does the rest."""
+class CustomStrategy(Strategy):
+    """The strategy of all custom resources."""
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
-        """Default `singular` and `listKind` from the kind."""
-        names = obj.get("spec", {}).get("names")
-        if isinstance(names, dict) and string_at(names, "kind"):
-            names["singular"] = names.get("singular") or names["kind"].lower()
-            names["listKind"] = names.get("listKind") or f"{names['kind']}List"
+        """Warn of finalizers without a domain."""
+        _warn(call, finalizer_warnings(obj, None))
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
-        """Default `singular` and `listKind` from the kind."""
-        await self.prepare_create(call, new)
+        """Warn of new finalizers without a domain."""
+        _warn(call, finalizer_warnings(new, old))
+
+
+def _warn(call: RegistryCall, warnings: list[str]) -> None:
+    call.warnings[:] = dict.fromkeys([*call.warnings, *warnings])  # a write may be retried
+
+
+class DefinitionStrategy(Strategy):
+    """Records a CRD's storage versions and begins its deletion; `crd_controller` does the rest."""
+
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Warn of what the schemas say in vain."""
+        _warn(call, definition_warnings(obj, None))
+
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Add the storage version to the status, in the write that makes it so."""
+        if not call.subresource:
+            new["status"] = object_at(new, "status") | {"storedVersions": stored_versions(new)}
+            _warn(call, definition_warnings(new, old))
 
     def begin_deletion(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add the cleanup finalizer and the Terminating condition."""

@@ -1,0 +1,119 @@
+"""A CRD's schema in the form that pruning, defaulting and validation walk.
+
+Each keyword is looked up once, and each node knows what lies below it, so that a walk skips the
+parts of an object in which it has nothing to do.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.crd.formats import is_known_format, string_format
+from kvstore_kube.kube_api.objects import JsonValue, list_at, object_at, string_at
+
+JUNCTORS = ("allOf", "anyOf", "oneOf")
+_LIMITS = {
+    str: ("minLength", "maxLength", "pattern"),
+    list: ("minItems", "maxItems"),
+    dict: ("minProperties", "maxProperties"),
+}
+
+
+class Node:
+    """One node of a schema, compiled for the release that is being served."""
+
+    __slots__ = (
+        "default",
+        "defaults",
+        "fields",
+        "format",
+        "has_defaults",
+        "has_embedded",
+        "has_format",
+        "has_unique_items",
+        "is_embedded",
+        "is_nullable",
+        "items",
+        "junctors",
+        "keeps_unknown",
+        "keys",
+        "limited",
+        "list_type",
+        "raw",
+        "types",
+        "values",
+    )
+
+    def __init__(self, raw: Mapping[str, Any]) -> None:
+        self.raw = raw
+        kind = string_at(raw, "type")
+        self.types: tuple[str, ...] = (kind,) if kind else ()
+        if raw.get("x-kubernetes-int-or-string"):
+            self.types = ("integer", "string")
+        self.format = _enforced_format(string_at(raw, "format"), self.types)
+        self.has_format: Callable[[str], bool] | None = string_format(self.format)
+        self.is_nullable = bool(raw.get("nullable"))
+        self.is_embedded = bool(raw.get("x-kubernetes-embedded-resource"))
+        self.keeps_unknown = bool(raw.get("x-kubernetes-preserve-unknown-fields"))
+        self.list_type = string_at(raw, "x-kubernetes-list-type")
+        self.keys: list[str] = list_at(raw, "x-kubernetes-list-map-keys")
+        self.default: JsonValue = raw.get("default")
+        self.limited = [one for one, names in _LIMITS.items() if not raw.keys().isdisjoint(names)]
+        """The Python types of the values whose size or pattern is constrained."""
+        self.fields = {name: Node(one) for name, one in object_at(raw, "properties").items()}
+        self.values = _child(raw.get("additionalProperties"))
+        self.items = _child(raw.get("items"))
+        self.junctors = {
+            name: [Node(one) for one in raw[name]] for name in JUNCTORS if raw.get(name)
+        }
+        if isinstance(raw.get("not"), dict):
+            self.junctors["not"] = [Node(raw["not"])]
+        self.defaults = {
+            name: one.default for name, one in self.fields.items() if one.default is not None
+        }
+        below = [one for one in (*self.fields.values(), self.values, self.items) if one]
+        self.has_defaults: bool = any(one.default is not None or one.has_defaults for one in below)
+        self.has_embedded: bool = self.is_embedded or any(one.has_embedded for one in below)
+        self.has_unique_items: bool = self.list_type in ("map", "set") or any(
+            one.has_unique_items for one in below
+        )
+
+    def children(self, value: JsonValue, path: str) -> Iterator[tuple[JsonValue, "Node", str]]:
+        """Yield the parts of a value that have a schema, each with its schema and path."""
+        if isinstance(value, dict):
+            for name, one in value.items():
+                if name in self.fields:
+                    yield one, self.fields[name], inner_path(path, name)
+                elif self.values is not None:
+                    yield one, self.values, f"{path}[{name}]"
+        elif isinstance(value, list) and self.items is not None:
+            for index, one in enumerate(value):
+                yield one, self.items, f"{path}[{index}]"
+
+
+def _child(raw: object) -> Node | None:
+    return Node(raw) if isinstance(raw, dict) else None
+
+
+def _enforced_format(name: str, types: tuple[str, ...]) -> str:
+    if not name:
+        return ""
+    kind = types[0] if len(types) == 1 and release.since(36) else "string"
+    return name if is_known_format(name, kind) else ""
+
+
+def inner_path(path: str, name: str) -> str:
+    """Append a field name to a path."""
+    return f"{path}.{name}" if path else name
+
+
+def subschemas(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """Yield a schema and all schemas in it, those in junctors included."""
+    waiting = [schema]
+    while waiting:
+        one = waiting.pop()
+        yield one
+        below = [*object_at(one, "properties").values()]
+        below += [one.get(name) for name in ("items", "additionalProperties", "not")]
+        below += [part for name in JUNCTORS for part in one.get(name) or ()]
+        waiting += [part for part in reversed(below) if isinstance(part, dict)]
