@@ -244,7 +244,9 @@ class FakeApi:
 
     def _change(self, ref: Ref, old: JsonObject, new: JsonObject, subresource: str) -> JsonObject:
         if subresource == "status":
-            new = {**old, "status": new.get("status", {})}
+            annotations = member(new, "metadata", "annotations")
+            metadata = old["metadata"] | ({"annotations": annotations} if annotations else {})
+            new = {**old, "metadata": metadata, "status": new.get("status", {})}
         elif subresource == "finalize":
             new = {**old, "spec": new["spec"]}
         elif ref.resource.has_status and "status" in old:

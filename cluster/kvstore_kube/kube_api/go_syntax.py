@@ -1,14 +1,17 @@
-"""Formats values like Go's `%#v`, for error messages that show a struct, a map or a list.
+"""Formats values for error messages that show a struct, a map or a list.
 
+Kubernetes 1.33 prints them like Go's `%#v`, and later releases as JSON.
 `go_printed` formats like `%v`, for messages that show patches.
 """
 
+import json
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
 from typing import Any
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.field_errors import Printed
-from kvstore_kube.kube_api.objects import list_at, member, quoted, string_at
+from kvstore_kube.kube_api.objects import compact, list_at, member, quoted, string_at
 
 _REQUIREMENT = "v1.LabelSelectorRequirement"
 _TYPES = {
@@ -23,22 +26,52 @@ _TYPES = {
 
 def go_map(value: Mapping[str, Any] | None) -> Printed:
     """Return `map[string]string{"a":"b"}`."""
+    if release.since(34):
+        return Printed(compact(value))
     if value is None:
         return Printed("map[string]string(nil)")
     pairs = ", ".join(f"{quoted(key)}:{quoted(str(value[key]))}" for key in sorted(value))
     return Printed(f"map[string]string{{{pairs}}}")
 
 
-def go_list(items: Iterable[str] | None, kind: str = "string") -> Printed:
+def go_list(items: Iterable[str | int] | None, kind: str = "string") -> Printed:
     """Return `[]string{"a", "b"}`."""
+    if release.since(34):
+        return Printed(compact(None if items is None else list(items)))
     if items is None:
         return Printed(f"[]{kind}(nil)")
-    return Printed(f"[]{kind}{{{', '.join(quoted(str(item)) for item in items)}}}")
+    return Printed(f"[]{kind}{{{', '.join(map(compact, items))}}}")
 
 
 def go_int_or_string(text: str) -> Printed:
     """Format an IntOrString that holds a string."""
+    if release.since(34):
+        return Printed(quoted(text))
     return Printed(f"intstr.IntOrString{{Type:1, IntVal:0, StrVal:{quoted(text)}}}")
+
+
+def go_number(number: int) -> Printed:
+    """Format an IntOrString that holds a number."""
+    if release.since(34):
+        return Printed(number)
+    return Printed(f'intstr.IntOrString{{Type:0, IntVal:{number}, StrVal:""}}')
+
+
+def go_time(text: str) -> Printed:
+    """Format a timestamp."""
+    return Printed(quoted(text) if release.since(34) else f"{text[:10]} {text[11:-1]} +0000 UTC")
+
+
+def go_struct(kind: str, **fields: Any) -> Printed:
+    """Format a struct of an internal type, whose fields have their Go names even in JSON."""
+    if release.since(34):
+        return _in_order(fields)
+    shown = ", ".join(f"{name}:{compact(value)}" for name, value in fields.items())
+    return Printed(f"{kind}{{{shown}}}")
+
+
+def _in_order(value: Any) -> Printed:
+    return Printed(json.dumps(value, separators=(",", ":"), ensure_ascii=False))
 
 
 def go_printed(value: Any) -> str:
@@ -67,6 +100,10 @@ def go_type(value: Any) -> str:
 
 def go_selector(selector: Any) -> Printed:
     """Format a LabelSelector."""
+    if release.since(34):
+        labels = dict(sorted((member(selector, "matchLabels") or {}).items()))
+        parts = {"matchLabels": labels, "matchExpressions": member(selector, "matchExpressions")}
+        return _in_order(selector and {name: part for name, part in parts.items() if part})
     requirements = member(selector, "matchExpressions")
     shown = f"[]{_REQUIREMENT}(nil)"
     if requirements is not None:

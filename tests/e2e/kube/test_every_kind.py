@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api.catalogue import served
 from kvstore_kube.kube_api.resource import Resource
 from tests.support.kube_process import KubeClient
 
@@ -170,6 +170,7 @@ STATUSES: Mapping[str, dict[str, Any]] = {
     "ingresses": BALANCED,
     "persistentvolumeclaims": {"phase": "Pending"},
     "persistentvolumes": {"phase": "Available", "message": "from a test"},
+    "poddisruptionbudgets": {"conditions": [CONDITION | {"reason": "Tested"}]},
     "resourcequotas": {"hard": {"pods": "500"}, "used": {"pods": "1"}},
     "services": BALANCED,
     "validatingadmissionpolicies": {"observedGeneration": 1},
@@ -180,7 +181,7 @@ STATUS_ALONE = (
     *("validatingadmissionpolicies", "volumeattachments"),
 )
 """Kinds whose metadata stays as it is when their status is written."""
-KINDS = [one for one in BUILT_IN if one.plural in BODIES.get(one.group, {})]
+KINDS = [one for one in served() if one.plural in BODIES.get(one.group, {})]
 _numbers = itertools.count()
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api import validation
+from kvstore_kube.kube_api import release, validation
 from kvstore_kube.kube_api.catalogue import served
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
@@ -127,10 +127,11 @@ def test_the_selector_of_a_controller_matches_its_template_and_cannot_change(plu
 
 def test_a_rollout_must_be_able_to_add_or_remove_a_pod() -> None:
     strategy = {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 0}}
-    assert wrong("deployments", spec=OWNER | {"strategy": strategy}) == (
-        "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge`"
-        " is 0"
-    )
+    with release.serve(release.Release(37)):
+        assert wrong("deployments", spec=OWNER | {"strategy": strategy}) == (
+            "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when"
+            " `maxSurge` is 0"
+        )
     assert wrong(
         "deployments", spec=OWNER | {"progressDeadlineSeconds": 5, "minReadySeconds": 5}
     ) == ("spec.progressDeadlineSeconds: Invalid value: 5: must be greater than minReadySeconds")
@@ -145,7 +146,10 @@ def test_a_job_needs_a_finite_restart_policy_and_its_template_is_immutable() -> 
     changed = own | {"template": labels | {"spec": pod(image="new") | {"restartPolicy": "Never"}}}
     assert "spec.template" in wrong_update("jobs", {"spec": ending}, {"spec": changed})
     suspended = ending | {"suspend": True}
-    assert wrong_update("jobs", {"spec": suspended}, {"spec": changed}) == "[]"
+    assert "spec.template" in wrong_update("jobs", {"spec": suspended}, {"spec": changed})
+    pinned = POD | {"restartPolicy": "Never", "nodeSelector": {"a": "b"}}
+    moved = own | {"template": labels | {"spec": pinned}}
+    assert wrong_update("jobs", {"spec": suspended}, {"spec": moved}) == "[]"
 
 
 def test_a_service_needs_ports_and_names_for_several() -> None:
@@ -218,8 +222,9 @@ def test_every_kind_is_validated_without_a_crash_and_an_unchanged_one_may_be_upd
                     "clusterRoleSelectors": [{"matchExpressions": [{"key": "a", "operator": "Is"}]}]
                 }
             },
-            "aggregationRule.clusterRoleSelectors[0].matchExpressions[0].operator: Invalid value:"
-            ' "Is": not a valid selector operator',
+            "[aggregationRule.clusterRoleSelectors[0].matchExpressions[0].operator: Invalid value:"
+            ' "Is": not a valid selector operator, aggregationRule.clusterRoleSelectors[0]: Invalid'
+            " value: null: invalid label selector.]",
         ),
         (
             {"rules": [{"verbs": ["get"], "nonResourceURLs": ["/x"], "resources": ["pods"]}]},
@@ -229,7 +234,8 @@ def test_every_kind_is_validated_without_a_crash_and_an_unchanged_one_may_be_upd
     ],
 )
 def test_a_malformed_role_is_refused(role: dict[str, Any], message: str) -> None:
-    assert wrong("clusterroles", **role) == message
+    with release.serve(release.Release(37)):
+        assert wrong("clusterroles", **role) == message
 
 
 PARENT = {"resource": "services", "name": "web", "namespace": "n"}
@@ -264,7 +270,8 @@ PARENT = {"resource": "services", "name": "web", "namespace": "n"}
 def test_ip_addresses_need_a_parent_and_service_cidrs_distinct_families(
     plural: str, spec: dict[str, Any], message: str
 ) -> None:
-    assert wrong(plural, spec=spec) == message
+    with release.serve(release.Release(37)):
+        assert wrong(plural, spec=spec) == message
 
 
 def test_parent_refs_are_immutable_and_cidrs_may_add_the_other_family() -> None:

@@ -7,7 +7,7 @@ field of the other version.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from kvstore_kube.apiserver.registry import autoscalers
+from kvstore_kube.kube_api import autoscalers
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.kube_api.field_errors import FieldError
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, member
 
 
 class Strategy:
@@ -27,6 +27,9 @@ class Strategy:
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Set server-controlled fields, after defaulting and before admission."""
+
+    def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Set server-controlled fields, after mutating admission and before validation."""
 
     async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Validate a new object against server state, in addition to the rules of `kube_api`."""
@@ -58,6 +61,11 @@ class Strategy:
     def is_graceful(self, obj: JsonObject) -> bool:
         """Whether the object has a grace period, during which another component shuts it down."""
         return bool(member(obj, "metadata", "deletionGracePeriodSeconds"))
+
+
+def begin_generation(new: JsonObject, old: JsonObject) -> None:
+    """Make an update the object's next generation."""
+    new["metadata"]["generation"] = integer_at(old, "metadata", "generation") + 1
 
 
 DEFAULT = Strategy()

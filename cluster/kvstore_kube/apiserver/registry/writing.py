@@ -33,6 +33,7 @@ from kvstore_kube.kube_api.objects import (
     same,
     string_at,
 )
+from kvstore_kube.kube_api.validation import write_warnings
 
 CREATE_ATTEMPTS = 8
 """How many random names to try for an object with `generateName`."""
@@ -126,6 +127,7 @@ async def _create_once(
     attributes.obj = obj = rules.defaulted(resource, obj)
     _refuse(call, _metadata_errors(call, obj) + await rules.create_errors(resource, obj))
     _refuse(call, await strategy.create_errors(call, obj))
+    call.warnings += write_warnings(resource.gvk, obj, None)
     await context.validate(attributes)
     return await _insert(call, obj)
 
@@ -236,11 +238,13 @@ async def _updated(
         new = scaled(call, new, attributes.obj)
     _drop_repeated_owners(call, new, is_admitted=True)
     _count_generation(call, new, old)
+    strategy.complete_update(call, new, old)
     problems = _metadata_errors(call, new)
     problems += metadata_update_errors(new["metadata"], old["metadata"])
     problems += await rules.update_errors(resource, new, old, subresource=call.subresource)
     _refuse(call, problems)
     _refuse(call, await strategy.update_errors(call, new, old))
+    call.warnings += write_warnings(resource.gvk, new, old, subresource=call.subresource)
     await context.validate(attributes)
     return new
 

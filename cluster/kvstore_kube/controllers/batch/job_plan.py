@@ -162,6 +162,8 @@ def why_failing(
     present = condition(job, "FailureTarget")
     if present:
         return JobFailure(string_at(present, "reason"), string_at(present, "message"))
+    if has_condition(job, "SuccessCriteriaMet"):
+        return None  # the outcome is decided, whatever happens to the remaining pods
     if why := job_policy.fatal(job, pods):
         return JobFailure("PodFailurePolicy", why)
     limit = integer_at(job, "spec", "backoffLimit", default=6)

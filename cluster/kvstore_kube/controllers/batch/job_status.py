@@ -56,12 +56,14 @@ def with_uncounted(job: JsonObject, pods: Sequence[JsonObject]) -> JsonObject:
         is_new = is_tracked(pod) and is_ended(job, pod) and uid_of(pod) not in known
         if is_new and _is_countable(job, pod):
             listed[_kind(job, pod, completed, failed_indexes)].append(uid_of(pod))
+    completions = integer_at(job, "spec", "completions")  # an elastic Job may have shrunk
     if is_indexed(job):
+        completed = {index for index in completed if index < completions}
         status["completedIndexes"] = text_of(completed)
         if not completed:
             del status["completedIndexes"]
     if failed_indexes:
-        status["failedIndexes"] = text_of(failed_indexes - completed)
+        status["failedIndexes"] = text_of(i for i in failed_indexes - completed if i < completions)
     status["uncountedTerminatedPods"] = {kind: uids for kind, uids in listed.items() if uids}
     return status
 
@@ -97,7 +99,7 @@ def status(
     result |= {"ready": sum(map(is_ready, active)), "terminating": len(terminating)}
     _put(result, "active", len(active))
     is_suspended = member(job, "spec", "suspend") is True
-    if is_suspended:
+    if is_suspended and failing is None:  # a finished Job must have a start time
         result.pop("startTime", None)
     elif not string_at(result, "startTime"):
         result["startTime"] = timestamp(now)

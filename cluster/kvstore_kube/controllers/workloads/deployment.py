@@ -199,8 +199,12 @@ class DeploymentController(Controller):
         if rollout.revision_of(deployment) == revision:
             return
         metadata = {"annotations": {rollout.REVISION: str(revision)}}
+        # Through the main resource, a new annotation would begin a new generation.
         await self._api.patch(
-            ref_to(DEPLOYMENTS, deployment), {"metadata": metadata}, kind=PatchKind.MERGE
+            ref_to(DEPLOYMENTS, deployment),
+            {"metadata": metadata},
+            kind=PatchKind.MERGE,
+            subresource="status",
         )
 
     async def _scale_all(self, deployment: JsonObject, steps: Sequence[rollout.Scale]) -> None:

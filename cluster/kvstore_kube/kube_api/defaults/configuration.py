@@ -1,4 +1,4 @@
-"""Defaults for Secrets, Namespaces, Nodes, and the kinds that configure the API server."""
+"""Defaults for the kinds that configure the API server."""
 
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject

@@ -1,7 +1,8 @@
 """Defaults for RBAC, LimitRanges, autoscalers, PriorityClasses and admission configuration."""
 
+from kvstore_kube.kube_api import autoscalers
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
-from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.objects import JsonObject, object_at
 
 _RBAC = "rbac.authorization.k8s.io"
 _ADMISSION = "admissionregistration.k8s.io"
@@ -22,7 +23,8 @@ def _autoscaler(obj: JsonObject) -> None:
     spec = struct(obj, "spec")
     default(spec, minReplicas=1)
     if obj.get("apiVersion") == "autoscaling/v1":
-        default(spec, targetCPUUtilizationPercentage=_CPU_PERCENT)
+        if autoscalers.METRICS not in object_at(obj, "metadata", "annotations"):
+            default(spec, targetCPUUtilizationPercentage=_CPU_PERCENT)
         default(struct(obj, "status"), currentReplicas=0, desiredReplicas=0)
         return
     if not spec.get("metrics"):
@@ -102,4 +104,6 @@ SETTERS = {
     (_ADMISSION, "MutatingWebhookConfiguration"): _mutating_webhooks,
     (_ADMISSION, "ValidatingAdmissionPolicy"): _admission_policy,
     (_ADMISSION, "ValidatingAdmissionPolicyBinding"): _policy_binding,
+    (_ADMISSION, "MutatingAdmissionPolicy"): _admission_policy,
+    (_ADMISSION, "MutatingAdmissionPolicyBinding"): _policy_binding,
 }

@@ -1,5 +1,6 @@
-"""Defaults for PersistentVolumes, their claims, StorageClasses and CSIDrivers."""
+"""Defaults for StorageClasses and CSIDrivers."""
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.defaults.setting import default, struct
 from kvstore_kube.kube_api.objects import JsonObject
 
@@ -17,8 +18,11 @@ def _driver(obj: JsonObject) -> None:
         storageCapacity=False,
         fsGroupPolicy="ReadWriteOnceWithFSType",
         requiresRepublish=False,
-        seLinuxMount=False,
     )
+    if release.enabled("SELinuxMountReadWriteOncePod"):
+        default(spec, seLinuxMount=False)
+    if release.enabled("VolumeLimitScaling"):
+        default(spec, preventPodSchedulingIfMissing=False)
     if not spec.get("volumeLifecycleModes"):
         spec["volumeLifecycleModes"] = ["Persistent"]
 

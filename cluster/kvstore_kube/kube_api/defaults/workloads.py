@@ -1,5 +1,6 @@
 """Defaults for the workload kinds."""
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.defaults.pods import set_pod_spec
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject, object_at
@@ -30,13 +31,20 @@ def _stateful_set(obj: JsonObject) -> None:
     spec = _spec_with_template(obj)
     default(spec, replicas=1, revisionHistoryLimit=10, podManagementPolicy="OrderedReady")
     strategy = struct(spec, "updateStrategy")
-    default(strategy, type="RollingUpdate")
-    if strategy["type"] == "RollingUpdate":
-        default(struct(strategy, "rollingUpdate"), partition=0)
+    if not strategy.get("type"):
+        strategy["type"] = "RollingUpdate"
+        struct(strategy, "rollingUpdate")
+    if (
+        strategy["type"] == "RollingUpdate"
+        and (rolling := strategy.get("rollingUpdate")) is not None
+    ):
+        default(rolling, partition=0)
+        if release.enabled("MaxUnavailableStatefulSet"):
+            default(rolling, maxUnavailable=1)
     retention = struct(spec, "persistentVolumeClaimRetentionPolicy")
     default(retention, whenDeleted="Retain", whenScaled="Retain")
     for claim in each(spec, "volumeClaimTemplates"):
-        default(claim, kind="PersistentVolumeClaim", apiVersion="v1")
+        claim.update(kind="PersistentVolumeClaim", apiVersion="v1")
         default(struct(claim, "spec"), volumeMode="Filesystem")
         default(struct(claim, "status"), phase="Pending")
     default(struct(obj, "status"), replicas=0, availableReplicas=0)
@@ -67,12 +75,19 @@ def _job(obj: JsonObject) -> None:
         completionMode="NonIndexed",
         suspend=False,
         manualSelector=False,
-        podReplacementPolicy="Failed" if spec.get("podFailurePolicy") else "TerminatingOrFailed",
+        podReplacementPolicy="Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed",
     )
+    _failure_policy(spec)
     metadata = struct(obj, "metadata")
     labels = object_at(spec, "template", "metadata", "labels")
     if not metadata.get("labels") and labels:
-        metadata["labels"] = dict(labels)
+        metadata["labels"] = labels  # shared, so that the Job gets the generated labels, too
+
+
+def _failure_policy(spec: JsonObject) -> None:
+    for rule in each(object_at(spec, "podFailurePolicy"), "rules"):
+        for pattern in each(rule, "onPodConditions"):
+            pattern["status"] = pattern.get("status") or "True"
 
 
 def _cron_job(obj: JsonObject) -> None:
@@ -86,6 +101,8 @@ def _cron_job(obj: JsonObject) -> None:
     )
     job = struct(struct(spec, "jobTemplate"), "spec")
     set_pod_spec(struct(struct(job, "template"), "spec"))
+    if release.since(34):
+        _failure_policy(job)
 
 
 SETTERS = {

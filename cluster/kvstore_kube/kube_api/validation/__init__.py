@@ -4,11 +4,15 @@ Objects have already been decoded and defaulted. Metadata is validated in `metad
 depend on cluster state, such as whether a port is free, belong to the API server.
 
     pods, pod_updates, placement, volumes   pods and pod templates
-    workloads                               Deployments, Jobs and the other workload kinds
-    network, ingresses, addresses           Services, Ingresses, IPAddresses and related kinds
-    storage, configuration, policy          PVs and PVCs; Secrets, Nodes; RBAC, quotas
-    admission, api_server                   webhooks, policies; APIServices, flow control
-    checks                                  shared helpers
+    core                                    the other kinds of the core group
+    workloads, jobs, job_status             the apps and batch groups
+    autoscalers, policy, rbac               autoscalers; disruption budgets, priorities; roles
+    network, ingresses, addresses           NetworkPolicies, EndpointSlices; Ingresses; Service IPs
+    storage, configuration                  storage.k8s.io; Leases and RuntimeClasses
+    webhooks, admission, api_server         webhooks; admission policies; APIServices, flow control
+    warnings                                what is valid but deprecated or doubtful
+    fields, formats, ip_addresses, checks   shared helpers
+    embedded, admission_expressions         core types and CEL inside other groups' kinds
 
 A module in `_MODULES` exports any of these tables, keyed by group and kind:
 
@@ -23,6 +27,7 @@ from functools import partial
 from typing import Any
 
 from kvstore_kube.kube_api.crd import definition_errors, definition_status_errors
+from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Kind
@@ -30,15 +35,23 @@ from kvstore_kube.kube_api.validation import (
     addresses,
     admission,
     api_server,
+    autoscalers,
     configuration,
     core,
+    ingresses,
+    job_status,
+    jobs,
     network,
     pod_updates,
     pods,
     policy,
+    rbac,
     storage,
+    warnings,
+    webhooks,
     workloads,
 )
+from kvstore_kube.kube_api.validation.fields import Field
 
 Check = Callable[[JsonObject], list[FieldError]]
 UpdateCheck = Callable[[JsonObject, JsonObject], list[FieldError]]
@@ -48,11 +61,17 @@ _MODULES = (
     addresses,
     admission,
     api_server,
+    autoscalers,
     configuration,
     core,
+    ingresses,
+    job_status,
+    jobs,
     network,
     policy,
+    rbac,
     storage,
+    webhooks,
     workloads,
 )
 
@@ -109,11 +128,22 @@ def update_errors(
         return _STATUS_CHECKS[key](new, old)
     if key in _WRITE_CHECKS:
         check = _WRITE_CHECKS[key]
-        return _ratcheted(lambda obj: check(obj, old), new, old)
+        if not check(new, old):
+            return []
+        stored = defaulted(kind, old)  # a default that is newer than the object is no change
+        return _ratcheted(lambda obj: check(obj, stored), new, stored)
     errors = _UPDATE_CHECKS[key](new, old) if key in _UPDATE_CHECKS else []
     if errors or _body(new) == _body(old):
         return errors
     return _ratcheted(partial(create_errors, kind), new, old)
+
+
+def write_warnings(
+    kind: Kind, new: JsonObject, old: JsonObject | None, *, subresource: str = ""
+) -> list[str]:
+    """Return the warnings for a valid create, where `old` is None, or a valid update."""
+    warn = warnings.WARNINGS.get((kind.group, kind.kind, subresource))
+    return [] if warn is None else list(warn(Field(new), Field(old)))
 
 
 def _ratcheted(check: Check, new: JsonObject, old: JsonObject) -> list[FieldError]:
@@ -126,4 +156,4 @@ def _body(obj: JsonObject) -> JsonObject:
     return {name: value for name, value in obj.items() if name not in ("metadata", "status")}
 
 
-__all__ = ["create_errors", "update_errors"]
+__all__ = ["create_errors", "update_errors", "write_warnings"]

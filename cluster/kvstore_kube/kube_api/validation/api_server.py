@@ -1,18 +1,18 @@
 """Validates the kinds that configure the API server: APIServices and flow control."""
 
+import base64
 import math
 from collections.abc import Callable, Mapping
 
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
-    Printed,
     forbidden,
     invalid,
     not_supported,
     required,
 )
-from kvstore_kube.kube_api.go_syntax import go_list
+from kvstore_kube.kube_api.go_syntax import go_list, go_struct
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -22,6 +22,8 @@ from kvstore_kube.kube_api.objects import (
     quoted,
     string_at,
 )
+from kvstore_kube.kube_api.validation.fields import Field, checker, reworded
+from kvstore_kube.kube_api.validation.formats import check_service_port
 
 GROUP_PRIORITY_MAX, VERSION_PRIORITY_MAX = 20000, 1000
 PRECEDENCE_MAX = 10000
@@ -29,6 +31,7 @@ QUEUES_MAX = 10_000_000
 HASH_BITS_MAX = 60
 """The hash bits available for shuffle sharding."""
 _EXEMPT = "exempt"
+_KEEPS_ZERO_SHARES = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares"
 _VERBS = (
     "create",
     "delete",
@@ -40,7 +43,7 @@ _VERBS = (
     "update",
     "watch",
 )
-_SUBJECTS = {"User": "user", "Group": "group", "ServiceAccount": "serviceAccount"}
+_SUBJECTS = {"ServiceAccount": "serviceAccount", "User": "user", "Group": "group"}
 
 
 def _api_service(obj: JsonObject) -> list[FieldError]:
@@ -66,21 +69,38 @@ def _api_service(obj: JsonObject) -> list[FieldError]:
     return errors + _service_errors(spec)
 
 
-def _service_errors(spec: JsonObject) -> list[FieldError]:
-    service = member(spec, "service")
-    skips_tls_verify = member(spec, "insecureSkipTLSVerify") is True
-    path = "spec.insecureSkipTLSVerify"
-    if service is None:
-        if member(spec, "caBundle"):
-            return [invalid("spec.caBundle", "", "local APIServices may not have a caBundle")]
-        why = "local APIServices may not have insecureSkipTLSVerify"
-        return [invalid(path, value=True, detail=why)] if skips_tls_verify else []
-    errors = [
-        required(f"spec.service.{name}") for name in ("namespace", "name") if not service.get(name)
-    ]
-    if skips_tls_verify and member(spec, "caBundle"):
-        errors.append(invalid(path, value=True, detail="may not be true if caBundle is present"))
-    return errors
+def _service_errors(given: JsonObject) -> list[FieldError]:
+    spec = Field(given, "spec")
+    service, bundle, skips = spec["service"], spec["caBundle"], spec["insecureSkipTLSVerify"]
+    if not service.is_set:
+        if bundle:
+            size = len(base64.b64decode(bundle.text))
+            bundle.invalid("local APIServices may not have a caBundle", f"{size} bytes")
+        if skips:
+            skips.invalid("local APIServices may not have insecureSkipTLSVerify")
+        return spec.errors
+    service["namespace"].require()
+    service["name"].require()
+    check_service_port(service["port"])
+    if skips and bundle:
+        skips.invalid("may not be true if caBundle is present")
+    return spec.errors
+
+
+def _api_service_status(new: Field, _: Field) -> None:
+    for condition in new["status"]["conditions"]:
+        condition["status"].one_of(("True", "False", "Unknown"))
+
+
+def _flow_control_status(new: Field, _: Field) -> None:
+    seen: set[str] = set()
+    for condition in new["status"]["conditions"]:
+        condition["type"].unique(seen)
+        condition["type"].require(reworded(34, "must not be empty"))
+
+
+def _type_error(path: str, kind: str, supported: list[str]) -> FieldError:
+    return not_supported(path, kind, supported) if kind or not release.since(36) else required(path)
 
 
 def _flow_schema(obj: JsonObject) -> list[FieldError]:
@@ -98,9 +118,7 @@ def _flow_schema(obj: JsonObject) -> list[FieldError]:
         errors.append(invalid(where, precedence, why))
     distinguisher = member(spec, "distinguisherMethod")
     if distinguisher is not None and distinguisher["type"] not in ("ByNamespace", "ByUser"):
-        shown = Printed(
-            f"flowcontrol.FlowDistinguisherMethod{{Type:{quoted(distinguisher['type'])}}}"
-        )
+        shown = go_struct("flowcontrol.FlowDistinguisherMethod", Type=distinguisher["type"])
         where = "spec.distinguisherMethod.type"
         errors.append(not_supported(where, shown, ["ByNamespace", "ByUser"]))
     where = "spec.priorityLevelConfiguration.name"
@@ -240,11 +258,18 @@ def _priority_level(obj: JsonObject) -> list[FieldError]:
     spec, name = object_at(obj, "spec"), string_at(obj, "metadata", "name")
     kind = string_at(spec, "type")
     errors = []
-    if (kind == "Exempt") != (name == _EXEMPT) and kind in ("Exempt", "Limited"):
-        why = "type must be 'Exempt' if and only if name is 'exempt'"
+    if _KEEPS_ZERO_SHARES in object_at(obj, "metadata", "annotations"):
+        why = f"annotation '{_KEEPS_ZERO_SHARES}' is forbidden"
+        errors.append(forbidden("metadata.annotations", why))
+    if (kind == "Exempt") != (name == _EXEMPT):
+        why = reworded(
+            34,
+            "type must be 'Exempt' if and only if name is 'exempt'",
+            "must be 'Exempt' if and only if `name` is 'exempt'",
+        )
         errors.append(invalid("spec.type", kind, why))
     if kind not in ("Exempt", "Limited"):
-        return [*errors, not_supported("spec.type", kind, ["Exempt", "Limited"])]
+        return [*errors, _type_error("spec.type", kind, ["Exempt", "Limited"])]
     limited = member(spec, "limited")
     if kind == "Exempt":
         if limited is not None:
@@ -288,7 +313,7 @@ def _response_errors(response: JsonObject, path: str) -> list[FieldError]:
     kind, queuing = string_at(response, "type"), member(response, "queuing")
     where = f"{path}.limitResponse.queuing"
     if kind not in ("Queue", "Reject"):
-        return [not_supported(f"{path}.limitResponse.type", kind, ["Queue", "Reject"])]
+        return [_type_error(f"{path}.limitResponse.type", kind, ["Queue", "Reject"])]
     if kind == "Reject":
         why = "must be nil if limited.limitResponse.type is not Limited"
         return [forbidden(where, why)] if queuing is not None else []
@@ -324,4 +349,9 @@ CHECKS: Mapping[tuple[str, str], Callable[[JsonObject], list[FieldError]]] = {
     ("apiregistration.k8s.io", "APIService"): _api_service,
     ("flowcontrol.apiserver.k8s.io", "FlowSchema"): _flow_schema,
     ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration"): _priority_level,
+}
+STATUS_CHECKS = {
+    ("apiregistration.k8s.io", "APIService"): checker(_api_service_status),
+    ("flowcontrol.apiserver.k8s.io", "FlowSchema"): checker(_flow_control_status),
+    ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration"): checker(_flow_control_status),
 }

@@ -1,38 +1,46 @@
-"""Validates Secrets, ConfigMaps, Nodes, Events, Leases and RuntimeClasses."""
+"""Validates Leases and RuntimeClasses."""
 
-from collections.abc import Callable, Mapping
-
-from kvstore_kube.kube_api import names
-from kvstore_kube.kube_api.field_errors import FieldError, invalid
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    integer_at,
-    member,
-    object_at,
-    string_at,
-)
+from kvstore_kube.kube_api import names, release
+from kvstore_kube.kube_api.validation.embedded import check_limits, check_tolerations
+from kvstore_kube.kube_api.validation.fields import Field, checker
 
 
-def _runtime_class(obj: JsonObject) -> list[FieldError]:
-    handler = string_at(obj, "handler")
-    return [invalid("handler", handler, one) for one in names.dns_label(handler)]
+def _lease(new: Field, _: Field) -> None:
+    spec = new["spec"]
+    duration, strategy = spec["leaseDurationSeconds"], spec["strategy"]
+    if duration.is_set and duration.number <= 0:
+        duration.invalid("must be greater than 0")
+    spec.non_negative("leaseTransitions")
+    reported = strategy.at(f"{strategy.path}.strategy")  # as in Kubernetes
+    if "/" in strategy.text:
+        reported.follows(names.qualified_name)
+    else:
+        reported.one_of_if_set(("OldestEmulationVersion",))
+    if spec["preferredHolder"] and not strategy:
+        spec["preferredHolder"].forbidden("may only be specified if `strategy` is defined")
 
 
-def _lease(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    errors = []
-    duration = member(spec, "leaseDurationSeconds")
-    if duration is not None and integer_at(spec, "leaseDurationSeconds") <= 0:
-        errors.append(invalid("spec.leaseDurationSeconds", duration, "must be greater than 0"))
-    transitions = member(spec, "leaseTransitions")
-    if transitions is not None and integer_at(spec, "leaseTransitions") < 0:
-        why = "must be greater than or equal to 0"
-        errors.append(invalid("spec.leaseTransitions", transitions, why))
-    return errors
+def _runtime_class(new: Field, old: Field) -> None:
+    handler, scheduling = new["handler"], new["scheduling"]
+    if not release.since(36) or handler.require():
+        handler.follows(names.dns_label)
+    check_limits(new["overhead"]["podFixed"].at("overhead"))
+    scheduling["nodeSelector"].labels()
+    tolerations = scheduling["tolerations"]
+    check_tolerations(
+        tolerations if release.since(35) else tolerations.at(f"{tolerations.path}.tolerations")
+    )
+    seen = set()
+    for toleration in tolerations:
+        identity = tuple(toleration[name].text for name in ("key", "operator", "value", "effect"))
+        if identity in seen:
+            toleration.duplicate()
+        seen.add(identity)
+    if old.is_set:
+        handler.keeps(old["handler"])
 
 
-CHECKS: Mapping[tuple[str, str], Callable[[JsonObject], list[FieldError]]] = {
-    ("coordination.k8s.io", "Lease"): _lease,
-    ("node.k8s.io", "RuntimeClass"): _runtime_class,
+WRITE_CHECKS = {
+    ("coordination.k8s.io", "Lease"): checker(_lease),
+    ("node.k8s.io", "RuntimeClass"): checker(_runtime_class),
 }
-UPDATE_CHECKS: Mapping[tuple[str, str], Callable[[JsonObject, JsonObject], list[FieldError]]] = {}

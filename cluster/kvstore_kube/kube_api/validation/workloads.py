@@ -1,302 +1,287 @@
-"""Validates the workload kinds."""
+"""Validates the kinds of the `apps` group."""
 
-from collections.abc import Callable, Mapping
-from typing import Any
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
-
-from kvstore_kube.kube_api import names
-from kvstore_kube.kube_api.cron_schedule import BadSchedule, names_a_zone, read_schedule
-from kvstore_kube.kube_api.field_errors import (
-    FieldError,
-    forbidden,
-    invalid,
-    not_supported,
-    required,
+from kvstore_kube.kube_api import names, release
+from kvstore_kube.kube_api.go_syntax import go_map, go_selector, go_struct
+from kvstore_kube.kube_api.objects import JsonObject, same
+from kvstore_kube.kube_api.validation.checks import selects
+from kvstore_kube.kube_api.validation.embedded import (
+    check_claim_spec,
+    check_pod_metadata,
+    check_pod_template,
 )
-from kvstore_kube.kube_api.go_syntax import go_map, go_selector
-from kvstore_kube.kube_api.metadata import IMMUTABLE
-from kvstore_kube.kube_api.objects import JsonObject, member, object_at, same, string_at
-from kvstore_kube.kube_api.validation.checks import (
-    count_errors,
-    immutable_errors,
-    selector_errors,
-    selects,
-    share_errors,
+from kvstore_kube.kube_api.validation.fields import Field, checker
+from kvstore_kube.kube_api.validation.formats import (
+    check_at_most_all,
+    check_share,
+    is_zero,
+    shown_share,
 )
-from kvstore_kube.kube_api.validation.pods import metadata_errors, template_errors
 
-_CRON_NAME_CHARS_MAX = 52
-
-
-def _template(spec: JsonObject) -> list[FieldError]:
-    """Validate the template of a controller whose pods always restart."""
-    template = object_at(spec, "template")
-    return template_errors(template, "spec.template") + _policy_errors(template)
-
-
-def _policy_errors(template: JsonObject) -> list[FieldError]:
-    policy = string_at(template, "spec", "restartPolicy")
-    if policy in ("", "Always"):
-        return []
-    return [not_supported("spec.template.spec.restartPolicy", policy, ("Always",))]
-
-
-def _selector(
-    spec: JsonObject, *, kind: str = "deployment", bad: str = "invalid label selector"
-) -> list[FieldError]:
-    """Validate a selector: it is required, and must match the template.
-
-    `kind` is the controller's name in messages, `bad` the message for a malformed selector.
-    """
-    selector = member(spec, "selector")
-    if selector is None:
-        return [required("spec.selector"), *_match_errors(spec, selector)]
-    errors = selector_errors(selector, "spec.selector")
-    if errors:
-        return [*errors, invalid("spec.selector", go_selector(selector), bad)]
-    return _empty_errors(selector, kind) + _match_errors(spec, selector)
-
-
-def _empty_errors(selector: JsonObject, kind: str) -> list[FieldError]:
-    if selector.get("matchLabels") or selector.get("matchExpressions"):
-        return []
-    why = f"empty selector is invalid for {kind}"
-    return [invalid("spec.selector", go_selector(selector), why)]
-
-
-def _match_errors(spec: JsonObject, selector: JsonObject | None) -> list[FieldError]:
-    """Return an error if the selector is missing or does not match the template's labels."""
-    labels = member(spec, "template", "metadata", "labels")
-    if selector is not None and selects(selector, labels or {}):
-        return []
-    why = "`selector` does not match template `labels`"
-    return [invalid("spec.template.metadata.labels", go_map(labels), why)]
-
-
-def _deployment(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    errors = count_errors(spec, "spec", "replicas", "minReadySeconds", "revisionHistoryLimit")
-    errors += _selector(spec) + _template(spec)
-    errors += _strategy(object_at(spec, "strategy"))
-    deadline, ready = member(spec, "progressDeadlineSeconds"), member(spec, "minReadySeconds") or 0
-    if isinstance(deadline, int) and deadline <= ready:
-        why = "must be greater than minReadySeconds"
-        errors.append(invalid("spec.progressDeadlineSeconds", deadline, why))
-    return errors
-
-
-def _strategy(strategy: JsonObject) -> list[FieldError]:
-    kind, path = string_at(strategy, "type"), "spec.strategy"
-    rolling = member(strategy, "rollingUpdate")
-    if kind == "Recreate":
-        why = "may not be specified when strategy `type` is 'Recreate'"
-        return [forbidden(f"{path}.rollingUpdate", why)] if rolling is not None else []
-    if kind != "RollingUpdate":
-        return [not_supported(f"{path}.type", kind, ("Recreate", "RollingUpdate"))]
-    errors = share_errors(rolling, f"{path}.rollingUpdate", "maxUnavailable", "maxSurge")
-    if _is_zero(member(rolling, "maxUnavailable")) and _is_zero(member(rolling, "maxSurge")):
-        where = f"{path}.rollingUpdate.maxUnavailable"
-        value = member(rolling, "maxUnavailable")
-        errors.append(invalid(where, value, "may not be 0 when `maxSurge` is 0"))
-    return errors
-
-
-def _is_zero(share: Any) -> bool:
-    return share in (0, "0%")
-
-
-def _replica_set(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    errors = count_errors(spec, "spec", "replicas", "minReadySeconds")
-    return errors + _selector(spec) + _template(spec)
-
-
-def _stateful_set(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    errors = count_errors(spec, "spec", "replicas", "minReadySeconds")
-    policy = string_at(spec, "podManagementPolicy")
-    if policy not in ("OrderedReady", "Parallel"):
-        why = "must be 'OrderedReady' or 'Parallel'"
-        errors.append(invalid("spec.podManagementPolicy", policy, why))
-    service = string_at(spec, "serviceName")
-    if service:
-        errors += [invalid("spec.serviceName", service, one) for one in names.dns_label(service)]
-    errors += _selector(spec, kind="statefulset", bad="")
-    template = object_at(spec, "template")  # its containers are validated at pod creation
-    errors += metadata_errors(object_at(template, "metadata"), "spec.template")
-    return errors + _policy_errors(template)
-
-
-def _daemon_set(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    selector = member(spec, "selector")
-    errors = selector_errors(selector, "spec.selector")
-    errors = errors or _match_errors(spec, selector)
-    errors += [] if selector is None else _empty_errors(selector, "daemonset")
-    errors += _template(spec)
-    errors += count_errors(spec, "spec", "minReadySeconds", "revisionHistoryLimit")
-    return errors + _daemon_strategy(object_at(spec, "updateStrategy"), "spec.updateStrategy")
-
-
-def _daemon_strategy(strategy: JsonObject, path: str) -> list[FieldError]:
-    kind, rolling = string_at(strategy, "type"), member(strategy, "rollingUpdate")
-    if kind not in ("OnDelete", "RollingUpdate"):
-        return [not_supported(f"{path}.type", kind, ("RollingUpdate", "OnDelete"))]
-    if kind == "OnDelete":
-        return []
-    where = f"{path}.rollingUpdate"
-    errors = share_errors(rolling, where, "maxUnavailable", "maxSurge")
-    if not _pods(member(rolling, "maxUnavailable")) and not _pods(member(rolling, "maxSurge")):
-        errors.append(required(f"{where}.maxUnavailable", "cannot be 0 when maxSurge is 0"))
-    return errors
-
-
-def _pods(share: Any) -> int:
-    """Return a number or percentage of pods as a number; 0 for other values."""
-    if isinstance(share, str):
-        number = share.removesuffix("%")
-        return int(number) if number.isdigit() else 0
-    return share if isinstance(share, int) else 0
-
-
-def _job(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    errors = job_spec_errors(spec, "spec")
-    selector = member(spec, "selector")
-    labels = object_at(spec, "template", "metadata", "labels")
-    if selector is None:
-        errors.append(required("spec.selector"))
-    elif not selects(selector, labels):
-        why = "`selector` does not match template `labels`"
-        errors.append(invalid("spec.template.metadata.labels", go_map(labels), why))
-    return errors
-
-
-def job_spec_errors(spec: JsonObject, path: str) -> list[FieldError]:
-    """Validate the spec of a Job, or of a template of Jobs."""
-    fields = ("parallelism", "completions", "activeDeadlineSeconds", "backoffLimit")
-    errors = count_errors(spec, path, *fields, "ttlSecondsAfterFinished")
-    errors += template_errors(object_at(spec, "template"), f"{path}.template")
-    policy = string_at(spec, "template", "spec", "restartPolicy")
-    where = f"{path}.template.spec.restartPolicy"
-    if policy in ("", "Always"):
-        errors.append(required(where, 'valid values: "OnFailure", "Never"'))
-    elif policy not in ("Never", "OnFailure"):
-        errors.append(not_supported(where, policy, ("OnFailure", "Never")))
-    if string_at(spec, "completionMode") == "Indexed" and member(spec, "completions") is None:
-        why = "when completion mode is Indexed"
-        errors.append(required(f"{path}.completions", why))
-    return errors
-
-
-def _zone_errors(zone: str | None, path: str) -> list[FieldError]:
-    if zone is None:
-        return []
-    if not zone:
-        return [invalid(path, zone, "timeZone must be nil or non-empty string")]
-    try:
-        ZoneInfo(zone)
-    except (ValueError, OSError, ZoneInfoNotFoundError):
-        return [invalid(path, zone, f"unknown time zone {zone}")]
-    return []
-
-
-def _schedule_errors(schedule: str, path: str) -> list[FieldError]:
-    if not schedule:
-        return [required(path)]
-    if names_a_zone(schedule):
-        why = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead"
-        return [invalid(path, schedule, why)]
-    try:
-        read_schedule(schedule)
-    except BadSchedule as error:
-        return [invalid(path, schedule, str(error))]
-    return []
-
-
-def _cron_job(obj: JsonObject) -> list[FieldError]:
-    spec = object_at(obj, "spec")
-    name, schedule = string_at(obj, "metadata", "name"), string_at(spec, "schedule")
-    errors = []
-    if len(name) > _CRON_NAME_CHARS_MAX:
-        why = f"must be no more than {_CRON_NAME_CHARS_MAX} characters"
-        errors.append(invalid("metadata.name", name, why))
-    errors += _schedule_errors(schedule, "spec.schedule")
-    errors += _zone_errors(member(spec, "timeZone"), "spec.timeZone")
-    policy = string_at(spec, "concurrencyPolicy")
-    policies = ("Allow", "Forbid", "Replace")
-    if policy not in policies:
-        errors.append(not_supported("spec.concurrencyPolicy", policy, policies))
-    counts = ("startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit")
-    errors += count_errors(spec, "spec", *counts)
-    return errors + job_spec_errors(object_at(spec, "jobTemplate", "spec"), "spec.jobTemplate.spec")
-
-
-CHECKS: Mapping[tuple[str, str], Callable[[JsonObject], list[FieldError]]] = {
-    ("apps", "Deployment"): _deployment,
-    ("apps", "ReplicaSet"): _replica_set,
-    ("apps", "StatefulSet"): _stateful_set,
-    ("apps", "DaemonSet"): _daemon_set,
-    ("batch", "Job"): _job,
-    ("batch", "CronJob"): _cron_job,
-}
-
-
-def _same_selector(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    spec = object_at(new, "spec")
-    selector = member(spec, "selector")
-    if same(selector, member(old, "spec", "selector")):
-        return []
-    errors = _match_errors(spec, selector)
-    return [*errors, invalid("spec.selector", go_selector(selector), IMMUTABLE)]
-
-
-_STATEFUL_CHANGEABLE = (
-    "replicas",
-    "ordinals",
-    "template",
-    "updateStrategy",
-    "revisionHistoryLimit",
-    "persistentVolumeClaimRetentionPolicy",
-    "minReadySeconds",
+_STATEFUL_FIXED = ("selector", "volumeClaimTemplates", "serviceName", "podManagementPolicy")
+_STATEFUL_FROZEN = (
+    "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template',"
+    " 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and"
+    " 'minReadySeconds' are forbidden"
 )
 
 
-def _stateful_update(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    def fixed(obj: JsonObject) -> JsonObject:
-        spec = object_at(obj, "spec")
-        return {name: one for name, one in spec.items() if name not in _STATEFUL_CHANGEABLE}
+def check_selected(spec: Field) -> None:
+    """Check that a controller's selector matches the labels of its template."""
+    selector, labels = spec["selector"], spec["template"]["metadata"]["labels"]
+    if not selector.is_set or not selects(selector.value, labels.value or {}):
+        labels.invalid("`selector` does not match template `labels`", go_map(labels.value))
 
-    if same(fixed(new), fixed(old)):
-        return []
-    others = "', '".join(_STATEFUL_CHANGEABLE[:-1])
-    why = (
-        f"updates to statefulset spec for fields other than '{others}' and 'minReadySeconds'"
-        " are forbidden"
+
+def _not_empty(selector: Field, kind: str) -> None:
+    if selector.is_set and not selector["matchLabels"] and not selector["matchExpressions"]:
+        selector.invalid(f"empty selector is invalid for {kind}", go_selector(selector.value))
+
+
+def _selector(spec: Field, kind: str, malformed: str) -> bool:
+    """Check a required selector, and return whether it can be parsed."""
+    selector = spec["selector"]
+    selector.require_set()
+    if not selector.selector():
+        selector.invalid(malformed, go_selector(selector.value))
+        return False
+    _not_empty(selector, kind)
+    check_selected(spec)
+    return True
+
+
+def _runs_forever(spec: Field, kind: str) -> None:
+    pod = spec["template"]["spec"]
+    pod["restartPolicy"].one_of(("Always",))
+    if pod["activeDeadlineSeconds"].is_set:
+        pod["activeDeadlineSeconds"].forbidden(f"activeDeadlineSeconds in {kind} is not Supported")
+
+
+def _same_selector(new: Field, old: Field) -> None:
+    if old.is_set:
+        new["spec"]["selector"].keeps(old["spec"]["selector"], go_selector)
+
+
+def _replicated(spec: Field, old: Field) -> None:
+    if _selector(spec, "deployment", "invalid label selector"):
+        check_pod_template(spec["template"], old["spec"]["template"])
+        _runs_forever(spec, "ReplicaSet")
+
+
+def _replica_set(new: Field, old: Field) -> None:
+    new["spec"].non_negative("replicas", "minReadySeconds")
+    _replicated(new["spec"], old)
+    _same_selector(new, old)
+
+
+def _deployment(new: Field, old: Field) -> None:
+    spec = new["spec"]
+    spec.non_negative("replicas")
+    _replicated(spec, old)
+    _deployment_strategy(spec["strategy"])
+    spec.non_negative("minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
+    deadline = spec["progressDeadlineSeconds"]
+    if deadline.is_set and deadline.number <= spec["minReadySeconds"].number:
+        deadline.invalid("must be greater than minReadySeconds")
+    _same_selector(new, old)
+
+
+def _shown_strategy(strategy: Field, go_type: str) -> object:
+    return go_struct(
+        f"apps.{go_type}", Type=strategy["type"].text, RollingUpdate=strategy["rollingUpdate"].value
     )
-    return [forbidden("spec", why)]
 
 
-def _job_update(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    after, before = object_at(new, "spec"), object_at(old, "spec")
-    errors = immutable_errors(after, before, "spec", "selector", "completionMode")
-    is_suspended = member(before, "suspend") is True
-    if not is_suspended and not same(member(after, "template"), member(before, "template")):
-        errors.append(invalid("spec.template", member(after, "template"), IMMUTABLE))
-    completions = member(after, "completions")
-    if completions != member(before, "completions"):
-        is_elastic = string_at(after, "completionMode") == "Indexed" and completions == member(
-            after, "parallelism"
-        )
-        if not is_elastic:
-            errors.append(invalid("spec.completions", completions, IMMUTABLE))
-    return errors
+def _deployment_strategy(strategy: Field) -> None:
+    rolling = strategy["rollingUpdate"]
+    match strategy["type"].text:
+        case "Recreate":
+            if rolling.is_set:
+                rolling.forbidden("may not be specified when strategy `type` is 'Recreate'")
+        case "RollingUpdate":
+            unavailable, surge = rolling["maxUnavailable"], rolling["maxSurge"]
+            check_share(unavailable)
+            check_share(surge)
+            if is_zero(unavailable) and is_zero(surge):
+                unavailable.invalid("may not be 0 when `maxSurge` is 0", shown_share(unavailable))
+            check_at_most_all(unavailable)
+        case _:
+            shown = _shown_strategy(strategy, "DeploymentStrategy")
+            strategy.unsupported(("Recreate", "RollingUpdate"), shown)
 
 
-UPDATE_CHECKS: Mapping[tuple[str, str], Callable[[JsonObject, JsonObject], list[FieldError]]] = {
-    ("apps", "Deployment"): _same_selector,
-    ("apps", "ReplicaSet"): _same_selector,
-    ("apps", "DaemonSet"): _same_selector,
-    ("apps", "StatefulSet"): _stateful_update,
-    ("batch", "Job"): _job_update,
+def _daemon_set(new: Field, old: Field) -> None:
+    spec = new["spec"]
+    if release.since(34):
+        _same_selector(new, old)
+    if spec["selector"].selector():
+        check_selected(spec)
+    _not_empty(spec["selector"], "daemonset")
+    check_pod_template(spec["template"], old["spec"]["template"])
+    _runs_forever(spec, "DaemonSet")
+    spec.non_negative("minReadySeconds")
+    _daemon_strategy(spec["updateStrategy"])
+    spec.non_negative("revisionHistoryLimit")
+    if not release.since(34):
+        _same_selector(new, old)
+
+
+def _daemon_strategy(strategy: Field) -> None:
+    if strategy["type"].text == "OnDelete":
+        return
+    if strategy["type"].text != "RollingUpdate":
+        shown = _shown_strategy(strategy, "DaemonSetUpdateStrategy")
+        strategy.unsupported(("RollingUpdate", "OnDelete"), shown)
+        return
+    unavailable, surge = (strategy["rollingUpdate"][one] for one in ("maxUnavailable", "maxSurge"))
+    for check in (check_share, check_at_most_all):
+        check(unavailable)
+        check(surge)
+    if is_zero(unavailable) and is_zero(surge):
+        unavailable.missing("cannot be 0 when maxSurge is 0")
+    elif not is_zero(unavailable) and not is_zero(surge):
+        surge.invalid("may not be set when maxUnavailable is non-zero", shown_share(surge))
+
+
+def _stateful_set(new: Field, old: Field) -> None:
+    spec, before = new["spec"], old["spec"]
+    # Templates were not validated before 1.34, so a set that is invalid may keep an invalid one.
+    has_pods_checked = release.since(34)
+    if has_pods_checked and old.is_set:
+        trial = Field(before.value, "spec")
+        _stateful_spec(trial, before, has_pods_checked=True)
+        has_pods_checked = not trial.errors
+    _stateful_spec(spec, before, has_pods_checked=has_pods_checked)
+    if not old.is_set:
+        return
+    if release.since(37):
+        for name in _STATEFUL_FIXED:
+            spec[name].keeps(before[name], go_selector if name == "selector" else None)
+    elif not all(same(spec[name].value, before[name].value) for name in _STATEFUL_FIXED):
+        spec.forbidden(_STATEFUL_FROZEN)
+
+
+def _stateful_spec(spec: Field, before: Field, *, has_pods_checked: bool) -> None:
+    if spec["podManagementPolicy"].text not in ("OrderedReady", "Parallel"):
+        spec["podManagementPolicy"].invalid("must be 'OrderedReady' or 'Parallel'")
+    _stateful_strategy(spec["updateStrategy"], before["updateStrategy"])
+    for name in ("whenDeleted", "whenScaled"):
+        spec["persistentVolumeClaimRetentionPolicy"][name].one_of(("Retain", "Delete"))
+    if release.since(34) and not before.is_set:
+        for claim in spec["volumeClaimTemplates"]:
+            check_claim_spec(claim["spec"])
+    spec.non_negative("replicas", "minReadySeconds")
+    spec["ordinals"].non_negative("start")
+    if spec["serviceName"] and not before.is_set:
+        spec["serviceName"].follows(names.dns_label)
+    if _selector(spec, "statefulset", ""):
+        if has_pods_checked:
+            check_pod_template(spec["template"].holding(_as_for_pods(spec)), before["template"])
+        check_pod_metadata(spec["template"])
+    _runs_forever(spec, "StatefulSet")
+
+
+def _as_for_pods(spec: Field) -> JsonObject:
+    """Return the template of a StatefulSet, with the fields that its controller replaces."""
+    template = spec["template"]
+    pod = {k: v for k, v in template["spec"].value.items() if k not in ("hostname", "subdomain")}
+    claims = dict.fromkeys(one["metadata"]["name"].text for one in spec["volumeClaimTemplates"])
+    if claims:
+        added = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims]
+        others = template["spec"]["volumes"]
+        pod["volumes"] = added + [one.value for one in others if one["name"].text not in claims]
+    return {**template.value, "spec": pod}
+
+
+def _stateful_strategy(strategy: Field, before: Field) -> None:
+    kind, rolling = strategy["type"].text, strategy["rollingUpdate"]
+    may_recreate = release.enabled("StatefulSetRecreateStrategy") or (
+        before["type"].text == "Recreate"
+    )
+    if kind == "RollingUpdate":
+        rolling.non_negative("partition")
+        if (unavailable := rolling["maxUnavailable"]).is_set:
+            check_share(unavailable)
+            if is_zero(unavailable):
+                unavailable.invalid("cannot be 0", shown_share(unavailable))
+            check_at_most_all(unavailable)
+    elif kind == "OnDelete" or (kind == "Recreate" and may_recreate):
+        if rolling.is_set:
+            shown = go_struct(
+                "apps.RollingUpdateStatefulSetStrategy",
+                Partition=rolling["partition"].number,
+                MaxUnavailable=rolling["maxUnavailable"].value,
+            )
+            rolling.invalid("only allowed for updateStrategy 'RollingUpdate'", shown)
+    else:
+        others = ", 'OnDelete', or 'Recreate'" if may_recreate else " or 'OnDelete'"
+        shown = _shown_strategy(strategy, "StatefulSetUpdateStrategy")
+        strategy.invalid(f"must be 'RollingUpdate'{others}", shown)
+
+
+def _revision(new: Field, old: Field) -> None:
+    new.non_negative("revision")
+    data = new["data"]
+    if old.is_set:
+        data.keeps(old["data"])
+    elif data.require_set("data is mandatory") and not isinstance(data.value, dict):
+        data.missing("data must be a valid JSON object")
+
+
+def _replica_counts(status: Field, *parts: str, ready: str = "readyReplicas") -> None:
+    """Check that no part of the replicas exceeds the whole."""
+    for name in parts:
+        if status[name].number > status["replicas"].number:
+            status[name].invalid("cannot be greater than status.replicas", status[name].number)
+    if (available := status["availableReplicas"]).number > status["readyReplicas"].number:
+        available.invalid(f"cannot be greater than {ready}", available.number)
+
+
+def _collisions(new: Field, old: Field) -> None:
+    count, before = new["status"]["collisionCount"], old["status"]["collisionCount"]
+    if before.is_set and (not count.is_set or count.number < before.number):
+        count.invalid("cannot be decremented", count.number)
+
+
+def _deployment_status(new: Field, old: Field) -> None:
+    parts = ("updatedReplicas", "readyReplicas", "availableReplicas")
+    others = ("unavailableReplicas", "terminatingReplicas", "collisionCount")
+    new["status"].non_negative("observedGeneration", "replicas", *parts, *others)
+    _replica_counts(new["status"], *parts)
+    _collisions(new, old)
+
+
+def _replica_set_status(new: Field, _: Field) -> None:
+    parts = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
+    new["status"].non_negative("replicas", *parts, "observedGeneration", "terminatingReplicas")
+    _replica_counts(new["status"], *parts)
+
+
+def _stateful_set_status(new: Field, old: Field) -> None:
+    parts = ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
+    new["status"].non_negative("replicas", *parts, "observedGeneration", "collisionCount")
+    _replica_counts(new["status"], *parts, ready="status.readyReplicas")
+    _collisions(new, old)
+
+
+def _daemon_set_status(new: Field, old: Field) -> None:
+    new["status"].non_negative(
+        *("currentNumberScheduled", "numberMisscheduled", "desiredNumberScheduled", "numberReady"),
+        *("observedGeneration", "updatedNumberScheduled", "numberAvailable", "numberUnavailable"),
+        "collisionCount",
+    )
+    _collisions(new, old)
+
+
+WRITE_CHECKS = {
+    ("apps", "ControllerRevision"): checker(_revision),
+    ("apps", "DaemonSet"): checker(_daemon_set),
+    ("apps", "Deployment"): checker(_deployment),
+    ("apps", "ReplicaSet"): checker(_replica_set),
+    ("apps", "StatefulSet"): checker(_stateful_set),
+}
+STATUS_CHECKS = {
+    ("apps", "DaemonSet"): checker(_daemon_set_status),
+    ("apps", "Deployment"): checker(_deployment_status),
+    ("apps", "ReplicaSet"): checker(_replica_set_status),
+    ("apps", "StatefulSet"): checker(_stateful_set_status),
 }

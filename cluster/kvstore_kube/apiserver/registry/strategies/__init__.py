@@ -5,15 +5,22 @@ pods           graceful deletion and QoS classes
 services       cluster IP allocation; `node_ports` allocates node ports
 workloads      jobs, replication controllers, autoscalers, events
 certificates   CertificateSigningRequests
-api_machinery  CRDs, APIServices, FlowSchemas, ServiceCIDRs
+api_machinery  CRDs, APIServices, flow control, ServiceCIDRs
+
+`admission_policies`, `endpoint_slices` and `storage` have the kinds that their names say.
 """
 
 from collections.abc import Mapping
 
+from kvstore_kube.apiserver.registry.strategies.admission_policies import (
+    BindingStrategy,
+    PolicyStrategy,
+)
 from kvstore_kube.apiserver.registry.strategies.api_machinery import (
     ApiServiceStrategy,
     CustomStrategy,
     DefinitionStrategy,
+    FlowControlStrategy,
     FlowSchemaStrategy,
     ServiceRangeStrategy,
 )
@@ -25,10 +32,14 @@ from kvstore_kube.apiserver.registry.strategies.core import (
     SecretStrategy,
     VolumeStrategy,
 )
+from kvstore_kube.apiserver.registry.strategies.endpoint_slices import EndpointSliceStrategy
 from kvstore_kube.apiserver.registry.strategies.pods import PodStrategy
 from kvstore_kube.apiserver.registry.strategies.services import ServiceStrategy
+from kvstore_kube.apiserver.registry.strategies.storage import DriverStrategy
 from kvstore_kube.apiserver.registry.strategies.workloads import (
     AutoscalerStrategy,
+    DaemonSetStrategy,
+    DeploymentStrategy,
     JobStrategy,
     OrphaningStrategy,
 )
@@ -52,6 +63,15 @@ _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("apiregistration.k8s.io", "apiservices"): ApiServiceStrategy(),
     ("flowcontrol.apiserver.k8s.io", "flowschemas"): FlowSchemaStrategy(),
     ("networking.k8s.io", "servicecidrs"): ServiceRangeStrategy(),
+    ("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations"): FlowControlStrategy(),
+    ("admissionregistration.k8s.io", "mutatingadmissionpolicies"): PolicyStrategy(),
+    ("admissionregistration.k8s.io", "mutatingadmissionpolicybindings"): BindingStrategy(),
+    ("admissionregistration.k8s.io", "validatingadmissionpolicies"): PolicyStrategy(),
+    ("admissionregistration.k8s.io", "validatingadmissionpolicybindings"): BindingStrategy(),
+    ("apps", "daemonsets"): DaemonSetStrategy(),
+    ("apps", "deployments"): DeploymentStrategy(),
+    ("discovery.k8s.io", "endpointslices"): EndpointSliceStrategy(),
+    ("storage.k8s.io", "csidrivers"): DriverStrategy(),
 }
 _CUSTOM = CustomStrategy()
 

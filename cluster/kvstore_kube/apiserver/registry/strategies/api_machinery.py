@@ -3,13 +3,24 @@
 They set the status that kube-apiserver's built-in controllers would set.
 """
 
+from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd.definition import definition_warnings
 from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, stored_versions
 from kvstore_kube.kube_api.crd.validation import finalizer_warnings
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
+from kvstore_kube.kube_api.field_errors import FieldError, invalid
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    list_at,
+    member,
+    object_at,
+    quoted,
+    same,
+    string_at,
+    without_member,
+)
 
 _DANGLING = "Dangling"
 _LEVELS = BY_PLURAL["flowcontrol.apiserver.k8s.io", "v1", "prioritylevelconfigurations"]
@@ -26,7 +37,32 @@ class ApiServiceStrategy(Strategy):
             obj["status"] = {"conditions": [condition]}
 
 
-class FlowSchemaStrategy(Strategy):
+class FlowControlStrategy(Strategy):
+    """Keeps the specs of `exempt` and `catch-all`, without which a request could match nothing."""
+
+    async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
+        """Compare a mandatory object with its fixed spec."""
+        name, spec = string_at(obj, "metadata", "name"), obj["spec"]
+        if name not in ("exempt", "catch-all"):
+            return []
+        fixed = next(
+            one["spec"]
+            for one in default_levels.objects()
+            if (one["kind"], one["metadata"]["name"]) == (call.resource.kind, name)
+        )
+        if same(without_member(spec, ("exempt",)), without_member(fixed, ("exempt",))):
+            return []
+        aside = " except the 'spec.exempt' field" if "exempt" in fixed else ""
+        return [invalid("spec", spec, f"spec of '{name}'{aside} must equal the fixed value")]
+
+    async def update_errors(
+        self, call: RegistryCall, new: JsonObject, old: JsonObject
+    ) -> list[FieldError]:
+        """Compare a mandatory object with its fixed spec, if the spec changes."""
+        return [] if same(new["spec"], old["spec"]) else await self.create_errors(call, new)
+
+
+class FlowSchemaStrategy(FlowControlStrategy):
     """Maintains the Dangling condition, which reports a missing priority level."""
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:

@@ -1,13 +1,49 @@
-"""Strategies for jobs, replication controllers and autoscalers."""
+"""Strategies for workloads and autoscalers."""
 
-from kvstore_kube.apiserver.registry import autoscalers
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.strategy import Strategy
+from kvstore_kube.apiserver.registry.strategy import Strategy, begin_generation
+from kvstore_kube.kube_api import autoscalers, release
 from kvstore_kube.kube_api.defaults.setting import default, struct
-from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.defaults.workloads import TEMPLATE_GENERATION
+from kvstore_kube.kube_api.objects import JsonObject, object_at, same, string_at
 
 _CONTROLLER_UID, _JOB_NAME = "controller-uid", "job-name"
 _PREFIX = "batch.kubernetes.io/"
+
+
+class DeploymentStrategy(Strategy):
+    """Annotations count as a new generation, because the controller copies them to ReplicaSets."""
+
+    def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Raise the generation if the annotations change."""
+        wanted, had = (object_at(one, "metadata", "annotations") for one in (new, old))
+        if wanted != had and not call.subresource:
+            begin_generation(new, old)
+
+
+class DaemonSetStrategy(Strategy):
+    """Counts the changes of the template in an annotation."""
+
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Start counting at 1, or at a higher number that the client gives."""
+        _set_template_generation(obj, max(_template_generation(obj), 1))
+
+    def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Count a new template, whatever annotation the client has sent."""
+        wanted, had = (object_at(one, "spec", "template") for one in (new, old))
+        _set_template_generation(new, _template_generation(old) + (not same(wanted, had)))
+
+
+def _template_generation(daemon_set: JsonObject) -> int:
+    text = string_at(daemon_set, "metadata", "annotations", TEMPLATE_GENERATION)
+    return int(text[:18]) if text.isdecimal() else 0
+
+
+def _set_template_generation(daemon_set: JsonObject, number: int) -> None:
+    metadata = daemon_set["metadata"]
+    metadata["annotations"] = object_at(metadata, "annotations") | {
+        TEMPLATE_GENERATION: str(number)
+    }
 
 
 class OrphaningStrategy(Strategy):
@@ -39,7 +75,8 @@ def select_own_pods(job: JsonObject) -> None:
     own = {f"{_PREFIX}{_CONTROLLER_UID}": uid, f"{_PREFIX}{_JOB_NAME}": name}
     own |= {_CONTROLLER_UID: uid, _JOB_NAME: name}
     template = struct(struct(spec, "template"), "metadata")
-    template["labels"] = own | (template.get("labels") or {})
+    # In place: a Job without labels of its own shares these since it was defaulted.
+    default(struct(template, "labels"), **own)
     default(struct(struct(spec, "selector"), "matchLabels"), **{f"{_PREFIX}{_CONTROLLER_UID}": uid})
 
 
@@ -47,9 +84,11 @@ class AutoscalerStrategy(Strategy):
     """In v1, annotations carry spec and status fields, and are only writable with their part."""
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
-        """Remove the status, which a create cannot set."""
+        """Remove the status, which a create cannot set, and begin the first generation."""
         if call.resource.version == "v1":
             autoscalers.keep_annotations(obj, None, autoscalers.OF_STATUS)
+        if release.enabled("HPAGeneration"):
+            obj["metadata"]["generation"] = 1
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Preserve the annotations that this subresource cannot write."""
@@ -57,3 +96,10 @@ class AutoscalerStrategy(Strategy):
             is_status = call.subresource == "status"
             aside = autoscalers.OF_SPEC if is_status else autoscalers.OF_STATUS
             autoscalers.keep_annotations(new, old, aside)
+
+    def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Raise the generation if the spec changes, in fields or in annotations."""
+        is_v1 = call.resource.version == "v1"
+        wanted, had = (autoscalers.to_stored(one) if is_v1 else one for one in (new, old))
+        if release.enabled("HPAGeneration") and not same(wanted["spec"], had["spec"]):
+            begin_generation(new, old)
