@@ -13,6 +13,9 @@ A line of a table is `KEY RELEASES: VALUE`, where RELEASES is
 * `enums.txt`: the values of a field whose type is marked `+enum`, separated by `|`.
 * `field_gates.txt`, `field_defaults.txt`: a field's `+featureGate` and `+default`.
 * `field_rules.txt`: a field's `+k8s:` validation tags, separated by `; `.
+* `roles.txt`: the rules of each default role `NAMESPACE/NAME`, separated by `; `. A rule is
+  `verbs | groups | resources [| names]` or `verbs | paths`; `-` stands for the core group.
+* `role_bindings.txt`: each default binding's role, then its subjects as `Kind:[NAMESPACE/]NAME`.
 
 `feature_gates.txt` has one column for each release.
 """
@@ -25,6 +28,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import groupby
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -181,6 +185,42 @@ def _rules(tags: list[str]) -> list[str]:
     return [re.sub(r"^(alpha|beta)(\(since:[\d.]+\))?=", r"\1 ", tag) for tag in plain]
 
 
+def roles(source: Source) -> Rows:
+    """Yield the rules of the default roles, except for the roles that aggregate others."""
+    for key, role in _policy(source, "roles"):
+        if role["rules"]:
+            yield key, "; ".join(map(_rule, role["rules"]))
+
+
+def _rule(rule: Mapping[str, list[str]]) -> str:
+    parts = ("verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs")
+    return " | ".join(" ".join(one or "-" for one in rule[part]) for part in parts if part in rule)
+
+
+def role_bindings(source: Source) -> Rows:
+    """Yield the role and the subjects of the default bindings."""
+    for key, binding in _policy(source, "role-bindings"):
+        subjects = [
+            f"{one['kind']}:{_key(one).removeprefix('/')}" for one in binding.get("subjects", ())
+        ]
+        yield key, " ".join([binding["roleRef"]["name"], *subjects])
+
+
+def _policy(source: Source, kind: str) -> Iterator[tuple[str, Any]]:
+    directory = source.root / "plugin/pkg/auth/authorizer/rbac/bootstrappolicy/testdata"
+    for file in directory.glob(f"*-{kind}.yaml"):
+        for item in _yaml(file)["items"]:
+            yield _key(item["metadata"]), item
+
+
+def _key(named: Mapping[str, str]) -> str:
+    return f"{named.get('namespace', '')}/{named['name']}"
+
+
+def _yaml(file: Path) -> Any:
+    return yaml.load(file.read_bytes(), yaml.CSafeLoader)
+
+
 TABLES: Mapping[str, Callable[[Source], Rows]] = {
     "resources": resources,
     "go_fields": go_fields,
@@ -188,6 +228,8 @@ TABLES: Mapping[str, Callable[[Source], Rows]] = {
     "field_gates": field_gates,
     "field_defaults": field_defaults,
     "field_rules": field_rules,
+    "roles": roles,
+    "role_bindings": role_bindings,
 }
 
 
@@ -205,7 +247,7 @@ def merged(tables: Mapping[int, Mapping[str, str]]) -> Iterator[str]:
 def gate_states(source: Source) -> Rows:
     """Yield the state of each feature gate, as a letter."""
     reference = source.root / "test" / "compatibility_lifecycle" / "reference"
-    for gate in yaml.safe_load((reference / "versioned_feature_list.yaml").read_bytes()):
+    for gate in _yaml(reference / "versioned_feature_list.yaml"):
         known = [
             spec
             for spec in gate["versionedSpecs"]
