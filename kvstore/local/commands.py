@@ -80,6 +80,12 @@ def local() -> None:
     "--kube", is_flag=True, help="Also run a Kubernetes API server. Later runs remember this."
 )
 @click.option(
+    "--kube-version",
+    metavar="VERSION",
+    help="With --kube: the Kubernetes release, such as 1.35 (default: that of the existing "
+    "cluster, or the newest).",
+)
+@click.option(
     "--nodes",
     type=click.IntRange(0, 250),
     default=0,
@@ -124,6 +130,7 @@ def up(  # noqa: PLR0913  # one per option
     *,
     tls: bool | None,
     kube: bool,
+    kube_version: str | None,
     nodes: int,
     network: str,
     origins: tuple[str, ...],
@@ -141,13 +148,16 @@ def up(  # noqa: PLR0913  # one per option
     if nodes and not kube:
         raise click.UsageError("--nodes requires --kube")
     companions = companion.remembered(directory)
+    if kube_version and not (kube or companions):
+        raise click.UsageError("--kube-version requires --kube")
+    options = {"kube-version": kube_version} if kube_version else {}
     if kube:
         suffix = "" if network == "loopback" else f":{network}"
         wanted = (f"kube{suffix}", *([f"kube-nodes:{nodes}{suffix}"] if nodes else []))
         if companions and companions[0] != wanted[0]:
             raise click.ClickException(f"the cluster in {directory} uses a different --network")
         companions = wanted
-    context.exit(bring_up(topology, is_detached=detach, companions=companions))
+    context.exit(bring_up(topology, is_detached=detach, companions=companions, options=options))
 
 
 @local.command(epilog="Examples: `kvstore local stop`, `kvstore local stop --dir /tmp/cluster`")

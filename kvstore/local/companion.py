@@ -9,7 +9,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -47,6 +47,8 @@ class Place:
     """The client settings: `endpoints` and, with TLS, `cacert`, `cert` and `key`."""
     argument: str = ""
     """The part of the add-on's name after the colon: `2` for `kube-nodes:2`."""
+    options: Mapping[str, str] = field(default_factory=dict)
+    """The options of `up` that are for add-ons and that later runs do not repeat."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

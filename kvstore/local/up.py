@@ -5,11 +5,12 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 
@@ -46,35 +47,42 @@ _REFRESH_S = 1.0
 _LOG_LINES_SHOWN = 10
 
 
+class _AddOns(NamedTuple):
+    names: Sequence[str]
+    options: Mapping[str, str]
+
+
 def up(
     topology: Topology,
     *,
     is_detached: bool = False,
     command: Sequence[str] = MEMBER_COMMAND,
     companions: Sequence[str] = (),
+    options: Mapping[str, str] | None = None,
 ) -> int:
     """Start the cluster, print `ready: URL,URL,...`, and keep running unless detached.
 
     If there are add-ons, members and add-ons are restarted when they exit. When detached, a
-    background launcher does that.
+    background launcher does that. `options` are passed to the add-ons.
 
     Returns the exit code: 0 after SIGINT, SIGTERM or `stop`; 1 if all members exited on their own.
 
     Raises:
         click.ClickException: the cluster did not start or become ready. No process is left running.
     """
+    wanted = _AddOns(companions, options or {})
     if is_detached and companions:
         log_file = topology.directory / LOG_FILE
         return _daemonize(
-            lambda detach: _up(topology, command, companions, when_ready=detach), log_file
+            lambda detach: _up(topology, command, wanted, when_ready=detach), log_file
         )
-    return _up(topology, command, companions, is_detached=is_detached)
+    return _up(topology, command, wanted, is_detached=is_detached)
 
 
 def _up(
     topology: Topology,
     command: Sequence[str],
-    companions: Sequence[str],
+    wanted: _AddOns,
     *,
     is_detached: bool = False,
     when_ready: Callable[[], None] = lambda: None,
@@ -89,19 +97,19 @@ def _up(
                 + f"; stop it with `kvstore local stop --dir {topology.directory}`"
             )
         _check_ports(topology)
-        for name in companions:
+        for name in wanted.names:
             companion.planner(name)  # if it is not installed, fail before writing anything
         # Written before any member starts, so that a later `up` finds the same topology.
         write_state(LocalState(topology=topology, member_pids={}, launcher_pid=None))
         cluster = LocalCluster(topology, command=command)
         with _stop_signals() as stopping:
-            return _run(cluster, stopping, companions, when_ready, is_detached=is_detached)
+            return _run(cluster, stopping, wanted, when_ready, is_detached=is_detached)
 
 
 def _run(
     cluster: LocalCluster,
     stopping: threading.Event,
-    companions: Sequence[str],
+    wanted: _AddOns,
     when_ready: Callable[[], None],
     *,
     is_detached: bool,
@@ -114,7 +122,7 @@ def _run(
         Contexts().add_local(cluster.topology.directory, cluster.topology.profile)
         cluster.start()
         write_state(cluster.state(launcher_pid=os.getpid()))
-        with companion.started(_place(cluster), companions) as add_ons:
+        with companion.started(_place(cluster, wanted.options), wanted.names) as add_ons:
             serving = _wait_until_ready(cluster, stopping, LinesView())
             if stopping.is_set():
                 return 0
@@ -152,12 +160,13 @@ def _make_certificates(topology: Topology) -> None:
         directory.issue(UI_NAME, "", [], now=now, days=_CERTIFICATE_DAYS)
 
 
-def _place(cluster: LocalCluster) -> companion.Place:
+def _place(cluster: LocalCluster, options: Mapping[str, str]) -> companion.Place:
     topology = cluster.topology
     return companion.Place(
         directory=topology.directory,
         base_port=topology.base_port,
         profile=topology.profile,
+        options=options,
     )
 
 

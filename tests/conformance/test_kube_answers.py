@@ -75,7 +75,7 @@ def test_managed_fields_of_a_new_object_match_a_real_server(
 @pytest.fixture(scope="module")
 def actual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
     """Our server's responses, by case name."""
-    with kube_cluster(tmp_path_factory.mktemp("kube")) as kube:
+    with kube_cluster(tmp_path_factory.mktemp("kube"), "--emulated-version=1.33") as kube:
         connection = http.client.HTTPConnection(urlsplit(kube.url).netloc)
         with closing(connection):
             yield {case.name: response for case, response in responses(connection, {})}

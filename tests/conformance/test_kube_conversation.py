@@ -34,7 +34,7 @@ def actual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]
     """Our server's responses, by step description."""
     tokens = write_tokens(tmp_path_factory.mktemp("tokens"))
     flags = [f"--token-auth-file={tokens}", f"--service-account-issuer={ISSUER}"]
-    with KubeCluster(flags=flags) as cluster:
+    with KubeCluster(version="1.33", flags=flags) as cluster:
         address = urlsplit(cluster.url).netloc
         connection = http.client.HTTPSConnection(address, context=unverified())
         with closing(connection):

@@ -28,7 +28,9 @@ pytestmark = [
 
 def test_authorization_matches_a_real_server(tmp_path: Path) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
-    with KubeCluster(flags=[f"--token-auth-file={write_tokens(tmp_path)}"]) as cluster:
+    with KubeCluster(
+        version="1.33", flags=[f"--token-auth-file={write_tokens(tmp_path)}"]
+    ) as cluster:
         address = urlsplit(cluster.url).netloc
         with closing(http.client.HTTPSConnection(address, context=unverified())) as connection:
             completed = dict(Guards(connection).responses())

@@ -11,11 +11,13 @@ from typing import Any
 import pytest
 
 from kvstore_kube.apiserver.authorization import default_roles
+from kvstore_kube.kube_api import release
 
 RECORDING = Path(__file__).parent / "recorded" / "kube_roles_1_33.json.gz"
 
 
 @pytest.fixture(scope="module")
+@release.serve(release.Release(33))
 def roles() -> dict[str, Any]:
     """Our roles and bindings, by kind, namespace and name."""
     found = {}

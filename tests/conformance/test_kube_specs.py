@@ -43,7 +43,7 @@ def replay(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replay]:
         f"--service-account-issuer={ISSUER}",
         "--service-cluster-ip-range=10.0.0.0/24",
     ]
-    with KubeCluster(flags=flags) as cluster:
+    with KubeCluster(version="1.33", flags=flags) as cluster:
         address = urlsplit(cluster.url).netloc
         connection = http.client.HTTPSConnection(address, context=unverified())
         with closing(connection):

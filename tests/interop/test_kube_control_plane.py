@@ -38,7 +38,7 @@ def wait_for(what: str, found: Callable[[], Any]) -> Any:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[KubeClient, Path]]:
     """Our API server with the real controllers and scheduler, each under its own RBAC role."""
     directory = tmp_path_factory.mktemp("control-plane")
-    with KubeCluster() as kube:
+    with KubeCluster(version="1.33") as kube:
 
         def component(program: str, *flags: str) -> AbstractContextManager[None]:
             return running(log_of(program, directory), [str(Path(BINARIES) / program), *flags])

@@ -143,9 +143,9 @@ def _ready_url(process: subprocess.Popen[bytes], log_file: Path) -> str:
 
 
 @contextlib.contextmanager
-def kube_cluster(directory: Path, *, program: Program = KVSTORED) -> Iterator[KubeClient]:
+def kube_cluster(directory: Path, *flags: str, program: Program = KVSTORED) -> Iterator[KubeClient]:
     """Run a store of one member and an API server in front of it."""
     with ClusterProcess(program, 1) as store:
         endpoints = ",".join(member.endpoint for member in store.members)
-        with api_server(endpoints, directory / "apiserver.log") as url:
+        with api_server(endpoints, directory / "apiserver.log", "--insecure", *flags) as url:
             yield KubeClient(url)

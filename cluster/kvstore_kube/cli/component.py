@@ -1,8 +1,10 @@
 """Shared by the component commands: connecting, leader election and graceful shutdown."""
 
 import asyncio
+import logging
 import signal
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 import click
@@ -10,6 +12,7 @@ import click
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
 from kvstore_kube.cli.logs import log_to_standard_error
+from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.connection import BadKubeconfig, Connection, from_kubeconfig, from_pod
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.http_api import HttpApi
@@ -17,7 +20,12 @@ from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.leader_election import Candidate, LeadershipLost, lead
 from kvstore_kube.informer.process_identity import has_ended, own_identity
 from kvstore_kube.informer.recorder import Recorder
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.objects import string_at
 
+logger = logging.getLogger(__name__)
+
+_RETRY_S = 1.0
 file_option = click.Path(exists=True, dir_okay=False, path_type=Path)
 kubeconfig_option = click.option(
     "--kubeconfig",
@@ -68,15 +76,28 @@ async def _run(name: str, where: Connection, work: Work, fields: dict[str, str],
         environment = Environment(api, informers, recorder, clock, entropy)
         async with asyncio.TaskGroup() as tasks:
             recording = tasks.create_task(recorder.run())
-            working = tasks.create_task(_ended(work(environment, informers)))
+            working = tasks.create_task(
+                _in_servers_release(api, partial(work, environment, informers))
+            )
             loop = asyncio.get_running_loop()
             for number in (signal.SIGINT, signal.SIGTERM):
                 loop.add_signal_handler(number, working.cancel)
             working.add_done_callback(lambda _: recording.cancel())
 
 
-async def _ended(work: Awaitable[None]) -> None:
-    await work
+async def _in_servers_release(api: HttpApi, work: Callable[[], Awaitable[None]]) -> None:
+    """Run `work` as the API server's release, or the nearest supported one."""
+    while True:
+        try:
+            version = await api.version()
+            break
+        except (ApiError, Unreachable) as error:
+            logger.warning("the API server's version is not known yet", extra={"error": str(error)})
+            await asyncio.sleep(_RETRY_S)
+    text = string_at(version, "emulationMinor") or string_at(version, "minor")
+    minor = int(text.rstrip("+") or release.DEFAULT.minor)
+    with release.serve(release.Release(min(release.MINORS, key=lambda one: abs(one - minor)))):
+        await work()
 
 
 async def while_leading(

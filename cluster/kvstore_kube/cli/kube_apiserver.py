@@ -21,7 +21,6 @@ from kvstore_kube.apiserver.config import (
 from kvstore_kube.cli import release_options
 from kvstore_kube.cli.apiserver import serve
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, NEVER_ON, PLUGINS, WITHOUT_EFFECT
-from kvstore_kube.kube_api import release
 
 CERTIFICATE_STEM = "apiserver"
 """`--cert-dir` holds `apiserver.crt` and `apiserver.key`."""
@@ -181,7 +180,14 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     help="Added to --max-requests-inflight. If both are 0, there is no limit.",
 )
 @release_options.options
-@click.version_option(release.DEFAULT.version, message="Kubernetes %(version)s")
+@click.option(
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=release_options.print_version,
+    help="Show the version and exit.",
+)
 @click.option("-v", "--v", is_flag=False, flag_value="0", hidden=True)
 def kube_apiserver(**flags: Any) -> None:
     """Run kvstore's Kubernetes API server with kube-apiserver's flags, until SIGINT or SIGTERM."""

@@ -18,12 +18,21 @@ def minor(_: click.Context, __: click.Parameter, value: str | None) -> int | Non
         raise click.BadParameter(str(error)) from None
 
 
+def print_version(context: click.Context, _: click.Parameter, is_given: bool) -> None:  # noqa: FBT001
+    """Print the version as kube-apiserver does, and exit."""
+    if is_given:
+        chosen = release.Release(context.params.get("emulated_version") or release.DEFAULT.minor)
+        click.echo(f"Kubernetes {chosen.version}")
+        context.exit()
+
+
 def options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the options to a command."""
     return click.option(
         "--emulated-version",
         metavar="VERSION",
         callback=minor,
+        is_eager=True,  # --version prints it
         help=f"Kubernetes release to serve, {RANGE}. Default: the release that the cluster was last"
         f" served as, and {release.DEFAULT} for a new cluster.",
     )(command)

@@ -88,6 +88,10 @@ class HttpApi:
         """Return one object."""
         return await self._call("GET", path_of(*ref, subresource))
 
+    async def version(self) -> JsonObject:
+        """Return the API server's `/version`."""
+        return await self._call("GET", "/version")
+
     async def list(
         self, resource: Resource, *, namespace: str = "", labels: str = "", fields: str = ""
     ) -> ObjectList:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import compact, joined_quoted, quoted
 
 
@@ -29,6 +30,7 @@ class Printed(str):
 
 
 _OMITTED = Printed("")
+_ESCAPED_BY_GO = {ord(one): f"\\u{ord(one):04x}" for one in "<>&\u2028\u2029"}
 _WITHOUT_VALUE = {Problem.REQUIRED, Problem.FORBIDDEN, Problem.TOO_LONG, Problem.INTERNAL}
 
 
@@ -58,7 +60,19 @@ def _shown(value: object) -> str:
         return str.__str__(value)
     if isinstance(value, str):
         return quoted(value)
-    return compact(value)
+    if release.since(34):
+        return as_json(value)
+    return '"null"' if value is None else compact(value)
+
+
+def as_json(value: object) -> str:
+    """Return compact JSON, with the characters escaped that Go escapes."""
+    return compact(value).translate(_ESCAPED_BY_GO)
+
+
+def printed(before_34: str, value: object) -> object:
+    """Return what a message shows of a struct, list or map: JSON since 1.34, Go syntax before."""
+    return value if release.since(34) else Printed(before_34)
 
 
 def required(path: str, detail: str = "") -> FieldError:
@@ -99,13 +113,16 @@ def not_supported(path: str, value: object, supported: Iterable[str]) -> FieldEr
 
 def too_long(path: str, bytes_max: int) -> FieldError:
     """The value is too long."""
-    return FieldError(Problem.TOO_LONG, path, "", f"may not be more than {bytes_max} bytes")
+    return FieldError(Problem.TOO_LONG, path, "", f"may not be more than {_of(bytes_max, 'byte')}")
 
 
 def too_many(path: str, actual: int, items_max: int) -> FieldError:
     """The list has too many items."""
-    noun = "item" if items_max == 1 else "items"
-    return FieldError(Problem.TOO_MANY, path, actual, f"must have at most {items_max} {noun}")
+    return FieldError(Problem.TOO_MANY, path, actual, f"must have at most {_of(items_max, 'item')}")
+
+
+def _of(count: int, noun: str) -> str:
+    return f"{count} {noun}{'' if count == 1 and release.since(34) else 's'}"
 
 
 def aggregate(errors: Iterable[FieldError]) -> str:

@@ -49,7 +49,7 @@ class Release:
         return default != ((gate, not default) in self.overrides)
 
 
-DEFAULT = Release(33)
+DEFAULT = Release(MINORS[-1])
 _current = ContextVar("release", default=DEFAULT)
 
 

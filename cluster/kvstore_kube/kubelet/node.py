@@ -20,6 +20,7 @@ from kvstore_kube.informer.api import (
     is_not_found,
 )
 from kvstore_kube.informer.resources import LEASES, NODES
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.times import micro_timestamp, timestamp
 
@@ -32,7 +33,6 @@ _RETRY_S = 1.0
 _WRITE_AT_LEAST_EVERY_S = 300.0
 _PODS_MAX = 110
 _FREE_BYTES_MIN = 256 << 20
-VERSION = "v1.33.0"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,7 +145,7 @@ def _node_info() -> JsonObject:
         "kernelVersion": platform.release(),
         "osImage": _os_name(),
         "containerRuntimeVersion": "process://1",
-        "kubeletVersion": VERSION,
+        "kubeletVersion": release.current().version,
         "kubeProxyVersion": "",
         "operatingSystem": "linux",
         "architecture": _architecture(),

@@ -46,6 +46,7 @@ def kubeconfig_of(directory: Path) -> Path:
 def plan(place: Place) -> Plan:
     """Create the keys and the kubeconfig, and return the plan for starting the API server."""
     port = port_of(place.base_port)
+    version = place.options.get("kube-version")
     addresses = Addresses(place.base_port, Network(place.argument or Network.LOOPBACK))
     files, ca = pki.ensure(place.directory / DIRECTORY, names(addresses))
     path = kubeconfig_of(place.directory)
@@ -97,6 +98,7 @@ def plan(place: Place) -> Plan:
             f"--requestheader-client-ca-file={front.certificate}",
             f"--service-account-key-file={files.signing_key}",
             f"--service-cluster-ip-range={addresses.service_range}",
+            *([f"--emulated-version={version}"] if version else []),
         ),
         log_file=place.directory / DIRECTORY / "apiserver.log",
         announcement=(

@@ -17,15 +17,15 @@ _MARK = "# Written by `kvstore kube assets`."
 _MODULES = {"etcd": "kvstore.cli.server", "kube-apiserver": "kvstore_kube.cli.kube_apiserver"}
 
 
-def default_folder() -> Path:
+def default_folder(minor: int | None = None) -> Path:
     """Return the default directory in the user's cache, which is specific to this interpreter."""
     cache = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     python = hashlib.sha256(sys.executable.encode()).hexdigest()[:12]
-    return Path(cache) / "kvstore" / "kube-assets" / python
+    return Path(cache) / "kvstore" / "kube-assets" / (f"{python}-1.{minor}" if minor else python)
 
 
-def write(folder: Path) -> None:
-    """Write the scripts.
+def write(folder: Path, minor: int | None = None) -> None:
+    """Write the scripts, for Kubernetes 1.`minor` or the default release.
 
     Raises:
         click.ClickException: the `kube` extra is not installed.
@@ -35,11 +35,12 @@ def write(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     python = shlex.quote(sys.executable)
     for name, module in _MODULES.items():
+        flag = f" --emulated-version=1.{minor}" if minor and name == "kube-apiserver" else ""
         _write_script(
             folder / name,
             f"[ -x {python} ] || {{ echo {name}: {python} no longer exists: "
             "run kvstore kube assets again >&2; exit 1; }",
-            f'exec {python} -P -m {module} "$@"',
+            f'exec {python} -P -m {module}{flag} "$@"',
         )
     if (kubectl := _kubectl()) is not None:
         _write_script(folder / "kubectl", f'exec {shlex.quote(kubectl)} "$@"')

@@ -24,6 +24,7 @@ from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.leader_election import LeadershipLost
 from kvstore_kube.informer.resources import NAMESPACES
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
@@ -48,6 +49,7 @@ async def start_cluster(
     crds: Iterable[JsonObject] = (),
     controllers: str = DEFAULT_CONTROLLERS,
     scheduler: bool = False,
+    version: str = "",
 ) -> "SimulatedCluster":
     """Start an API server on the world's store, and return when it serves the CRDs.
 
@@ -60,9 +62,11 @@ async def start_cluster(
         controllers: the built-in controllers, as for `kvstore kube controller-manager`: names
             separated by commas, "*" for all, "*,-job" for all but one, or "" for none.
         scheduler: whether the scheduler runs. It binds pods to the Nodes that the test creates.
+        version: the Kubernetes release, such as "1.35". The default is the newest.
 
     Raises:
         UnknownControllers: `controllers` has a name that does not exist.
+        ReleaseError: `version` is not supported.
         ApiError: a CRD is invalid.
     """
     if not isinstance(controllers, str):
@@ -72,7 +76,7 @@ async def start_cluster(
     names = selected(controllers)
     if world.injector.hits:
         raise RuntimeError("this world has a cluster already")
-    cluster = SimulatedCluster(world)
+    cluster = SimulatedCluster(world, release.minor_of(version) if version else None)
     for crd in crds:
         await cluster.define(crd)
     await cluster.api.list(NAMESPACES)
@@ -87,7 +91,7 @@ async def start_cluster(
 class SimulatedCluster:
     """A control plane in a simulation. `start_cluster` creates it."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, minor: int | None = None) -> None:
         self.kubeconfig = _KUBECONFIG
         """The path of a kubeconfig for the API server. It works only inside a simulation."""
         self.connection = _connection()
@@ -102,6 +106,7 @@ class SimulatedCluster:
             root=ROOT,
             is_open=True,
             is_minimal=True,
+            minor=minor,
         )
         _isolate(world, injector.cleanup)
         self._watches = Watches(injector)

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 
 from kvstore.base.trust import client_context
 from kvstore.testing import KVSTORED, Cluster, Program
+from kvstore_kube.kube_api import release
 from kvstore_kube.launcher import kubeconfig, pki
 
 HOST = "127.0.0.1"
@@ -35,10 +36,14 @@ class KubeCluster:
     """A cluster without nodes and controllers, in a temporary directory; use as a context manager.
 
     Key generation is slow, so keys are cached per user and reused by later clusters. The server
-    certificate is only valid for loopback.
+    certificate is only valid for loopback. `version` is the Kubernetes release, such as "1.35".
     """
 
-    def __init__(self, *, program: Program = KVSTORED, flags: Sequence[str] = ()) -> None:
+    def __init__(
+        self, *, program: Program = KVSTORED, flags: Sequence[str] = (), version: str = ""
+    ) -> None:
+        if version:
+            flags = (f"--emulated-version=1.{release.minor_of(version)}", *flags)
         self.directory = Path(tempfile.mkdtemp(prefix="kvstore-kube-"))
         self._store = Cluster(1, program=program)
         self._flags = tuple(flags)

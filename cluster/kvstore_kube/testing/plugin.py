@@ -13,12 +13,20 @@ if TYPE_CHECKING:
     from kvstore_kube.testing.kube_cluster import KubeCluster
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option that chooses the release."""
+    about = "Kubernetes release of the kube_cluster fixture, such as 1.35 (default: the newest)"
+    parser.getgroup("kvstore").addoption("--kube-version", metavar="VERSION", help=about)
+    parser.addini("kube_version", about)
+
+
 @pytest.fixture(scope="session")
-def kube_cluster() -> Iterator["KubeCluster"]:
+def kube_cluster(pytestconfig: pytest.Config) -> Iterator["KubeCluster"]:
     """A Kubernetes API server, started on first use and shared by the session."""
     from kvstore_kube.testing.kube_cluster import KubeCluster
 
-    with KubeCluster() as cluster:
+    version = pytestconfig.getoption("kube_version") or pytestconfig.getini("kube_version")
+    with KubeCluster(version=version) as cluster:
         yield cluster
 
 

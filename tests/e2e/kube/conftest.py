@@ -42,9 +42,9 @@ def kube_on_both(
 
 @pytest.fixture(scope="module")
 def new_kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The address of a freshly started server with only its bootstrap objects."""
+    """The address of a new server of the recorded release, with only its bootstrap objects."""
     tokens = write_tokens(tmp_path_factory.mktemp("tokens"))
-    with KubeCluster(flags=[f"--token-auth-file={tokens}"]) as cluster:
+    with KubeCluster(version="1.33", flags=[f"--token-auth-file={tokens}"]) as cluster:
         yield cluster.url.removeprefix("https://")
 
 

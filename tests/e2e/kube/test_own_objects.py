@@ -30,4 +30,4 @@ def test_a_review_records_its_field_manager_except_for_rules_reviews(kube: KubeC
         {"f:spec": {"f:nonResourceAttributes": attributes}}
     ]
     rules = kube.create(f"{path}/selfsubjectrulesreviews", {"spec": {"namespace": "default"}})
-    assert (rules["metadata"], rules["spec"]) == ({"creationTimestamp": None}, {})
+    assert (rules["metadata"], rules["spec"]) == ({}, {})

@@ -84,7 +84,10 @@ command -v kubectl >/dev/null || missing kubectl
 "${apart[@]}" true 2>/dev/null || missing "unshare and ip, and the right to make namespaces"
 for suite in "${suites[@]}"; do build "$suite"; done
 
-KUBEBUILDER_ASSETS=$(.venv/bin/kvstore kube assets)
+# The pinned release of controller-runtime belongs to Kubernetes 1.33; others get the newest.
+release=()
+[[ $version != "$own_version" ]] || release=(--version 1.33)
+KUBEBUILDER_ASSETS=$(.venv/bin/kvstore kube assets "${release[@]}")
 export KUBEBUILDER_ASSETS
 logs=$(mktemp -d)
 files=$(mktemp -d)

@@ -22,4 +22,4 @@ if [[ ! -x $program ]]; then
     { echo "missing: the Go module proxy, or a Go new enough for $module/go.mod"; exit 77; }
   mv "$program.new" "$program"
 fi
-KUBEBUILDER_ASSETS=$(.venv/bin/kvstore kube assets) "$program" "$module/crds"
+KUBEBUILDER_ASSETS=$(.venv/bin/kvstore kube assets --version 1.33) "$program" "$module/crds"

@@ -21,5 +21,5 @@ fi
 directory=$(mktemp -d)
 trap 'rm -rf "$directory"' EXIT
 machine=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
-.venv/bin/kvstore kube assets --dir "$directory/k8s/1.33.0-linux-$machine"
+.venv/bin/kvstore kube assets --version 1.33 --dir "$directory/k8s/1.33.0-linux-$machine"
 java -cp "$jars/*" "$module/Started.java" "$directory"

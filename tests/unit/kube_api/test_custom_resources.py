@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError
 from kvstore_kube.kube_api.crd import (
     CustomResource,
@@ -174,6 +175,7 @@ def test_a_value_that_the_schema_does_not_allow_is_an_error(
     assert wrong(version, **spec) == message
 
 
+@release.serve(release.Release(33))
 def test_rules_are_not_evaluated_for_values_of_the_wrong_type(version: CustomResource) -> None:
     obj, _ = custom_decoded(widget(size="1"), version)
     assert str(custom_errors(obj, version)[-1]).startswith(
@@ -451,6 +453,7 @@ def test_functions_of_kubernetes_are_supported(rule: str) -> None:
         ),
     ],
 )
+@release.serve(release.Release(33))
 def test_an_invalid_definition_is_refused_with_the_reason(
     change: dict[str, Any], message: str
 ) -> None:

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api import protobuf
+from kvstore_kube.kube_api import protobuf, release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.decoding import decoded, field_problems, parse_json
 from kvstore_kube.kube_api.errors import ApiError, Undecodable
@@ -19,6 +19,7 @@ def read(resource: Any, body: dict[str, Any]) -> tuple[dict[str, Any], list[str]
     return decoded(body, definition(resource.definition), resource.gvk)
 
 
+@release.serve(release.Release(33))
 def test_a_deployment_is_printed_as_go_prints_it() -> None:
     body = {
         "metadata": {"name": "web", "labels": {}, "namespace": ""},

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL, served
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
@@ -39,6 +40,7 @@ def test_a_pod() -> None:
     assert made("pods", {"spec": MINIMAL})["spec"] == {**POD_SPEC, "enableServiceLinks": True}
 
 
+@release.serve(release.Release(33))
 def test_the_template_of_a_deployment_lacks_defaults_that_only_pods_have() -> None:
     body = {"spec": {"selector": {}, "template": {"spec": MINIMAL}}}
     assert made("deployments", body, "apps")["spec"] == {

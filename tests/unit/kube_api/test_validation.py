@@ -106,6 +106,7 @@ def test_few_fields_of_a_pod_may_change(change: dict[str, Any], message: str) ->
 
 
 @pytest.mark.parametrize("plural", ["deployments", "replicasets", "daemonsets", "statefulsets"])
+@release.serve(release.Release(33))
 def test_the_selector_of_a_controller_matches_its_template_and_cannot_change(plural: str) -> None:
     assert wrong(plural, spec=OWNER) == "[]"
     unselected = wrong(plural, spec={"template": TEMPLATE})

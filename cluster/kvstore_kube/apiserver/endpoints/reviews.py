@@ -16,7 +16,7 @@ from kvstore_kube.apiserver.serviceaccount.tokens import BadToken
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.access_selectors import evaluation_error, selector_errors
 from kvstore_kube.kube_api.errors import bad_request, invalid, method_not_allowed
-from kvstore_kube.kube_api.field_errors import FieldError, Printed
+from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 
@@ -117,15 +117,16 @@ class Reviews:
         about, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
         if about is None and path is None:
             why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-            self._refuse(request, [field_errors.invalid("spec.resourceAttributes", "null", why)])
+            self._refuse(request, [field_errors.invalid("spec.resourceAttributes", None, why)])
         if path is not None:
             why = "cannot be specified in combination with resourceAttributes" if about else ""
             if request.resource.is_namespaced:
                 why = "disallowed on this kind of request"
             if why:
-                shown = Printed(
+                shown = field_errors.printed(
                     f"authorization.NonResourceAttributes{{Path:{quoted(string_at(path, 'path'))},"
-                    f" Verb:{quoted(string_at(path, 'verb'))}}}"
+                    f" Verb:{quoted(string_at(path, 'verb'))}}}",
+                    {name.title(): string_at(path, name) for name in ("path", "verb")},
                 )
                 where = "spec.nonResourceAttributes"
                 self._refuse(request, [field_errors.invalid(where, shown, why)])

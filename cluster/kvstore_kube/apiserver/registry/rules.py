@@ -18,14 +18,13 @@ from kvstore_kube.kube_api.crd import (
 )
 from kvstore_kube.kube_api.crd.shaping import custom_loaded, custom_pruned
 from kvstore_kube.kube_api.decoding import decoded
-from kvstore_kube.kube_api.field_errors import FieldError, Printed
+from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.objects import JsonObject, object_at, same
 from kvstore_kube.kube_api.resource import Kind, Resource
 from kvstore_kube.kube_api.schema import Schema, schema_of
 from kvstore_kube.kube_api.tables import printer_of
 from kvstore_kube.kube_api.tables.cells import Printer
 
-ZERO_VERSION = Printed("0x0")
 INLINE_VALIDATION_BYTES_MAX = 4096
 """Larger custom objects are validated in a thread, because a CRD's patterns can be slow."""
 

@@ -17,7 +17,7 @@ from kvstore_kube.apiserver.storage.codec import (
 )
 from kvstore_kube.apiserver.storage.store import Exists, Modified, Stored
 from kvstore_kube.kube_api.errors import ApiError, already_exists, invalid
-from kvstore_kube.kube_api.field_errors import FieldError, Problem
+from kvstore_kube.kube_api.field_errors import FieldError, Problem, printed
 from kvstore_kube.kube_api.metadata import (
     distinct_owners,
     kept_metadata,
@@ -361,7 +361,7 @@ def check_preconditions(call: RegistryCall, metadata: JsonObject, old: JsonObjec
         problem = FieldError(
             Problem.INVALID,
             "metadata.resourceVersion",
-            rules.ZERO_VERSION,
+            printed("0x0", 0),
             "must be specified for an update",
         )
         _refuse(call, [problem])

@@ -14,7 +14,7 @@ from kvstore_kube.controllers.common.ownership import (
     controller_uids,
     uid_of,
 )
-from kvstore_kube.controllers.workloads.rollout import template_hash
+from kvstore_kube.controllers.workloads.rollout import template_hash, without_nulls
 from kvstore_kube.informer.api import (
     Api,
     ApiError,
@@ -58,6 +58,10 @@ def _in_key_order(value: JsonValue) -> JsonValue:
     if isinstance(value, dict):
         return {key: _in_key_order(value[key]) for key in sorted(value)}
     return [_in_key_order(one) for one in value] if isinstance(value, list) else value
+
+
+def _holds(revision: JsonObject, data: JsonObject) -> bool:
+    return same(without_nulls(object_at(revision, "data")), without_nulls(data))
 
 
 def template_of(revision: JsonObject) -> JsonObject:
@@ -124,7 +128,7 @@ class Revisions:
         revisions = await self._claimed(owner)
         data = data_of(owner)
         newest = max(map(number_of, revisions), default=0)
-        equal = [one for one in in_order(revisions) if same(object_at(one, "data"), data)]
+        equal = [one for one in in_order(revisions) if _holds(one, data)]
         if equal and number_of(equal[-1]) == newest:
             return History(equal[-1], revisions)
         if equal:
@@ -178,5 +182,5 @@ class Revisions:
             if not is_already_exists(error):
                 raise
         live = await self._api.get(ref_to(CONTROLLER_REVISIONS, body))
-        is_ours = uid_of(owner) in controller_uids(live) and same(object_at(live, "data"), data)
+        is_ours = uid_of(owner) in controller_uids(live) and _holds(live, data)
         return live if is_ours else None

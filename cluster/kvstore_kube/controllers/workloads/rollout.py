@@ -13,6 +13,7 @@ from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.kube_api.objects import (
     JsonObject,
+    JsonValue,
     compact,
     integer_at,
     member,
@@ -90,9 +91,16 @@ def template_hash(template: JsonObject, collisions: int) -> str:
 def same_template(deployment: JsonObject, replica_set: JsonObject) -> bool:
     """Whether a ReplicaSet has the Deployment's pod template, ignoring the hash label."""
     return same(
-        _without_hash(object_at(deployment, "spec", "template")),
-        _without_hash(object_at(replica_set, "spec", "template")),
+        without_nulls(_without_hash(object_at(deployment, "spec", "template"))),
+        without_nulls(_without_hash(object_at(replica_set, "spec", "template"))),
     )
+
+
+def without_nulls(value: JsonValue) -> JsonValue:
+    """Drop null fields, so that a template equals itself as 1.33 prints it, with a null time."""
+    if isinstance(value, dict):
+        return {name: without_nulls(one) for name, one in value.items() if one is not None}
+    return [without_nulls(one) for one in value] if isinstance(value, list) else value
 
 
 def _without_hash(template: JsonObject) -> JsonObject:

@@ -12,6 +12,7 @@ import aiohttp
 import grpc
 from grpc import aio
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -28,7 +29,6 @@ logger = logging.getLogger(__name__)
 _HTTP_OK = range(200, 400)
 _REDIRECTS = (301, 302, 303, 307, 308)
 _REDIRECTS_MAX = 10
-_USER_AGENT = "kube-probe/1.33"
 _GRPC_METHOD = "/grpc.health.v1.Health/Check"
 _GRPC_SERVICE_BYTES_MAX = 127
 _SERVING = b"\x08\x01"
@@ -245,7 +245,7 @@ async def http_status(action: JsonObject, host: str, port: int) -> int:
     connector = aiohttp.TCPConnector(ssl=context)
     url = f"{scheme}://{host}:{port}{path if path.startswith('/') else '/' + path}"
     async with aiohttp.ClientSession(
-        connector=connector, headers={"User-Agent": _USER_AGENT}
+        connector=connector, headers={"User-Agent": f"kube-probe/{release.current()}"}
     ) as http:
         for _ in range(_REDIRECTS_MAX + 1):
             async with http.get(url, headers=headers, allow_redirects=False) as response:

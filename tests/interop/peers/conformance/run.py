@@ -78,7 +78,10 @@ def main() -> int:
         cluster = Path(directory) / "cluster"
         make_images(arguments.programs, cluster / "kube" / "images")
         up = ("local", "up", "-d", "-n", "1", "--kube", "--nodes", "2", "--network", "namespaces")
-        subprocess.run([*KVSTORE, *up, "--dir", str(cluster)], check=True)
+        version = arguments.programs.name.removeprefix("kubernetes-")  # that of the specs
+        subprocess.run(
+            [*KVSTORE, *up, "--kube-version", version, "--dir", str(cluster)], check=True
+        )
         try:
             run_specs(arguments.programs, cluster, logs, arguments.pattern, list(not_run))
         finally:
