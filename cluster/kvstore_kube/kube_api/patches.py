@@ -11,10 +11,11 @@ from typing import Any
 
 from kvstore_kube.kube_api.decoding import json_type
 from kvstore_kube.kube_api.errors import ApiError, bad_request, unprocessable
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, same
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, copied, same
 
 OPERATIONS_MAX = 10_000
-COPIED_VALUES_MAX = 100_000
+COPIED_BYTES_MAX = 3 * 1024 * 1024
+"""How much the `copy` operations of one patch may copy in all, measured as JSON."""
 
 
 def merge_patch(target: JsonValue, patch: JsonValue) -> JsonValue:
@@ -46,8 +47,8 @@ def json_patch(target: JsonValue, patch: object) -> JsonValue:
     """Return `target` after all operations of `patch`.
 
     Raises:
-        ApiError: 400 if `patch` is malformed, 413 if it is too long or copies too much, 422 if
-            a test fails or a path does not exist.
+        ApiError: 400 if `patch` is malformed, 413 if it is too long, 422 if a test fails, a path
+            does not exist, or it copies too much.
     """
     if not isinstance(patch, list):
         raise bad_request("json: cannot unmarshal object into Go value of type jsonpatch.Patch")
@@ -57,14 +58,18 @@ def json_patch(target: JsonValue, patch: object) -> JsonValue:
             "RequestEntityTooLarge",
             f"The allowed maximum operations in a JSON patch is {OPERATIONS_MAX}, got {len(patch)}",
         )
-    copied = 0
-    for operation in patch:
-        name, apply = _operation(operation)
-        if name == "copy":
-            copied += _size(_member_or_null(target, _tokens(operation, "from")))
-            if copied > COPIED_VALUES_MAX:
-                raise ApiError(413, "RequestEntityTooLarge", "the patch copies too much")
-        target = apply(target, operation)
+    target, copied_bytes = copied(target), 0  # the operations edit this copy in place
+    try:
+        for operation in patch:
+            name, apply = _operation(operation)
+            if name == "copy":
+                source = _member_or_null(target, _tokens(operation, "from"))
+                copied_bytes += len(compact(source).encode(errors="replace"))
+                if copied_bytes > COPIED_BYTES_MAX:
+                    raise unprocessable()
+            target = apply(target, operation)
+    except RecursionError:  # each operation can add to the depth
+        raise unprocessable() from None
     return target
 
 
@@ -79,14 +84,6 @@ def _operation(operation: object) -> tuple[str, Callable[[JsonValue, JsonObject]
     if apply is None or not isinstance(name, str):
         raise unprocessable()
     return name, apply
-
-
-def _size(value: JsonValue) -> int:
-    if isinstance(value, dict):
-        return 1 + sum(map(_size, value.values()))
-    if isinstance(value, list):
-        return 1 + sum(map(_size, value))
-    return 1
 
 
 def _tokens(operation: JsonObject, member: str) -> list[str]:
@@ -123,21 +120,12 @@ Edit = Callable[[Any, str], None]
 
 
 def _edited(target: JsonValue, tokens: Sequence[str], edit: Edit) -> JsonValue:
-    """Return a copy of `target` in which `edit` has changed the parent of the last token."""
-    if not isinstance(target, dict | list):
+    """Let `edit` change the parent of the last token in place; return `target`."""
+    parent = _found(target, tokens[:-1])
+    if not isinstance(parent, dict | list):
         raise unprocessable()
-    changed: Any = dict(target) if isinstance(target, dict) else list(target)
-    head, *rest = tokens
-    if not rest:
-        edit(changed, head)
-    elif isinstance(changed, dict):
-        if head not in changed:
-            raise unprocessable()
-        changed[head] = _edited(changed[head], rest, edit)
-    else:
-        index = _index(head, len(changed))
-        changed[index] = _edited(changed[index], rest, edit)
-    return changed
+    edit(parent, tokens[-1])
+    return target
 
 
 def _member_or_null(target: JsonValue, tokens: Sequence[str]) -> JsonValue:
@@ -174,7 +162,7 @@ def _removed(target: JsonValue, tokens: Sequence[str]) -> JsonValue:
 
 
 def _add(target: JsonValue, operation: JsonObject) -> JsonValue:
-    return _added(target, _tokens(operation, "path"), operation.get("value"))
+    return _added(target, _tokens(operation, "path"), copied(operation.get("value")))
 
 
 def _remove(target: JsonValue, operation: JsonObject) -> JsonValue:
@@ -183,7 +171,7 @@ def _remove(target: JsonValue, operation: JsonObject) -> JsonValue:
 
 def _replace(target: JsonValue, operation: JsonObject) -> JsonValue:
     tokens = _tokens(operation, "path")
-    value = operation.get("value")
+    value = copied(operation.get("value"))
     _member_or_null(target, tokens)
 
     def edit(parent: Any, token: str) -> None:
@@ -202,7 +190,7 @@ def _move(target: JsonValue, operation: JsonObject) -> JsonValue:
 
 def _copy(target: JsonValue, operation: JsonObject) -> JsonValue:
     value = _member_or_null(target, _tokens(operation, "from"))
-    return _added(target, _tokens(operation, "path"), value)
+    return _added(target, _tokens(operation, "path"), copied(value))
 
 
 def _test(target: JsonValue, operation: JsonObject) -> JsonValue:

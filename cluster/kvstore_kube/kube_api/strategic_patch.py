@@ -6,11 +6,12 @@ are replaced. A patch may contain the directives `$patch`, `$retainKeys`,
 `$deleteFromPrimitiveList/FIELD` and `$setElementOrder/FIELD`.
 """
 
-from collections.abc import Mapping, Sequence
+from collections import deque
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
 from kvstore_kube.kube_api.errors import ApiError, bad_request
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, same
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact
 from kvstore_kube.kube_api.schema import ANYTHING, Form, Schema
 
 _PATCH = "$patch"
@@ -88,6 +89,7 @@ def _retained(target: JsonObject, patch: JsonObject) -> JsonObject:
         return dict(target)
     if not isinstance(retained, list):
         raise bad_request("invalid patch format of retainKeys")
+    retained = set(map(_hashable, retained))
     for name, value in patch.items():
         if value is not None and not name.startswith("$") and name not in retained:
             raise bad_request("invalid patch format of retainKeys")
@@ -112,7 +114,8 @@ def _without_directives(value: JsonValue) -> JsonValue:
 def _without_scalars(target: JsonValue, gone: JsonValue) -> JsonValue:
     if not isinstance(target, list) or not isinstance(gone, list):
         raise bad_request("invalid patch format of primitive list")
-    return [one for one in target if not any(same(one, other) for other in gone)]
+    unwanted = set(map(_hashable, gone))
+    return [one for one in target if _hashable(one) not in unwanted]
 
 
 def _merged_list(
@@ -126,11 +129,11 @@ def _merged_list(
     if not key:
         raise bad_request(f"cannot merge lists without merge key for {schema.items.go_name}")
     target, patch = _with_directives_done(target, patch, key)
-    merged = list(target)
+    merged, places = list(target), _places(target, key)
     for one in patch:
         _key_of(one, key)
-        at = _index(merged, one, key)
-        if at is None:
+        at = places.setdefault(_identity(one, key), len(merged))
+        if at == len(merged):
             merged.append(_without_directives(one))
         else:
             merged[at] = _merged_object(merged[at], one, schema.items)
@@ -141,14 +144,13 @@ def _with_directives_done(
     target: list[JsonValue], patch: list[JsonValue], key: str
 ) -> tuple[list[JsonValue], list[JsonValue]]:
     """Apply a list patch's directives, and return the target and the remaining patch."""
-    kept = list(target)
+    deleted: set[Hashable] = set()
     rest: list[JsonValue] = []
     replaces = False
     for one in patch:
         directive = one.get(_PATCH) if isinstance(one, dict) else None
         if directive == "delete":
-            wanted = _key_of(one, key)
-            kept = [other for other in kept if not same(_key_of(other, key), wanted)]
+            deleted.add(_hashable(_key_of(one, key)))
         elif directive == "replace":
             replaces = True
             rest += [{name: value for name, value in one.items() if name != _PATCH}]
@@ -158,7 +160,9 @@ def _with_directives_done(
             rest.append(one)
     if replaces:
         return [], [one for one in rest if one]
-    return kept, rest
+    if deleted:
+        target = [one for one in target if _hashable(_key_of(one, key)) not in deleted]
+    return target, rest
 
 
 def _key_of(element: JsonValue, key: str) -> JsonValue:
@@ -167,24 +171,26 @@ def _key_of(element: JsonValue, key: str) -> JsonValue:
     return element[key]
 
 
-def _identity(element: JsonValue, key: str) -> JsonValue:
-    return element.get(key) if key and isinstance(element, dict) else element
+def _hashable(value: JsonValue) -> Hashable:
+    """Return a key that is equal for equal JSON values; `True` differs from `1`."""
+    return (compact(value),) if isinstance(value, bool | dict | list) else value
 
 
-def _index(elements: Sequence[JsonValue], wanted: JsonValue, key: str) -> int | None:
-    identity = _identity(wanted, key)
+def _identity(element: JsonValue, key: str) -> Hashable:
+    return _hashable(element.get(key) if key and isinstance(element, dict) else element)
+
+
+def _places(elements: Sequence[JsonValue], key: str) -> dict[Hashable, int]:
+    """Return the first index of each identity."""
+    places: dict[Hashable, int] = {}
     for at, one in enumerate(elements):
-        if same(_identity(one, key), identity):
-            return at
-    return None
+        places.setdefault(_identity(one, key), at)
+    return places
 
 
 def _united(target: list[JsonValue], patch: list[JsonValue]) -> list[JsonValue]:
-    united: list[JsonValue] = []
-    for one in (*target, *patch):
-        if _index(united, one, "") is None:
-            united.append(one)
-    return united
+    both = [*target, *patch]
+    return [both[at] for at in _places(both, "").values()]
 
 
 def _put_in_order(
@@ -207,11 +213,11 @@ def _put_in_order(
 
 
 def _check_order(patch: list[JsonValue], order: list[JsonValue], key: str) -> None:
-    at = -1
+    at, places = -1, _places(order, key)
     for one in patch:
         if isinstance(one, dict) and _PATCH in one:
             continue
-        found = _index(order, one, key)
+        found = places.get(_identity(one, key))
         if found is None or found < at:
             raise bad_request(
                 f"The order in patch list:\n{compact(patch)}\n doesn't match"
@@ -227,20 +233,16 @@ def _in_order(
 
     If neither list orders two elements, the one in `order` comes first.
     """
-    ordered = sorted(
-        (one for one in elements if _index(order, one, key) is not None),
-        key=lambda one: _index(order, one, key) or 0,
+    wanted, present = _places(order, key), _places(live, key)
+    named = [(_identity(one, key), one) for one in elements]
+    ordered = deque(
+        sorted((one for one in named if one[0] in wanted), key=lambda one: wanted[one[0]])
     )
-    others = [one for one in elements if _index(order, one, key) is None]
-    others.sort(key=lambda one: _place(live, one, key))
-    result: list[JsonValue] = []
+    unordered = (one for one in named if one[0] not in wanted)
+    others = deque(sorted(unordered, key=lambda one: present.get(one[0], len(live))))
+    result = []
     while others and ordered:
-        left, right = _index(live, others[0], key), _index(live, ordered[0], key)
+        left, right = present.get(others[0][0]), present.get(ordered[0][0])
         is_left_first = left is not None and right is not None and left < right
-        result.append(others.pop(0) if is_left_first else ordered.pop(0))
-    return result + ordered + others
-
-
-def _place(live: list[JsonValue], element: JsonValue, key: str) -> int:
-    found = _index(live, element, key)
-    return len(live) if found is None else found
+        result.append(others.popleft() if is_left_first else ordered.popleft())
+    return [one for _, one in (*result, *ordered, *others)]

@@ -60,7 +60,27 @@ def test_copies_of_copies_are_limited() -> None:
     doubling = [{"op": "copy", "from": "", "path": f"/{at}"} for at in range(64)]
     with pytest.raises(ApiError) as refused:
         json_patch({"a": 1}, doubling)
-    assert refused.value.code == 413
+    assert refused.value.code == 422
+
+
+def test_copies_are_limited_in_bytes() -> None:
+    copies = [{"op": "copy", "from": "/a", "path": f"/{at}"} for at in range(4)]
+    target = {"a": "x" * 1_000_000}
+    assert len(json_patch(target, copies[:3])) == 4
+    with pytest.raises(ApiError) as refused:
+        json_patch(target, copies)
+    assert refused.value.code == 422
+
+
+def test_an_edit_reaches_neither_the_source_of_a_copy_nor_the_patch() -> None:
+    patch = [
+        {"op": "add", "path": "/a", "value": []},
+        {"op": "copy", "from": "/a", "path": "/b"},
+        {"op": "replace", "path": "/c", "value": []},
+        *({"op": "add", "path": f"/{name}/-", "value": name} for name in "abc"),
+    ]
+    for _ in range(2):  # as after a conflict
+        assert json_patch({}, patch) == {"a": ["a"], "b": ["b"], "c": ["c"]}
 
 
 def test_a_merge_patch_removes_by_null_and_replaces_lists() -> None:
