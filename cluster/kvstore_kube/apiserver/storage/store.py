@@ -5,10 +5,11 @@ Keys and transactions are those of kube-apiserver. So a real one can use the sam
 the store's client.
 """
 
+import logging
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kvstore.base.clock import Clock
 from kvstore.client import (
@@ -28,6 +29,7 @@ from kvstore.client import (
     Timing,
     Tls,
     TooManyRequests,
+    TxnResult,
     Unavailable,
     WatchBatch,
     between,
@@ -54,6 +56,8 @@ __all__ = [
     "connect",
     "is_too_large",
 ]
+
+logger = logging.getLogger(__name__)
 
 COMPACT_KEY = "compact_rev_key"
 """The key through which API servers coordinate compaction, as in kube-apiserver."""
@@ -140,14 +144,23 @@ class Store:
     ) -> Page:
         """Return the keys of [start, end), at most `limit`, now or as of `revision`.
 
+        Keys that are not UTF-8 are left out. Only the last page can be empty.
+
         Raises:
             Compacted: the revision is compacted.
             FutureRevision: it does not exist yet.
         """
-        result = await self._client.range(
-            between(start, end), limit=limit, revision=revision, serializable=serializable
-        )
-        return _page(result, revision)
+        first = start.encode()
+        while True:
+            result = await self._client.range(
+                between(first, end), limit=limit, revision=revision, serializable=serializable
+            )
+            revision = revision or result.header.revision
+            items = tuple(_stored(kv) for kv in result.kvs if _is_text(kv.key))
+            remaining = result.count - len(result.kvs)
+            if items or not remaining:
+                return Page(items, revision, remaining)
+            first = result.kvs[-1].key + b"\0"
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
         """Create a key and return its revision. With `ttl_s`, it lives at least that long.
@@ -155,12 +168,7 @@ class Store:
         Raises:
             Exists: the key exists.
         """
-        lease = await self._shared_lease(ttl_s) if ttl_s else 0
-        try:
-            result = await self._client.txn([ModRevision(key) == 0], [Put(key, value, lease=lease)])
-        except LeaseNotFound:  # it expired while this server was paused
-            self._lease_until = 0.0
-            return await self.create(key, value, ttl_s=ttl_s)
+        result = await self._put(key, value, seen=0, ttl_s=ttl_s)
         if not result.succeeded:
             raise Exists
         return result.header.revision
@@ -171,10 +179,7 @@ class Store:
         Raises:
             Modified: it was written since, or deleted.
         """
-        lease = await self._shared_lease(ttl_s) if ttl_s else 0
-        result = await self._client.txn(
-            [ModRevision(key) == seen], [Put(key, value, lease=lease)], [Get(key)]
-        )
+        result = await self._put(key, value, seen=seen, ttl_s=ttl_s)
         if not result.succeeded:
             raise Modified(_found(result.results[0]))
         return result.header.revision
@@ -226,6 +231,15 @@ class Store:
             return False, 0, 0
         return False, response.kvs[0].version, int(response.kvs[0].value)
 
+    async def _put(self, key: str, value: bytes, *, seen: int, ttl_s: int) -> TxnResult:
+        while True:
+            lease = await self._shared_lease(ttl_s) if ttl_s else 0
+            put, otherwise = Put(key, value, lease=lease), [Get(key)] if seen else []
+            try:
+                return await self._client.txn([ModRevision(key) == seen], [put], otherwise)
+            except LeaseNotFound:  # it was revoked, or expired while this server was paused
+                self._lease_until = 0.0
+
     async def _shared_lease(self, ttl_s: int) -> int:
         now = self._clock.monotonic()
         if now >= self._lease_until:
@@ -240,13 +254,15 @@ class StoreWatch:
     def __init__(self, watch: AsyncWatch) -> None:
         self._watch = watch
 
-    def batches(self) -> AsyncIterator[WatchBatch]:
+    async def batches(self) -> AsyncIterator[WatchBatch]:
         """Yield whole revisions; a batch without events shows the watch's progress.
 
         Raises:
             Compacted: the next changes are compacted.
         """
-        return self._watch.batches()
+        async for batch in self._watch.batches():
+            events = tuple(event for event in batch.events if _is_text(event.kv.key))
+            yield batch if len(events) == len(batch.events) else replace(batch, events=events)
 
     def request_progress(self) -> None:
         """Request a progress notification, which arrives as a batch without events."""
@@ -257,9 +273,14 @@ def _stored(kv: KeyValue) -> Stored:
     return Stored(kv.key.decode(), kv.value, kv.mod_revision)
 
 
-def _page(result: RangeResult, revision: int) -> Page:
-    items = tuple(_stored(kv) for kv in result.kvs)
-    return Page(items, revision or result.header.revision, result.count - len(items))
+def _is_text(key: bytes) -> bool:
+    """Whether a key can be an object's. Another program may have written anything."""
+    try:
+        key.decode()
+    except UnicodeDecodeError:
+        logger.warning("skipping a key that is not UTF-8", extra={"key": repr(key)})
+        return False
+    return True
 
 
 def _found(result: object) -> Stored | None:
