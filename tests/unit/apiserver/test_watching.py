@@ -11,13 +11,14 @@ from kvstore.client import Event, Header, KeyValue
 from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy, Simulator
 from kvstore_kube.apiserver.endpoints import presenter as presenter_module
 from kvstore_kube.apiserver.endpoints.presenter import Presenter
-from kvstore_kube.apiserver.endpoints.watching import Watch
+from kvstore_kube.apiserver.endpoints.watching import Watch, _changes
 from kvstore_kube.apiserver.registry.selecting import selection
 from kvstore_kube.apiserver.request.negotiation import Form, Shape
 from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import WatchBatch
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.informer.resources import PODS
+from kvstore_kube.kube_api.errors import ApiError
 
 NOTHING: Any = None
 
@@ -104,3 +105,22 @@ async def test_watches_that_differ_in_selector_or_form_receive_different_events(
     assert b"PartialObjectMetadata" in partial[0]
     assert [b'"columnDefinitions":[{' in chunk for chunk in tables[0]] == [True, False]
     assert tables[0] == tables[1]
+
+
+async def test_a_malformed_object_ends_its_watch_with_an_error_and_no_other() -> None:
+    cache = WatchCache(NOTHING, root="/r/")
+    cache._apply(pod(1, "old"))
+    selecting, plain = Client(cache, Form(), "app=web"), Client(cache, Form(), "")
+    await selecting._watch.begin()
+    last = asyncio.ensure_future(anext(selecting._watch.lines()))
+    await watch_changes(cache, [plain], pod(2, '"'))
+    assert b'"type":"ERROR"' in await last
+    assert len(plain.written) == 1
+
+
+@pytest.mark.parametrize("is_delete", [True, False])
+def test_a_past_change_without_its_previous_value_expires_the_watch(*, is_delete: bool) -> None:
+    event = Event(is_delete, KeyValue(b"/r/pods/p", b"", 1, 5, 0 if is_delete else 2, 0), None)
+    with pytest.raises(ApiError) as expired:
+        _changes(WatchBatch(Header(1, 1, 5, 1), 5, (event,)))
+    assert expired.value.code == 410

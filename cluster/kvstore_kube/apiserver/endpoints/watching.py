@@ -1,6 +1,8 @@
 """Serves a watch: the initial state if requested, then one event for each change."""
 
-from collections.abc import AsyncIterator, Sequence
+import logging
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
 
 from kvstore_kube.apiserver.context import READ_TIMEOUT_S
 from kvstore_kube.apiserver.endpoints.event_stream import EventStream, chunk_of
@@ -13,7 +15,9 @@ from kvstore_kube.apiserver.registry.versions import needs_webhook, served_chang
 from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import Compacted, RpcError, WatchBatch
 from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Change, Entry, Watcher
-from kvstore_kube.kube_api.errors import expired
+from kvstore_kube.kube_api.errors import ApiError, expired, internal
+
+logger = logging.getLogger(__name__)
 
 BOOKMARK_EVERY_S = 60.0
 TIMEOUT_S_MIN = 1800.0
@@ -85,7 +89,21 @@ class Watch:
             self._call.context.cache.unwatch(self._watcher)
 
     async def lines(self) -> AsyncIterator[bytes]:
-        """Yield chunks of event lines until the timeout, or until the client falls behind."""
+        """Yield chunks of event lines until the timeout, or until the client falls behind.
+
+        The response has begun, so a failure is reported as a last event.
+        """
+        try:
+            async with aclosing(self._events()) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+        except ApiError as error:
+            yield error_line(error.status())
+        except Exception:
+            logger.exception("a watch failed", extra={"prefix": self._prefix})
+            yield error_line(internal("see the server's log").status())
+
+    async def _events(self) -> AsyncGenerator[bytes]:
         initial = await served_entries(self._call, self._initial)
         initial = await filtered(initial, self._selection, 0)
         self._initial = ()
@@ -131,10 +149,7 @@ class Watch:
             return True
         chunk = change.chunks.get(self._view)
         if chunk is None:
-            try:
-                chunk = chunk_of(self._line(change))
-            except Exception:
-                return False
+            chunk = chunk_of(self._line(change))
             if self._view:
                 change.chunks[self._view] = chunk
         if chunk:
@@ -199,10 +214,17 @@ class Watch:
 
 
 def _changes(batch: WatchBatch) -> list[Change]:
+    """Return the changes in a batch of the store's history.
+
+    Raises:
+        ApiError: 410, a previous value is lost. That is so at the revision of a compaction.
+    """
     changes = []
     for event in batch.events:
         key, revision = event.kv.key.decode(), event.kv.mod_revision
         before = event.previous
+        if before is None and (event.is_delete or event.kv.version > 1):
+            raise expired(f"too old resource version: {revision - 1} ({revision})")
         previous = Entry(key, before.value, before.mod_revision) if before is not None else None
         if not event.is_delete:
             entry = Entry(key, event.kv.value, revision)

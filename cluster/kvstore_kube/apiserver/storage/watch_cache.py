@@ -135,6 +135,7 @@ class Watcher:
         self.wanted = wanted
         self.has_ended = False
         """Whether the watcher was terminated because it was too slow or the cache was reloaded."""
+        self._failure: Exception | None = None
         self._send: Callable[[Change], bool] | None = None
         self._waiting: deque[Change] = deque(backlog)
         self._bytes = 0
@@ -144,7 +145,12 @@ class Watcher:
 
     def offer(self, change: Change) -> None:
         """Send a change directly, or queue it for the reader; never waits."""
-        if self._send is not None and not self._waiting and self._send(change):
+        try:
+            if self._send is not None and not self._waiting and self._send(change):
+                return
+        except Exception as failure:  # `take` raises it: it must end this watch, not the cache
+            self._failure = failure
+            self.end()
             return
         self._bytes += change.size
         if len(self._waiting) >= WATCHER_CHANGES_MAX or (
@@ -168,7 +174,7 @@ class Watcher:
         """Return all queued changes; wait for one up to `timeout_s`; empty if none came.
 
         While it waits, `send` gets each new change first. A change that it sends is not queued, and
-        does not wake the reader.
+        does not wake the reader. An exception from `send` is raised here.
         """
         if not self._waiting and not self.has_ended:
             self._send = send
@@ -179,6 +185,8 @@ class Watcher:
                 pass  # a change may have come just now
             finally:
                 self._send = None
+        if self._failure is not None:
+            raise self._failure
         taken = list(self._waiting)
         self._waiting.clear()
         self._bytes = 0
