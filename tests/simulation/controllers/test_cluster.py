@@ -6,7 +6,7 @@ from functools import partial
 from itertools import pairwise
 
 import pytest
-from aiohttp import web
+from aiohttp import ClientSession, web
 
 from kvstore.simulation import Fault, simulate
 from kvstore_kube.apiserver.crd_controller import DEFINITIONS
@@ -270,5 +270,20 @@ def test_a_misspelled_resource_is_an_error_rather_than_empty():
         for known in (WIDGETS, CONFIG_MAPS):
             with pytest.raises(AssertionError, match="has no resource 'wigdets'"):
                 kube.objects(replace(known, plural="wigdets"))
+
+    passes(test)
+
+
+def test_without_a_store_the_server_is_alive_but_not_ready():
+    async def test(world):
+        kube = await start_cluster(world, controllers="")
+
+        async def probe():
+            async with ClientSession(kube.connection.server) as http:
+                return [(await http.get(path)).status for path in ("/livez", "/readyz")]
+
+        assert await world.start(probe) == [200, 200]
+        world.inject(Fault.PAUSE_MEMBER, duration=20)
+        assert await world.start(probe) == [200, 500]
 
     passes(test)

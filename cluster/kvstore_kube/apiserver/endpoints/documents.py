@@ -1,6 +1,7 @@
 """Serves the non-resource paths: version, health checks, discovery, OpenAPI and OIDC."""
 
 import asyncio
+import logging
 import platform
 from collections.abc import Sequence
 from http import HTTPStatus
@@ -18,13 +19,22 @@ from kvstore_kube.apiserver.endpoints.responses import (
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.serviceaccount.tokens import KEY_SET_PATH
 from kvstore_kube.apiserver.storage.codec import encode
+from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.kube_api import openapi, openapi_protobuf, release
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.errors import method_not_allowed
 from kvstore_kube.kube_api.objects import JsonObject, compact
 from kvstore_kube.kube_api.resource import Resource
 
-HEALTH_PATHS = ("healthz", "livez", "readyz")
+logger = logging.getLogger(__name__)
+
+_CHECKS = {
+    "healthz": ("ping", "etcd"),
+    "livez": ("ping", "etcd"),
+    "readyz": ("ping", "etcd", "etcd-readiness"),
+}
+HEALTH_PATHS = tuple(_CHECKS)
+_STORE_CHECK_S = 2.0
 _HEADS = frozenset(
     {"", ".well-known", "api", "apis", "openapi", "openid", "version", *HEALTH_PATHS}
 )
@@ -57,7 +67,7 @@ class Documents:
             self._hashes.clear()
             self._generation = self._context.resources.generation
         if head in HEALTH_PATHS:
-            return self._health(request, head, segments[1:])
+            return await self._health(request, head, segments[1:])
         if head == "openapi":
             return await self._openapi(request, segments[1:])
         if head == "version" and len(segments) == 1:
@@ -194,15 +204,18 @@ class Documents:
             return _cached(request, await self._document(("v2", "protobuf")), openapi.V2_PROTOBUF)
         return _cached(request, await self._document(("v2",)), "application/json")
 
-    def _health(
+    async def _health(
         self, request: web.BaseRequest, kind: str, names: tuple[str, ...]
     ) -> web.StreamResponse | None:
-        checks = {"ping": True, "etcd": self._context.cache.is_ready.is_set()}
+        checks = dict.fromkeys(_CHECKS[kind], True)
         if names:
             if len(names) > 1 or names[0] not in checks:
                 return not_found_response()
             checks = {names[0]: checks[names[0]]}
         excluded = request.query.getall("exclude", [])
+        asked = [name for name in checks if name.startswith("etcd") and name not in excluded]
+        if asked and kind != "livez":  # restarting this server would not bring the store back
+            checks |= dict.fromkeys(asked, await self._has_store())
         failed = [
             name for name, is_healthy in checks.items() if not is_healthy and name not in excluded
         ]
@@ -217,6 +230,16 @@ class Documents:
         lines.append(f"{kind} check {'failed' if failed else 'passed'}\n")
         code = HTTPStatus.INTERNAL_SERVER_ERROR if failed else HTTPStatus.OK
         return text_response("\n".join(lines), code=code)
+
+    async def _has_store(self) -> bool:
+        """Whether the store serves a linearizable read in time."""
+        try:
+            async with asyncio.timeout(_STORE_CHECK_S):
+                await self._context.store.revision()
+        except (RpcError, TimeoutError) as failure:
+            logger.warning("the store fails its health check", extra={"failure": repr(failure)})
+            return False
+        return True
 
 
 def _hash(resources: Sequence[Resource], group: str, name: str) -> str:
