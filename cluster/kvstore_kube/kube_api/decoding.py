@@ -10,8 +10,10 @@ import base64
 import binascii
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Any
 
 from kvstore_kube.kube_api.errors import Undecodable, unrecognized
@@ -20,7 +22,10 @@ from kvstore_kube.kube_api.quantity import QuantityError, canonical
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import Form, Schema
 
-DEPTH_MAX = 200
+DEPTH_MAX = 500
+RECURSION_LIMIT = 10 * DEPTH_MAX
+"""What `sys.setrecursionlimit` needs for objects of that depth."""
+_DUPLICATES_MAX = 100
 """How deeply an object may be nested; the recursive functions of this package rely on it."""
 
 
@@ -43,7 +48,7 @@ def parse_json(body: bytes, kind: str) -> tuple[JsonObject, list[str]]:
     if not isinstance(parsed, dict):
         raise unrecognized(kind, f"json: cannot unmarshal {json_type(parsed)} into Go value")
     check_depth(parsed, kind)
-    return parsed, list(_duplicates(parsed, ""))
+    return parsed, list(islice(_duplicates(parsed, []), _DUPLICATES_MAX))
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -51,8 +56,8 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(found) == len(pairs):
         return found
     marked = _Duplicated(found)
-    names = [name for name, _ in pairs]
-    marked.duplicates = tuple(dict.fromkeys(name for name in names if names.count(name) > 1))
+    counts = Counter(name for name, _ in pairs)
+    marked.duplicates = tuple(name for name, count in counts.items() if count > 1)
     return marked
 
 
@@ -69,18 +74,16 @@ def json_problem(body: bytes, error: Exception) -> str:
     return "invalid UTF-8" if isinstance(error, UnicodeDecodeError) else str(error)
 
 
-def _duplicates(value: JsonValue, path: str) -> list[str]:
-    """Return the paths of the fields that the parser marked as duplicates."""
-    found = []
-    if isinstance(value, dict):
-        if isinstance(value, _Duplicated):
-            found += [_joined(path, name) for name in value.duplicates]
-        for name, one in value.items():
-            found += _duplicates(one, _joined(path, name))
-    elif isinstance(value, list):
-        for index, one in enumerate(value):
-            found += _duplicates(one, f"{path}[{index}]")
-    return found
+def _duplicates(value: JsonValue, parents: list[str | int]) -> Iterator[str]:
+    """Yield the paths of the fields that the parser marked as duplicates."""
+    if isinstance(value, _Duplicated):
+        path = "".join(f"[{one}]" if isinstance(one, int) else f".{one}" for one in parents)
+        yield from (_joined(path.removeprefix("."), name) for name in value.duplicates)
+    for step, one in value.items() if isinstance(value, dict) else enumerate(value):
+        if one and isinstance(one, dict | list):
+            parents.append(step)
+            yield from _duplicates(one, parents)
+            parents.pop()
 
 
 def _joined(path: str, name: str) -> str:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -9,6 +10,10 @@ if TYPE_CHECKING:
     import yaml
 
 _TAG = "tag:yaml.org,2002:"
+VALUES_MAX = 200_000
+"""The maximum number of values in a document, after its aliases are expanded."""
+_CHARS_MAX = 6 * 1024 * 1024
+"""The same for the total length of its scalars: twice the largest request."""
 
 
 def load_yaml(text: bytes | str, *, has_numbers: bool = True) -> Any:
@@ -36,6 +41,58 @@ def read_yaml(text: bytes | str) -> tuple[Any, str]:
         loader.dispose()
     found = [f'  line {line}: key "{key}" already set in map' for line, key in _repeated(node)]
     return value, "\n".join(["yaml: unmarshal errors:", *found]) if found else ""
+
+
+@dataclass(slots=True)
+class _Open:
+    """A collection that is being parsed, and the totals before it."""
+
+    anchor: str | None
+    is_mapping: bool
+    values: int
+    chars: int
+    children: int = 0
+
+
+def check_size(text: bytes | str, *, depth_max: int) -> None:
+    """Measure a document as it is parsed, in constant memory per anchor and level.
+
+    Raises:
+        yaml.YAMLError, UnicodeDecodeError: it is malformed.
+        ValueError: it is too large or too deep; the rest of it is not read.
+    """
+    import yaml  # noqa: PLC0415 - see above
+
+    stack = [_Open(None, is_mapping=False, values=0, chars=0)]
+    anchors: dict[str | None, tuple[int, int]] = {}
+    values = chars = 0
+    has_aliases = False
+    for event in yaml.parse(text, yaml.CSafeLoader):
+        if isinstance(event, yaml.CollectionEndEvent):
+            done = stack.pop()
+            anchors[done.anchor] = values - done.values, chars - done.chars
+        if not isinstance(event, yaml.NodeEvent):
+            continue
+        parent = stack[-1]
+        parent.children += 1
+        if isinstance(event, yaml.ScalarEvent):
+            anchors[event.anchor] = 1, len(event.value)
+            values += not (parent.is_mapping and parent.children % 2)  # a key is not a value
+            chars += len(event.value)
+        elif isinstance(event, yaml.AliasEvent):
+            more_values, more_chars = anchors.get(event.anchor, (0, 0))
+            values, chars, has_aliases = values + more_values, chars + more_chars, True
+        else:
+            stack.append(
+                _Open(event.anchor, isinstance(event, yaml.MappingStartEvent), values, chars)
+            )
+            anchors[event.anchor] = VALUES_MAX, 0  # an alias inside of it would expand forever
+            values += 1
+        if len(stack) > depth_max + 1:
+            raise ValueError(f"yaml: exceeded max depth of {depth_max}")
+        if values > VALUES_MAX or chars > _CHARS_MAX:
+            what = "excessive aliasing" if has_aliases else f"more than {VALUES_MAX} values"
+            raise ValueError(f"yaml: document contains {what}")
 
 
 def _repeated(node: Any) -> Iterator[tuple[int, str]]:

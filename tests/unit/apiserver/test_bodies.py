@@ -1,4 +1,4 @@
-"""Non-finite numbers are rejected, because JSON would store them as null."""
+"""Bodies that are rejected: too costly, or with a number that JSON would store as null."""
 
 import pytest
 
@@ -32,3 +32,28 @@ def test_a_patch_with_a_non_finite_number_is_rejected() -> None:
     body = b'[{"op": "add", "path": "/a", "value": Infinity}]'
     with pytest.raises(ApiError, match="invalid character 'I'"):
         patching.read(body, JSON_PATCH, kind="Widget", is_custom=True)
+
+
+@pytest.mark.parametrize(
+    ("body", "problem"),
+    [
+        (b"a: &a " + b"x" * 100_000 + b"\nb: [" + b"*a," * 100, "excessive aliasing"),
+        (b"a: &a [" + b"1," * 1000 + b"]\nb: [" + b"*a," * 300, "excessive aliasing"),
+        (b"a: &a [*a", "excessive aliasing"),
+        (b"a: " + b"[" * 600, "exceeded max depth"),
+    ],
+    ids=["text", "values", "cycle", "depth"],
+)
+def test_costly_yaml_is_rejected_before_its_end_is_read(body: bytes, problem: str) -> None:
+    """Each body ends with a syntax error."""
+    with pytest.raises(ApiError, match=problem):
+        parse(body, YAML, WIDGET)
+
+
+@pytest.mark.parametrize(
+    ("body", "has_duplicates"),
+    [(b'{"a": 1}', False), (b"{a: 1}", False), (b'{"a": 2, "a": 1}', True)],
+)
+def test_yaml_may_look_like_json(body: bytes, *, has_duplicates: bool) -> None:
+    parsed = parse(body, YAML, WIDGET)
+    assert (parsed.value, bool(parsed.repeated)) == ({"a": 1}, has_duplicates)

@@ -123,7 +123,7 @@ def test_unknown_and_repeated_fields_are_reported_with_their_paths() -> None:
 
 @pytest.mark.parametrize(
     "body",
-    [b"", b"{", b"[]", b"nonsense", b'"\xff"', b'{"a":' * 5000, b'{"a":' * 300 + b"1" + b"}" * 300],
+    [b"", b"{", b"[]", b"nonsense", b'"\xff"', b'{"a":' * 5000, b'{"a":' * 600 + b"1" + b"}" * 600],
 )
 def test_a_body_that_is_not_an_object_is_a_bad_request(body: bytes) -> None:
     with pytest.raises(ApiError) as refused:

@@ -65,7 +65,7 @@ def nested(levels: int) -> list[Any]:
     ("schema", "problem"),
     [
         ({"maximum": float("nan")}, "unsupported value"),
-        ({"default": nested(300)}, "exceeded max depth"),
+        ({"default": nested(600)}, "exceeded max depth"),
     ],
 )
 def test_protobuf_is_refused_where_json_would_be(schema: dict[str, Any], problem: str) -> None:

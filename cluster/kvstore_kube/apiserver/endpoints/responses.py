@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
+import msgspec
 from aiohttp import web
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
@@ -37,7 +38,7 @@ def json_response(  # noqa: PLR0913  each a keyword, with a default
     if form is not None and form.is_yaml:
         body, content_type = yaml.dump(json.loads(body), Dumper=yaml.CSafeDumper).encode(), YAML
     elif wants_indented(request):
-        body = json.dumps(json.loads(body), indent=2, ensure_ascii=False).encode() + b"\n"
+        body = msgspec.json.format(body, indent=2) + b"\n"
     elif not body.endswith(b"\n"):
         body += b"\n"
     response = web.Response(status=code, body=body, headers=headers)

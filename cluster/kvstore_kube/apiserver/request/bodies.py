@@ -6,10 +6,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
-from kvstore_kube.apiserver.request.negotiation import JSON, PROTOBUF, YAML
+from kvstore_kube.apiserver.request.negotiation import APPLY_YAML, JSON, JSON_PATCH, PROTOBUF, YAML
 from kvstore_kube.kube_api import protobuf
-from kvstore_kube.kube_api.decoding import check_depth, field_problems, parse_json
+from kvstore_kube.kube_api.decoding import DEPTH_MAX, check_depth, field_problems, parse_json
 from kvstore_kube.kube_api.errors import (
+    ApiError,
     Undecodable,
     bad_request,
     strict_decoding,
@@ -20,7 +21,7 @@ from kvstore_kube.kube_api.errors import (
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import schema_of
-from kvstore_kube.kube_api.yaml_text import read_yaml
+from kvstore_kube.kube_api.yaml_text import VALUES_MAX, check_size, read_yaml
 
 if TYPE_CHECKING:
     import yaml
@@ -31,6 +32,7 @@ __all__ = [
     "BODY_BYTES_MAX",
     "Parsed",
     "checked_type",
+    "expanded_size",
     "parse",
     "parse_yaml",
     "report",
@@ -39,8 +41,6 @@ __all__ = [
 ]
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
-YAML_NODES_MAX = 200_000
-"""The maximum number of nodes in a YAML body, after its aliases are expanded."""
 WARNINGS_MAX = 20
 
 
@@ -61,6 +61,13 @@ class Parsed:
     """The paths of duplicate fields."""
     repeated: str = ""
     """The error for duplicate YAML keys, worded as in Go; empty if there are none."""
+
+
+def expanded_size(body: bytes, media_type: str) -> int:
+    """Estimate the size of what a body stands for: aliases and copies make a small one large."""
+    has_anchors = media_type in (YAML, APPLY_YAML) and b"&" in body and b"*" in body
+    has_copies = media_type == JSON_PATCH and b'"from"' in body
+    return BODY_BYTES_MAX if has_anchors or has_copies else len(body)
 
 
 def parse(body: bytes, media_type: str, kind: Kind) -> Parsed:
@@ -86,24 +93,39 @@ def parse_yaml(body: bytes, kind: str) -> tuple[JsonObject, str]:
     Raises:
         ApiError: 400.
     """
+    if (value := _plain_json(body, kind)) is not None:
+        return value, ""
     try:
+        check_size(body, depth_max=DEPTH_MAX)
         value, repeated = read_yaml(body)
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError, ValueError) as error:
         raise unrecognized(kind, f"error converting YAML to JSON: {error}") from None
     _check_yaml(value)
+    check_depth(value, kind)  # with the aliases expanded
     if not isinstance(value, dict):
         raise unrecognized(kind, "cannot unmarshal a value that is not an object")
     return value, repeated
 
 
+def _plain_json(body: bytes, kind: str) -> JsonObject | None:
+    """Parse the YAML that clients apply, which is nearly always JSON, many times faster.
+
+    Returns None if the YAML parser has to decide, or to word an error.
+    """
+    if not body.startswith(b"{") or sum(map(body.count, (b",", b"[", b"{"))) >= VALUES_MAX:
+        return None
+    try:
+        value, duplicates = parse_json(body, kind)
+    except ApiError:
+        return None
+    return None if duplicates else value
+
+
 def _check_yaml(value: Any) -> None:
-    """Reject YAML that JSON cannot express, and excessive alias expansion."""
-    waiting, count = [value], 0
+    """Reject YAML that JSON cannot express."""
+    waiting = [value]
     while waiting:
         one = waiting.pop()
-        count += 1
-        if count > YAML_NODES_MAX:
-            raise bad_request("yaml: document contains excessive aliasing")
         if isinstance(one, dict):
             if not all(isinstance(key, str) for key in one):
                 raise bad_request("error converting YAML to JSON: a key is not a string")
