@@ -58,6 +58,8 @@ class Config:
     """The `jwks_uri` for OIDC discovery; empty means a path under the first issuer."""
     service_range: str = "10.96.0.0/12"
     compact_every_s: float = 300.0
+    request_timeout_s: float = 60.0
+    """The longest that a request may take, unless it is long-running, like a watch."""
     requests_in_flight_max: int = 400
     changes_in_flight_max: int = 200
     """Added to `requests_in_flight_max` to get the concurrency limit of all priority levels.
@@ -73,6 +75,8 @@ class Config:
     accepts_anonymous: bool = True
     disabled_plugins: Collection[str] = ()
     """The names of disabled admission plugins."""
+    enabled_plugins: Collection[str] = ()
+    """The names of admission plugins to enable in addition to the default ones."""
     minor: int | None = None
     """The release to serve. None means that of the stored cluster, or the default for a new one."""
 
@@ -93,6 +97,8 @@ class Config:
             found.append("the kubelet client certificate requires a CA bundle for kubelets")
         if self.aggregator is not None and self.aggregator.client_ca is None:
             found.append("the proxy client certificate requires a request header CA bundle")
+        if self.request_timeout_s <= 0:
+            found.append("the request timeout must be positive")
         if self.key_set_uri and not self.key_set_uri.startswith("https://"):
             found.append(f"the JWKS URI must use https: {self.key_set_uri!r}")
         try:

@@ -1,9 +1,11 @@
 """The state shared by all requests: store, cache, clock, RNG and served resources."""
 
+import asyncio
 import ssl
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network
+from weakref import WeakValueDictionary
 
 from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
@@ -117,6 +119,11 @@ class ServerContext:
     rbac: Rbac = field(init=False)
     converter: Converter = field(init=False)
     """Calls the conversion webhooks of custom resources."""
+    store_endpoints: Sequence[str] = ()
+    retry_locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
+    """By key: the lock of the writers that have had a conflict."""
+    tasks: asyncio.TaskGroup | None = None
+    """The running server's tasks, for work that outlives a request."""
     kubelet_tls: ssl.SSLContext | None = None
     """The TLS context for connecting to kubelets; None means cleartext."""
     service_network: IPv4Network = field(default_factory=lambda: IPv4Network("10.96.0.0/12"))

@@ -22,6 +22,7 @@ from kvstore.base.trust import client_context, trust
 from kvstore_kube.apiserver import bootstrap, stored_release
 from kvstore_kube.apiserver.admission.chain import SERVICE_ACCOUNT, plugins
 from kvstore_kube.apiserver.authentication.authenticator import Authenticator
+from kvstore_kube.apiserver.authentication.impersonation import Impersonation
 from kvstore_kube.apiserver.authorization import default_roles
 from kvstore_kube.apiserver.authorization.rbac import action_of
 from kvstore_kube.apiserver.config import Config, TlsFiles
@@ -43,6 +44,8 @@ from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
 from kvstore_kube.apiserver.listener import Listener
 from kvstore_kube.apiserver.proxy import connect as proxied
 from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_client_cas
+from kvstore_kube.apiserver.proxy.upgrades import wants_upgrade
+from kvstore_kube.apiserver.request import deadline
 from kvstore_kube.apiserver.request.bodies import BODY_BYTES_MAX
 from kvstore_kube.apiserver.request.info import RequestInfo, check_route, read
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER, User
@@ -102,6 +105,7 @@ class ApiServer:
             resources=Resources(()),
             root=config.root,
             service_network=IPv4Network(config.service_range),
+            store_endpoints=self._client.endpoints,
         )
         if config.kubelet is not None:
             self.context.kubelet_tls = _kubelet_tls(config.kubelet)
@@ -121,11 +125,11 @@ class ApiServer:
         self._rbac.allows_all = config.allows_all
         self._authenticator = Authenticator(
             self.context,
-            self._rbac,
             static_tokens=config.static_tokens,
             issuer=config.issuers[0],
             accepts_anonymous=config.accepts_anonymous and not config.allows_all,
         )
+        self._impersonation = Impersonation(self._rbac)
         self._reviews = Reviews(self._authenticator, self._rbac, is_open=config.is_open)
         self._component_statuses = ComponentStatuses(
             self.context, config.endpoints, _store_tls(config)
@@ -155,9 +159,13 @@ class ApiServer:
     async def _running(self) -> AsyncIterator[None]:
         self.context.resources.set_built_in(catalogue.served())
         self.context.plugins = plugins(
-            self.context, self._rbac, without=self.config.disabled_plugins
+            self.context,
+            self._rbac,
+            without=self.config.disabled_plugins,
+            also=self.config.enabled_plugins,
         )
         async with asyncio.TaskGroup() as tasks:
+            self.context.tasks = tasks
             following = tasks.create_task(self.context.cache.run())
             await self.context.cache.is_ready.wait()
             roles = () if self.config.is_minimal else default_roles.objects()
@@ -242,18 +250,14 @@ class ApiServer:
         return response
 
     async def _respond(self, exchange: Exchange, flow: dict[str, str]) -> web.StreamResponse:
-        """Authorize and serve the request; add the flow control headers to `flow`."""
+        """Serve the request until its deadline; add the flow control headers to `flow`."""
         request, info = exchange.http, exchange.info
         try:
-            user = exchange.identified()
-            async with self._flow_control.served(user, info) as headers:
-                flow.update(headers)
-                if not self.config.is_open:
-                    self._rbac.check(user, action_of(info))
-                for one in () if info.is_resource else self.filters:
-                    if (response := await one.serve(exchange)) is not None:
-                        return response
-                return await self._serve(request, info, user, flow)
+            timeout_s = deadline.timeout_of(info, request.query, self.config.request_timeout_s)
+            if wants_upgrade(request) and self._aggregation.service_for(info) is not None:
+                timeout_s = None  # a console or the like, under a name that we cannot know
+            serving = self._authorize(exchange, flow, timeout_s)
+            return await deadline.within(timeout_s, request, serving)
         except ApiError as error:
             return error_response(request, error)
         except RpcError as failure:
@@ -263,6 +267,20 @@ class ApiServer:
         except Exception:
             logger.exception("a request failed", extra={"path": info.path, "verb": info.verb})
             return error_response(request, internal("see the server's log"))
+
+    async def _authorize(
+        self, exchange: Exchange, flow: dict[str, str], timeout_s: float | None
+    ) -> web.StreamResponse:
+        """Queue, authorize and serve the request."""
+        user, info = exchange.identified(), exchange.info
+        async with self._flow_control.served(user, info, timeout_s=timeout_s) as headers:
+            flow.update(headers)
+            if not self.config.is_open:
+                self._rbac.check(user, action_of(info))
+            for one in () if info.is_resource else self.filters:
+                if (response := await one.serve(exchange)) is not None:
+                    return response
+            return await self._serve(exchange.http, info, user, flow)
 
     async def _serve(
         self, request: web.BaseRequest, info: RequestInfo, user: User, flow: Mapping[str, str]
@@ -316,13 +334,15 @@ class ApiServer:
         """Authenticate the request and apply impersonation.
 
         Raises:
-            ApiError: 401, 403.
+            ApiError: 400, 401, 403.
         """
         if self.config.is_open:
             exchange.user = exchange.authenticated = LOOPBACK_USER
         else:
             exchange.authenticated = self._authenticator.user(exchange.http)
-            exchange.user = self._authenticator.impersonated(exchange.authenticated, exchange.http)
+            exchange.user = self._impersonation.user(
+                exchange.authenticated, exchange.http.headers.items(), action_of(exchange.info)
+            )
 
 
 def _store_error(info: RequestInfo, failure: RpcError) -> ApiError:

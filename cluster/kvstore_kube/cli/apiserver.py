@@ -4,6 +4,7 @@ import asyncio
 import gc
 import os
 import signal
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,7 +15,7 @@ import uvloop
 
 from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import ISSUER, AggregatorFiles, Config, TlsFiles
-from kvstore_kube.cli import release_options
+from kvstore_kube.cli import release_options, request_options
 from kvstore_kube.cli.logs import log_to_standard_error
 from kvstore_kube.kube_api.release import ReleaseError
 
@@ -120,6 +121,7 @@ _count = click.IntRange(min=0)
     is_flag=True,
     help="Disable authentication and authorization, and allow serving without TLS.",
 )
+@request_options.options
 @release_options.options
 def apiserver(  # noqa: PLR0913  # one parameter per flag
     *,
@@ -197,6 +199,7 @@ def apiserver(  # noqa: PLR0913  # one parameter per flag
         requests_in_flight_max=max_requests_inflight,
         changes_in_flight_max=max_mutating_requests_inflight,
         is_open=insecure,
+        **request_options.settings(flags),
         **release_options.settings(flags),
     )
     serve(config)
@@ -249,6 +252,8 @@ def _unusable_keys(config: Config) -> Iterator[str]:
 async def _serve(config: Config) -> None:
     with _quick_imports():
         from kvstore_kube.apiserver.server import ApiServer
+        from kvstore_kube.kube_api.decoding import RECURSION_LIMIT
+    sys.setrecursionlimit(RECURSION_LIMIT)
     server = ApiServer(config)
 
     async def serve() -> None:

@@ -18,9 +18,9 @@ from kvstore_kube.apiserver.config import (
     Config,
     TlsFiles,
 )
-from kvstore_kube.cli import release_options
+from kvstore_kube.cli import release_options, request_options
 from kvstore_kube.cli.apiserver import serve
-from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, NEVER_ON, PLUGINS, WITHOUT_EFFECT
+from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, WITHOUT_EFFECT
 
 CERTIFICATE_STEM = "apiserver"
 """`--cert-dir` holds `apiserver.crt` and `apiserver.key`."""
@@ -125,13 +125,9 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     help="IPv4 CIDR from which services get their cluster IPs.",
 )
 @click.option(
-    "--enable-admission-plugins",
-    multiple=True,
-    help="Comma-separated admission plugins to enable; unimplemented ones are ignored.",
-)
-@click.option(
     "--disable-admission-plugins",
     multiple=True,
+    callback=request_options.plugin_names,
     help="Comma-separated admission plugins to disable.",
 )
 @click.option(
@@ -179,6 +175,7 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     show_default=True,
     help="Added to --max-requests-inflight. If both are 0, there is no limit.",
 )
+@request_options.options
 @release_options.options
 @click.option(
     "--version",
@@ -216,10 +213,7 @@ def _without_effect(flags: Mapping[str, Any]) -> Iterable[str]:
     for name in sorted(WITHOUT_EFFECT):
         if flags[name.replace("-", "_")] is not None:
             yield f"--{name}"
-    for name in _listed(flags["enable_admission_plugins"]):
-        if name in NEVER_ON:
-            yield f"--enable-admission-plugins={name}"
-    for name in _listed(flags["disable_admission_plugins"]):
+    for name in sorted(flags["disable_admission_plugins"]):
         if name in ALWAYS_ON:
             yield f"--disable-admission-plugins={name}"
 
@@ -236,10 +230,6 @@ def _config(flags: Mapping[str, Any]) -> Config:
             f"--authorization-mode: {', '.join(others)} is not supported; "
             f"use {' or '.join(sorted(_MODES))}"
         )
-    for flag in ("enable_admission_plugins", "disable_admission_plugins"):
-        for name in _listed(flags[flag]):
-            if name not in PLUGINS | ALWAYS_ON | NEVER_ON:
-                raise click.UsageError(f'{flag.replace("_", "-")} plugin "{name}" is unknown')
     try:
         tokens = token_file.read(flags["token_auth_file"]) if flags["token_auth_file"] else {}
     except ValueError as error:
@@ -281,8 +271,9 @@ def _config(flags: Mapping[str, Any]) -> Config:
         changes_in_flight_max=flags["max_mutating_requests_inflight"],
         allows_all=_ALWAYS_ALLOW in modes,
         accepts_anonymous=flags["anonymous_auth"],
+        **request_options.settings(flags),
         **release_options.settings(flags),
-        disabled_plugins=frozenset(_listed(flags["disable_admission_plugins"])),
+        disabled_plugins=flags["disable_admission_plugins"],
     )
 
 

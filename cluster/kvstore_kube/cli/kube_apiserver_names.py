@@ -13,13 +13,16 @@ PLUGINS = _names("""
 """)
 """Plugins that are on by default, and can be disabled."""
 
+OPTIONAL = _names("OwnerReferencesPermissionEnforcement")
+"""Plugins that are off by default, and can be enabled."""
+
 ALWAYS_ON = _names("CertificateApproval CertificateSigning CertificateSubjectRestriction")
 
 NEVER_ON = _names("""
     AlwaysAdmit AlwaysDeny AlwaysPullImages ClusterTrustBundleAttest DenyServiceExternalIPs
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
     MutatingAdmissionPolicy NamespaceAutoProvision NamespaceExists NodeRestriction
-    OwnerReferencesPermissionEnforcement PodNodeSelector PodTolerationRestriction PodTopologyLabels
+    PodNodeSelector PodTolerationRestriction PodTopologyLabels
 """)
 
 WITHOUT_EFFECT = _names("""
@@ -57,7 +60,7 @@ WITHOUT_EFFECT = _names("""
     oidc-ca-file oidc-client-id oidc-groups-claim oidc-groups-prefix oidc-issuer-url
     oidc-required-claim oidc-signing-algs oidc-username-claim oidc-username-prefix
     peer-advertise-ip peer-advertise-port peer-ca-file permit-address-sharing
-    permit-port-sharing profiling request-timeout requestheader-extra-headers-prefix
+    permit-port-sharing profiling requestheader-extra-headers-prefix
     requestheader-group-headers requestheader-uid-headers requestheader-username-headers
     runtime-config runtime-config-emulation-forward-compatible
     service-account-extend-token-expiration service-account-lookup

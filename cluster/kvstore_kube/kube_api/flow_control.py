@@ -91,6 +91,9 @@ class Level:
     shares: int
     waiting_max: int
     """The queue limit of a flow; 0 rejects any request that cannot run immediately."""
+    lendable_percent: int = 0
+    """The part of its seats that other levels may use while it does not."""
+    borrowing_percent_max: int | None = None
 
     def seats(self, total: int, shares: int) -> int:
         """Return this level's part of `total` seats; `shares` is the sum over all levels."""
@@ -128,6 +131,8 @@ def levels(objects: Iterable[JsonObject]) -> dict[str, Level]:
             # Kubernetes shuffle-shards each flow over a hand of queues; we use one queue of the
             # same total length.
             waiting_max=integer_at(queuing, "queueLengthLimit") * integer_at(queuing, "handSize"),
+            lendable_percent=integer_at(limited, "lendablePercent"),
+            borrowing_percent_max=limited.get("borrowingLimitPercent"),
         )
     return found
 

@@ -1,6 +1,8 @@
 """Malformed requests are rejected and have no effect."""
 
+import socket
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -112,3 +114,27 @@ def test_a_patch_that_changes_the_kind_is_invalid(kube: KubeClient, namespace: s
     assert refused.json["message"].startswith(
         ' "" is invalid: patch: Invalid value: "map[data:map[x:1]]": '
     )
+
+
+def test_a_stalled_upload_times_out(kube: KubeClient, namespace: str) -> None:
+    path, place = f"/api/v1/namespaces/{namespace}/configmaps", urlsplit(kube.url)
+    head = f"POST {path}?timeout=50ms HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n"
+    with socket.create_connection((place.hostname, place.port), timeout=30) as connection:
+        connection.sendall(head.encode() + b"{")
+        assert connection.recv(12) == b"HTTP/1.1 504"
+    refused = kube.request("GET", path, timeout="5")
+    assert (refused.code, refused.json["message"]) == (
+        400,
+        'invalid timeout specified in the request URL - time: missing unit in duration "5"',
+    )
+
+
+def test_an_object_may_be_nested_400_deep(kube: KubeClient, namespace: str) -> None:
+    path, data = f"/apis/apps/v1/namespaces/{namespace}/controllerrevisions", {"a": 1}
+    for _ in range(400):
+        data = {"a": data}
+    head = {"apiVersion": "apps/v1", "kind": "ControllerRevision", "metadata": {"name": "a"}}
+    body = head | {"revision": 1, "data": data}
+    kube.create(path, body)
+    kube.patch(f"{path}/a", body, kind="apply-patch+yaml", fieldManager="m")
+    assert kube.patch(f"{path}/a", {"revision": 2})["data"] == data

@@ -77,7 +77,11 @@ def there(kube: KubeClient, namespace: str, port: int) -> str:
     kube.patch(f"{base}/pods/web/status", {"status": {"podIP": "127.0.0.1"}})
     ports = [{"name": "http", "port": 80}]
     kube.create(f"{base}/services", {"metadata": {"name": "web"}, "spec": {"ports": ports}})
-    subset = {"addresses": [{"ip": "127.0.0.1"}], "ports": [{"name": "http", "port": port}]}
+    pod = {"kind": "Pod", "namespace": namespace, "name": "web"}
+    subset = {
+        "addresses": [{"ip": "127.0.0.1", "targetRef": pod}],
+        "ports": [{"name": "http", "port": port}],
+    }
     kube.create(f"{base}/endpoints", {"metadata": {"name": "web"}, "subsets": [subset]})
     return base
 
@@ -100,6 +104,28 @@ def test_the_backend_gets_no_header_that_the_client_did_not_send(
     received = kube.request("GET", f"{there}/pods/web/proxy/heard", b"said").json
     by_the_proxy = {"host", "connection", "content-length", "transfer-encoding", "x-forwarded-uri"}
     assert set(received) <= by_the_proxy | {"accept-encoding"}, "which http.client sends"
+
+
+def test_cookies_are_forwarded_but_tokens_and_impersonation_are_not(
+    kube: KubeClient, there: str
+) -> None:
+    headers = {
+        "Cookie": "a=b",
+        "Impersonate-User": "ann",
+        "Sec-WebSocket-Protocol": "base64url.bearer.authorization.k8s.io.eA",
+    }
+    received = kube.request("GET", f"{there}/pods/web/proxy/heard", headers=headers).json
+    assert [name for name in headers if name.lower() in received] == ["Cookie"]
+
+
+def test_a_query_is_forwarded_as_it_came(kube: KubeClient, there: str) -> None:
+    assert kube.get(f"{there}/pods/web/proxy/x?q=a%20b%26")[1] == "/x?q=a%20b%26"
+
+
+def test_an_endpoint_that_is_no_pod_is_not_proxied_to(kube: KubeClient, there: str) -> None:
+    unlink = [{"op": "remove", "path": "/subsets/0/addresses/0/targetRef"}]
+    kube.patch(f"{there}/endpoints/web", unlink, kind="json-patch+json")
+    assert kube.request("GET", f"{there}/services/web/proxy/").code == 503
 
 
 def test_redirects_are_rewritten_to_use_the_proxy(kube: KubeClient, there: str) -> None:

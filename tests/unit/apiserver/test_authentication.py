@@ -50,7 +50,7 @@ def test_a_token_expires_soon_after_its_object_is_deleted_despite_finalizers(
         signer=TokenSigner(key, issuers=[ISSUER], clock=clock),
     )
     assert context.signer is not None
-    authenticator = Authenticator(context, rights.rbac, static_tokens={}, issuer=ISSUER)
+    authenticator = Authenticator(context, static_tokens={}, issuer=ISSUER)
     account = Account("default", "robot", "u", "t", {bound: {"name": "web", "uid": "u"}})
     token, _ = context.signer.sign(account, audiences=[], lifetime_s=3600)
     for kind in ("serviceaccount", bound):
@@ -67,13 +67,11 @@ def test_a_token_expires_soon_after_its_object_is_deleted_despite_finalizers(
 
 
 def test_requests_without_credentials_are_rejected_if_anonymous_auth_is_off() -> None:
-    rights = Rights()
     context: Any = None
     request: Any = SimpleNamespace(transport=None, headers={})
     for accepts_anonymous in (True, False):
         authenticator = Authenticator(
             context,
-            rights.rbac,
             static_tokens={},
             issuer=ISSUER,
             accepts_anonymous=accepts_anonymous,

@@ -14,6 +14,7 @@ from kvstore_kube.apiserver.admission.nodes_and_volumes import (
     StorageObjectInUseProtection,
     TaintNodesByCondition,
 )
+from kvstore_kube.apiserver.admission.owner_references import OwnerReferences
 from kvstore_kube.apiserver.admission.pod_security import PodSecurity
 from kvstore_kube.apiserver.admission.pods import DefaultTolerationSeconds, Priority, ServiceAccount
 from kvstore_kube.apiserver.admission.policies import AdmissionPolicies
@@ -27,10 +28,13 @@ from kvstore_kube.apiserver.context import ServerContext
 ALWAYS_ENABLED = ""
 """Stands for plugins that have no single upstream name and so cannot be disabled."""
 SERVICE_ACCOUNT = "ServiceAccount"
+OFF_BY_DEFAULT = frozenset({"OwnerReferencesPermissionEnforcement"})
 
 
-def plugins(context: ServerContext, rbac: Rbac, *, without: Collection[str] = ()) -> list[Plugin]:
-    """Return the plugins in Kubernetes' order, without those named in `without`."""
+def plugins(
+    context: ServerContext, rbac: Rbac, *, without: Collection[str] = (), also: Collection[str] = ()
+) -> list[Plugin]:
+    """Return the default plugins and those in `also`, less `without`, in Kubernetes' order."""
     named = [
         ("NamespaceLifecycle", NamespaceLifecycle(context)),
         ("LimitRanger", LimitRanger(context)),
@@ -42,6 +46,7 @@ def plugins(context: ServerContext, rbac: Rbac, *, without: Collection[str] = ()
         ("DefaultTolerationSeconds", DefaultTolerationSeconds(context)),
         ("DefaultStorageClass", DefaultStorageClass(context)),
         ("StorageObjectInUseProtection", StorageObjectInUseProtection()),
+        ("OwnerReferencesPermissionEnforcement", OwnerReferences(context, rbac)),
         ("PersistentVolumeClaimResize", PersistentVolumeClaimResize(context)),
         ("RuntimeClass", RuntimeClass(context)),
         (ALWAYS_ENABLED, CertificateRequests(rbac)),
@@ -53,4 +58,5 @@ def plugins(context: ServerContext, rbac: Rbac, *, without: Collection[str] = ()
         # Last, so that no other plugin rejects an object after it was charged to a quota.
         ("ResourceQuota", ResourceQuota(context)),
     ]
-    return [plugin for name, plugin in named if name not in without]
+    off = {*without, *OFF_BY_DEFAULT.difference(also)}
+    return [plugin for name, plugin in named if name not in off]

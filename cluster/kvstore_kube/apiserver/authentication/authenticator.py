@@ -1,4 +1,4 @@
-"""Authenticates requests by client certificate, bearer token or as anonymous; impersonation."""
+"""Authenticates requests by client certificate, bearer token or as anonymous."""
 
 import base64
 import binascii
@@ -8,20 +8,17 @@ from collections.abc import Mapping, Sequence
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.authorization.rbac import Rbac, impersonations
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.request.user import (
     ANONYMOUS_USER,
     AUTHENTICATED,
-    UNAUTHENTICATED,
     User,
     service_account_groups,
     service_account_name,
-    service_account_of,
 )
 from kvstore_kube.apiserver.serviceaccount.tokens import Account, BadToken
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.errors import internal, unauthorized
+from kvstore_kube.kube_api.errors import unauthorized
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.times import unix_of
 
@@ -39,7 +36,6 @@ class Authenticator:
     def __init__(
         self,
         context: ServerContext,
-        rbac: Rbac,
         *,
         static_tokens: Mapping[str, User],
         issuer: str,
@@ -48,7 +44,6 @@ class Authenticator:
         self._accepts_anonymous = accepts_anonymous
         self._issuer = issuer
         self._context = context
-        self._rbac = rbac
         self._static = static_tokens
 
     def user(self, request: web.BaseRequest) -> User:
@@ -117,41 +112,6 @@ class Authenticator:
         """Whether an object counts as deleted, even if a finalizer still delays its removal."""
         deleted = string_at(obj, "metadata", "deletionTimestamp")
         return bool(deleted) and self._context.clock.unix() > unix_of(deleted) + DELETED_S
-
-    def impersonated(self, user: User, request: web.BaseRequest) -> User:
-        """Return the user that the request impersonates, or `user` if it does not impersonate.
-
-        Raises:
-            ApiError: 403, the user may not impersonate.
-        """
-        wanted = list(impersonations(request.headers.items()))
-        if not wanted:
-            return user
-        names = [value for _, what, value in wanted if what == "user"]
-        groups = [value for _, what, value in wanted if what == "group"]
-        if not names:
-            shown = ", ".join(f"{what} {value}" for _, what, value in wanted)
-            raise internal(f"requested {shown} without impersonating a user")
-        for action, _, _ in wanted:
-            self._rbac.check(user, action)
-        uid = next((value for _, what, value in wanted if what == "uid"), "")
-        extra: dict[str, tuple[str, ...]] = {}
-        for _, what, value in wanted:
-            if what.startswith("extra:"):
-                key = what.removeprefix("extra:")
-                extra[key] = (*extra.get(key, ()), value)
-        return User(names[0], _impersonated_groups(names[0], groups), uid, extra)
-
-
-def _impersonated_groups(name: str, groups: list[str]) -> tuple[str, ...]:
-    account = service_account_of(name)
-    if not groups and account is not None:
-        groups = list(service_account_groups(account[0]))
-    if name == ANONYMOUS_USER.name:
-        return tuple(dict.fromkeys([*groups, UNAUTHENTICATED]))
-    if UNAUTHENTICATED in groups:
-        return tuple(groups)
-    return tuple(dict.fromkeys([*groups, AUTHENTICATED]))
 
 
 def certificate_user(request: web.BaseRequest) -> User | None:

@@ -2,14 +2,12 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from urllib.parse import unquote
 
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.user import (
     MASTERS,
     User,
     service_account_name,
-    service_account_of,
 )
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.kube_api.errors import ApiError, forbidden, forbidden_path
@@ -258,44 +256,6 @@ def denied(user: User, action: Action) -> ApiError:
         f" API group {quoted(action.group)} {where}"
     )
     return forbidden(action.resource, action.group, action.name, why)
-
-
-def impersonations(headers: Iterable[tuple[str, str]]) -> Iterator[tuple[Action, str, str]]:
-    """For each impersonation header, yield the action to authorize, the attribute and its value."""
-    for header, value in headers:
-        name = header.lower()
-        if not value:
-            continue
-        account = service_account_of(value)
-        if name == "impersonate-user" and account is not None:
-            yield _impersonate("serviceaccounts", account[1], namespace=account[0]), "user", value
-        elif name == "impersonate-user":
-            yield _impersonate("users", value), "user", value
-        elif name == "impersonate-group":
-            yield _impersonate("groups", value), "group", value
-        elif name == "impersonate-uid":
-            yield _impersonate("uids", value, group="authentication.k8s.io"), "uid", value
-        elif name.startswith("impersonate-extra-"):
-            key = unquote(
-                name.removeprefix("impersonate-extra-")
-            )  # header names cannot contain slashes
-            action = _impersonate(
-                "userextras", value, group="authentication.k8s.io", subresource=key
-            )
-            yield action, f"extra:{key}", value
-
-
-def _impersonate(
-    resource: str, name: str, *, group: str = "", namespace: str = "", subresource: str = ""
-) -> Action:
-    return Action(
-        verb="impersonate",
-        group=group,
-        resource=resource,
-        subresource=subresource,
-        namespace=namespace,
-        name=name,
-    )
 
 
 def escalation(rbac: Rbac, user: User, rules: Iterable[Rule], namespace: str) -> list[Rule]:

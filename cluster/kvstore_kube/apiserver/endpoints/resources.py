@@ -21,6 +21,7 @@ from kvstore_kube.apiserver.registry.strategies import returns_deleted_object
 from kvstore_kube.apiserver.request import bodies, options
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML, Form, content_type, form_of
+from kvstore_kube.apiserver.request.offloading import computed
 from kvstore_kube.apiserver.request.options import (
     DeleteOptions,
     WriteOptions,
@@ -110,6 +111,19 @@ class ResourceRequest:
         """
         return await read_body(self.http)
 
+    async def measured_body(self, call: RegistryCall) -> tuple[bytes, str]:
+        """Return the body and its media type, and tell `call` its size.
+
+        Raises:
+            ApiError: 413.
+        """
+        body, media_type = (
+            await self.body(),
+            content_type(self.http.headers.get("Content-Type", "")),
+        )
+        call.size_bytes = bodies.expanded_size(body, media_type)
+        return body, media_type
+
     async def object(self, call: RegistryCall, *, kind: Kind | None = None) -> JsonObject:
         """Decode the body as an object of `kind`, by default the resource's kind.
 
@@ -117,15 +131,15 @@ class ResourceRequest:
             ApiError: 400, 413, 415.
         """
         expected = kind or self.resource.gvk
-        parsed = bodies.parse(
-            await self.body(), content_type(self.http.headers.get("Content-Type", "")), expected
-        )
-        return bodies.typed(
-            parsed,
-            expected,
-            shape=rules.shape_of(expected) if kind else rules.shape(self.resource),
-            field_validation=call.options.field_validation,
-            warnings=call.warnings,
+        body, media_type = await self.measured_body(call)
+        return await call.computed(
+            lambda: bodies.typed(
+                bodies.parse(body, media_type, expected),
+                expected,
+                shape=rules.shape_of(expected) if kind else rules.shape(self.resource),
+                field_validation=call.options.field_validation,
+                warnings=call.warnings,
+            )
         )
 
     async def replacement(self, call: RegistryCall, *, kind: Kind | None = None) -> JsonObject:
@@ -269,11 +283,10 @@ async def read_patch(
     Raises:
         ApiError: 400, 413, 415.
     """
-    return patching.read(
-        await request.body(),
-        content_type(request.http.headers.get("Content-Type", "")),
-        kind=kind or call.resource.kind,
-        is_custom=call.resource.is_custom,
+    body, media_type = await request.measured_body(call)
+    kind, is_custom = kind or call.resource.kind, call.resource.is_custom
+    return await call.computed(
+        lambda: patching.read(body, media_type, kind=kind, is_custom=is_custom)
     )
 
 
@@ -291,7 +304,7 @@ async def patched(
     apply = patching.patcher(call, patch, patching.Target.of(call.resource))
 
     async def make(live: JsonObject) -> JsonObject:
-        return apply(live)
+        return await call.computed(lambda: apply(live))
 
     return await writing.update(call, make, is_status=is_status)
 
@@ -300,10 +313,10 @@ async def _applied(
     call: RegistryCall, patch: patching.Patch, *, is_status: bool
 ) -> writing.Written:
     target = patching.Target.of(call.resource)
-    make = patching.applier(call, patch, target, is_status=is_status)
+    make = await call.computed(lambda: patching.applier(call, patch, target, is_status=is_status))
 
     async def change(live: JsonObject) -> JsonObject:
-        return make(live or None)
+        return await call.computed(lambda: make(live or None))
 
     return await writing.update(
         call, change, may_create=not is_status, owns=rules.owned_already, is_status=is_status
@@ -337,7 +350,8 @@ async def deletion(request: ResourceRequest) -> DeleteOptions:
     value: JsonObject = {}
     if body.strip():
         media_type = content_type(request.http.headers.get("Content-Type", ""))
-        parsed = bodies.parse(body, media_type, DELETE_OPTIONS)
+        size_bytes = bodies.expanded_size(body, media_type)
+        parsed = await computed(size_bytes, lambda: bodies.parse(body, media_type, DELETE_OPTIONS))
         value = parsed.value
         if value.get("kind") not in (None, "", "DeleteOptions"):
             raise bad_request(f'no kind "{value["kind"]}" is registered for DeleteOptions')

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import AsyncIterator, Hashable
+from collections.abc import AsyncIterator, Callable, Hashable
 from contextlib import asynccontextmanager
 
 
@@ -17,11 +17,17 @@ class FairQueue:
     each waiting flow.
     """
 
-    def __init__(self, seats: int, *, waiting_max: int) -> None:
-        """At most `waiting_max` requests of one flow may wait."""
+    def __init__(
+        self, seats: int, *, waiting_max: int, may_borrow: Callable[[], bool] = lambda: False
+    ) -> None:
+        """At most `waiting_max` requests of one flow may wait.
+
+        `may_borrow` says whether one more seat can be had once all of `seats` are taken.
+        """
+        self._may_borrow = may_borrow
         self.seats = seats
         self.waiting_max = waiting_max
-        self._taken = 0
+        self.taken = 0
         self._flows: OrderedDict[Hashable, deque[asyncio.Future[None]]] = OrderedDict()
         """The queued requests of each flow, in the order in which the flows will be served."""
 
@@ -32,15 +38,15 @@ class FairQueue:
         Raises:
             Rejected: no seat became free in time, or the flow's queue is full.
         """
-        if self._taken < self.seats and not self._flows:
-            self._taken += 1
+        if not self._flows and self._has_seat():
+            self.taken += 1
         else:
             await self._wait_for_seat(flow, timeout_s)
         try:
             yield
         finally:
-            self._taken -= 1
-            self._dispatch()
+            self.taken -= 1
+            self.dispatch()
 
     async def _wait_for_seat(self, flow: Hashable, timeout_s: float) -> None:
         waiting = self._flows.get(flow)
@@ -55,23 +61,26 @@ class FairQueue:
             if (
                 granted.done() and not granted.cancelled()
             ):  # it was granted a seat just as it timed out
-                self._taken -= 1
-                self._dispatch()
+                self.taken -= 1
+                self.dispatch()
             else:
                 self._forget(flow, granted)
             if isinstance(problem, TimeoutError):
                 raise Rejected from None
             raise
 
-    def _dispatch(self) -> None:
+    def _has_seat(self) -> bool:
+        return self.taken < self.seats or self._may_borrow()
+
+    def dispatch(self) -> None:
         """Grant free seats to queued requests, in round-robin order."""
-        while self._flows and self._taken < self.seats:
+        while self._flows and self._has_seat():
             flow, waiting = self._flows.popitem(last=False)
             granted = waiting.popleft()
             if waiting:
                 self._flows[flow] = waiting  # the flow moves to the back
             if not granted.cancelled():  # its task may not have run since it was cancelled
-                self._taken += 1
+                self.taken += 1
                 granted.set_result(None)
 
     def _forget(self, flow: Hashable, granted: "asyncio.Future[None]") -> None:

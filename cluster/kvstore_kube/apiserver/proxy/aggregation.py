@@ -24,11 +24,11 @@ from kvstore_kube.apiserver.bootstrap import MANAGER, write
 from kvstore_kube.apiserver.config import AggregatorFiles, Config
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.proxy.forwarding import (
-    CREDENTIALS,
     HOP_BY_HOP,
     forwarded,
     upgraded,
     without,
+    without_credentials,
 )
 from kvstore_kube.apiserver.proxy.upgrades import Destination, wants_upgrade
 from kvstore_kube.apiserver.registry import rules, writing
@@ -48,7 +48,7 @@ logger = logging.getLogger(__name__)
 API_SERVICES = BY_PLURAL["apiregistration.k8s.io", "v1", "apiservices"]
 USER_HEADER, GROUP_HEADER, EXTRA_PREFIX = "X-Remote-User", "X-Remote-Group", "X-Remote-Extra-"
 AUTHENTICATION_CONFIG_MAP = "extension-apiserver-authentication"
-_IDENTITY_PREFIXES = ("x-remote-", "impersonate-")
+_IDENTITY_PREFIX = "x-remote-"
 _AGGREGATOR = User("system:kube-aggregator", (MASTERS, AUTHENTICATED))
 """The identity used for discovery probes, which every API server authorizes."""
 UNAVAILABLE_PAUSE_S = 1.0
@@ -272,8 +272,8 @@ def _headers_for(request: web.BaseRequest, user: User) -> list[tuple[str, str]]:
     """Return the headers to forward, with credentials and identity headers replaced by ours."""
     kept = [
         (name, value)
-        for name, value in without(request.headers.items(), CREDENTIALS | HOP_BY_HOP)
-        if not name.lower().startswith(_IDENTITY_PREFIXES)
+        for name, value in without(without_credentials(request), HOP_BY_HOP)
+        if not name.lower().startswith(_IDENTITY_PREFIX)
     ]
     return [*kept, *_identity_headers(user)]
 

@@ -6,6 +6,8 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from kvstore_kube.apiserver.authentication.impersonation import HEADER_PREFIX
+from kvstore_kube.apiserver.endpoints.web_sockets import offered_protocols
 from kvstore_kube.apiserver.proxy.upgrades import (
     BackendUnreachable,
     Destination,
@@ -22,8 +24,8 @@ HOP_BY_HOP = frozenset(
         *("trailer", "transfer-encoding", "upgrade", "host"),
     }
 )
-CREDENTIALS = frozenset({"authorization", "cookie"})
-"""Headers with the client's credentials, which are never forwarded."""
+_SUBPROTOCOLS = "Sec-WebSocket-Protocol"
+_CREDENTIALS = frozenset({"authorization", _SUBPROTOCOLS.lower()})
 _ADDED_BY_AIOHTTP = ("accept", "accept-encoding", "content-type", "user-agent")
 """Headers that aiohttp must not add when the client did not send them."""
 
@@ -35,6 +37,18 @@ Begin = Callable[[aiohttp.ClientResponse], Awaitable[tuple[Headers, bytes]]]
 def without(headers: Iterable[tuple[str, str]], names: frozenset[str]) -> Headers:
     """Return the headers whose lowercase names are not in `names`."""
     return [(name, value) for name, value in headers if name.lower() not in names]
+
+
+def without_credentials(request: web.BaseRequest) -> Headers:
+    """Return a request's headers, less its token and the user whom it impersonates."""
+    kept = [
+        (name, value)
+        for name, value in without(request.headers.items(), _CREDENTIALS)
+        if not name.lower().startswith(HEADER_PREFIX)
+    ]
+    if protocols := offered_protocols(request):
+        kept.append((_SUBPROTOCOLS, ", ".join(protocols)))
+    return kept
 
 
 async def _as_it_is(found: aiohttp.ClientResponse) -> tuple[Headers, bytes]:

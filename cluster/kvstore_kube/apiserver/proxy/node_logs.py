@@ -9,6 +9,7 @@ from aiohttp import web
 
 from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
 from kvstore_kube.apiserver.endpoints.web_sockets import is_web_socket, send_log
+from kvstore_kube.apiserver.proxy.destinations import authority
 from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
@@ -97,15 +98,18 @@ async def node_of(request: ResourceRequest, pod: JsonObject) -> JsonObject:
 
 
 def kubelet_url(node: JsonObject, *, is_tls: bool) -> str:
-    """Return the URL of a node's kubelet, using the most preferred address type."""
+    """Return the URL of a node's kubelet."""
+    return f"{'https' if is_tls else 'http'}://{authority(*kubelet_address(node))}"
+
+
+def kubelet_address(node: JsonObject) -> tuple[str, int]:
+    """Return the host and port of a node's kubelet, using the most preferred address type."""
     port = integer_at(node, "status", "daemonEndpoints", "kubeletEndpoint", "Port", default=10250)
     by_kind = {
         string_at(one, "type"): string_at(one, "address")
         for one in reversed(list_at(node, "status", "addresses"))
     }
-    address = next((by_kind[kind] for kind in _ADDRESS_ORDER if by_kind.get(kind)), "")
-    host = f"[{address}]" if ":" in address else address
-    return f"{'https' if is_tls else 'http'}://{host}:{port}"
+    return next((by_kind[kind] for kind in _ADDRESS_ORDER if by_kind.get(kind)), ""), port
 
 
 async def _relay(

@@ -4,37 +4,45 @@ The name in the path may include scheme and port: `SCHEME:NAME:PORT`. The rest o
 `proxy`, is the path of the forwarded request. WebSockets work, too.
 """
 
+import asyncio
+import re
 import socket
 import ssl
 import zlib
 from dataclasses import dataclass, replace
 from http import HTTPStatus
+from itertools import product
 from urllib.parse import quote, urlsplit
 
 import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
+from kvstore_kube.apiserver.proxy.destinations import authority, is_allowed
 from kvstore_kube.apiserver.proxy.forwarding import (
     CHUNK_BYTES,
-    CREDENTIALS,
     HOP_BY_HOP,
     Headers,
     forwarded,
     upgraded,
     without,
+    without_credentials,
 )
 from kvstore_kube.apiserver.proxy.link_rewriting import rewrite_links, rewrite_url
-from kvstore_kube.apiserver.proxy.node_logs import kubelet_url
+from kvstore_kube.apiserver.proxy.node_logs import kubelet_address
 from kvstore_kube.apiserver.proxy.upgrades import Destination, wants_upgrade
 from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import bad_request, service_unavailable
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 
 _ENDPOINTS = BY_PLURAL["", "v1", "endpoints"]
+_NODES = BY_PLURAL["", "v1", "nodes"]
+_PODS = BY_PLURAL["", "v1", "pods"]
+_PORT_MAX = 65535
 PAGE_BYTES_MAX = 4 * 1024 * 1024
 """The largest HTML page whose links are rewritten; larger pages are forwarded unchanged."""
 _OF_BODY = frozenset({"content-encoding", "content-length"})
@@ -72,38 +80,61 @@ async def proxy(request: ResourceRequest) -> web.StreamResponse:
     """
     is_read = request.http.method in ("GET", "HEAD")
     if is_read and not request.info.rest and not request.http.path.endswith("/"):
-        query = f"?{request.http.query_string}" if request.http.query_string else ""
-        location = {"Location": f"{request.http.rel_url.raw_path}/{query}"}
+        location = {"Location": f"{request.http.rel_url.raw_path}/{_query(request.http)}"}
         return web.Response(status=HTTPStatus.MOVED_PERMANENTLY, headers=location)
     name = Name.read(request.info.name)
     call = replace(request.call(), name=name.name, subresource="")
     entry = await get(call, None)
     found = object_of(entry.value, entry.revision)
+    scheme, tls = name.scheme or "http", None
     match request.resource.plural:
         case "nodes":
-            base = kubelet_url(found, is_tls=request.context.kubelet_tls is not None)
-            if name.port:
-                base = f"{name.scheme or 'http'}://{urlsplit(base).hostname}:{name.port}"
+            host, port = kubelet_address(found)
+            if not name.port or _port_number({}, name.port) == port:
+                tls = request.context.kubelet_tls  # our certificate is for the kubelet alone
+                scheme = "http" if tls is None else "https"
+            else:
+                port = _port_number({}, name.port)
+            addresses = await _resolved(host)
         case "pods":
-            base = f"{name.scheme or 'http'}://{_pod_address(found, name.port)}"
+            host, port = _pod_address(found, name.port)
+            addresses = [host]
         case _:
             endpoints = await get(replace(call, resource=_ENDPOINTS), None)
-            object_ = object_of(endpoints.value, endpoints.revision)
-            base = f"{name.scheme or 'http'}://{_service_address(found, object_, name.port)}"
-    return await _pass_on(request, base)
-
-
-def _pod_address(pod: JsonObject, port: str) -> str:
-    """Return a pod's `IP:port`; the port defaults to its first container port, or 80."""
-    address = string_at(pod, "status", "podIP")
-    if not address:
+            host, port = _service_address(request.context, found, endpoints.decoded(), name.port)
+            addresses = [host]
+    if not all(_is_allowed(request.context, address, port) for address in addresses):
         raise bad_request("address not allowed")
+    return await _pass_on(request, f"{scheme}://{authority(host, port)}", tls or _unverified_tls())
+
+
+def _is_allowed(context: ServerContext, address: str, port: int) -> bool:
+    nodes = (entry.decoded() for entry in context.cache.range(context.prefix(_NODES)))
+    return is_allowed(address, port, nodes=nodes, store_endpoints=context.store_endpoints)
+
+
+async def _resolved(host: str) -> list[str]:
+    """Return the IP addresses of a node's address, which may be a name.
+
+    Raises:
+        ApiError: 400.
+    """
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, ValueError) as error:
+        raise bad_request(f"lookup {host}: {error}") from None
+    return [str(one[4][0]) for one in found]
+
+
+def _pod_address(pod: JsonObject, port: str) -> tuple[str, int]:
+    """Return a pod's IP and port; the port defaults to its first container port, or 80."""
     ports = [
         integer_at(one, "containerPort")
         for container in list_at(pod, "spec", "containers")
         for one in list_at(container, "ports")
     ]
-    return f"{address}:{_port_number(pod, port) if port else (ports[0] if ports else 80)}"
+    number = _port_number(pod, port) if port else (ports[0] if ports else 80)
+    return string_at(pod, "status", "podIP"), number
 
 
 def _port_number(pod: JsonObject, port: str) -> int:
@@ -112,7 +143,7 @@ def _port_number(pod: JsonObject, port: str) -> int:
     Raises:
         ApiError: 503; no port has this name.
     """
-    if port.isdecimal():
+    if re.fullmatch("[0-9]{1,5}", port) and int(port) <= _PORT_MAX:
         return int(port)
     for container in list_at(pod, "spec", "containers"):
         for one in list_at(container, "ports"):
@@ -120,12 +151,14 @@ def _port_number(pod: JsonObject, port: str) -> int:
                 return integer_at(one, "containerPort")
     try:
         return socket.getservbyname(port, "tcp")
-    except OSError:
+    except (OSError, ValueError):
         raise service_unavailable(f"error trying to reach service: unknown port {port}") from None
 
 
-def _service_address(service: JsonObject, endpoints: JsonObject, wanted: str) -> str:
-    """Return a ready endpoint of a service.
+def _service_address(
+    context: ServerContext, service: JsonObject, endpoints: JsonObject, wanted: str
+) -> tuple[str, int]:
+    """Return the IP and port of a ready pod of a service.
 
     Raises:
         ApiError: 503; there is none, or no such port.
@@ -140,28 +173,42 @@ def _service_address(service: JsonObject, endpoints: JsonObject, wanted: str) ->
     ]
     if not named:
         raise service_unavailable(f'no service port "{wanted}" found for service "{name}"')
+    namespace = string_at(service, "metadata", "namespace")
     for subset in list_at(endpoints, "subsets"):
-        for port in list_at(subset, "ports"):
-            if string_at(port, "name") == named[0] and list_at(subset, "addresses"):
-                address = string_at(subset["addresses"][0], "ip")
-                return f"{address}:{integer_at(port, 'port')}"
+        for port, address in product(list_at(subset, "ports"), list_at(subset, "addresses")):
+            if string_at(port, "name") == named[0] and _is_pod(context, namespace, address):
+                return string_at(address, "ip"), integer_at(port, "port")
     raise service_unavailable(f'no endpoints available for service "{name}"')
 
 
-async def _pass_on(request: ResourceRequest, base: str) -> web.StreamResponse:
+def _is_pod(context: ServerContext, namespace: str, address: JsonObject) -> bool:
+    """Whether an endpoint is a pod of the namespace. Whoever edits Endpoints can name any IP."""
+    if string_at(address, "targetRef", "namespace") != namespace:
+        return False
+    entry = context.find(_PODS, namespace, string_at(address, "targetRef", "name"))
+    status = {} if entry is None else object_at(entry.decoded(), "status")
+    own = [status.get("podIP"), *(one.get("ip") for one in list_at(status, "podIPs"))]
+    return string_at(address, "ip") in own
+
+
+def _query(request: web.BaseRequest) -> str:
+    """Return the query with its `?`, encoded as the client sent it."""
+    query = request.rel_url.raw_query_string
+    return f"?{query}" if query else ""
+
+
+async def _pass_on(request: ResourceRequest, base: str, tls: ssl.SSLContext) -> web.StreamResponse:
     """Forward the request to `base`, and stream the response back."""
     http = request.http
     path = "/".join(quote(part, safe="") for part in request.info.rest)
     path += "/" if path and http.path.endswith("/") else ""
-    url = URL(f"{base}/{path}?{http.query_string}".rstrip("?"), encoded=True)
-    is_kubelet = request.resource.plural == "nodes"
-    tls = (request.context.kubelet_tls if is_kubelet else None) or _unverified_tls()
-    headers = [("X-Forwarded-Uri", http.path)]
+    url = URL(f"{base}/{path}{_query(http)}", encoded=True)
+    headers = [("X-Forwarded-Uri", http.rel_url.raw_path)]
     if wants_upgrade(http):
-        headers += without(http.headers.items(), CREDENTIALS | {"host"})
+        headers += without(without_credentials(http), frozenset({"host"}))
         to = Destination(base, url.raw_path_qs, tls if base.startswith("https") else None)
         return await upgraded(http, to, headers)
-    headers += without(http.headers.items(), CREDENTIALS | HOP_BY_HOP)
+    headers += without(without_credentials(http), HOP_BY_HOP)
     prefix, hosts = _rewrite_rules(request, base)
 
     async def begin(found: aiohttp.ClientResponse) -> tuple[Headers, bytes]:

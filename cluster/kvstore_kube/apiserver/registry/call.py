@@ -1,10 +1,13 @@
 """The arguments of one registry operation."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation
 from kvstore_kube.apiserver.authorization.rbac import Action
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.request import offloading
 from kvstore_kube.apiserver.request.options import DeleteOptions, WriteOptions
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.errors import (
@@ -17,6 +20,8 @@ from kvstore_kube.kube_api.errors import (
 )
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
+
+Result = TypeVar("Result")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -35,11 +40,17 @@ class RegistryCall:
     is_patch: bool = False
     """Whether the operation is a patch rather than a full replacement."""
     warnings: list[str] = field(default_factory=list)
+    size_bytes: int = 0
+    """The size of the body or of the stored object, whichever is larger."""
 
     @property
     def key(self) -> str:
         """The object's key in the store."""
         return self.context.key(self.resource, self.namespace, self.name)
+
+    async def computed(self, step: Callable[[], Result]) -> Result:
+        """Return the result of a pure step, which runs in a thread if the object is large."""
+        return await offloading.computed(self.size_bytes, step)
 
     def check_may_create(self) -> None:
         """Authorize `create`, for an update or apply that turns out to create the object.

@@ -2,11 +2,12 @@
 
 from kvstore_kube.apiserver.admission_interface import Operation
 from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.concurrency import retrying, uninterrupted
 from kvstore_kube.apiserver.registry.reading import list_objects
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.strategies import strategy_of
 from kvstore_kube.apiserver.registry.versions import served
-from kvstore_kube.apiserver.registry.writing import UPDATE_ATTEMPTS, is_finalized
+from kvstore_kube.apiserver.registry.writing import is_finalized
 from kvstore_kube.apiserver.request.options import DeleteOptions, ListOptions
 from kvstore_kube.apiserver.storage.codec import (
     decode,
@@ -14,7 +15,7 @@ from kvstore_kube.apiserver.storage.codec import (
     stored_bytes,
     with_revision,
 )
-from kvstore_kube.apiserver.storage.store import Modified, Stored
+from kvstore_kube.apiserver.storage.store import Stored
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.errors import ApiError, conflict
 from kvstore_kube.kube_api.objects import JsonObject, copied, list_at, member, string_at
@@ -34,22 +35,13 @@ async def delete(
     Raises:
         ApiError: 404, 409, or an admission error.
     """
-    context = call.context
-    entry = context.cache.get(call.key)
-    current = None if entry is None else Stored(entry.key, entry.value, entry.revision)
-    is_fresh = False
-    for _ in range(UPDATE_ATTEMPTS):
-        if current is None or (not is_fresh and (options.uid or options.resource_version)):
-            current, is_fresh = await context.store.get(call.key), True
-        if current is None:
-            raise call.not_found()
-        try:
-            return await _delete_seen(call, options, current, is_admitted=is_admitted)
-        except Modified as newer:
-            current, is_fresh = newer.current, True
-            if current is None:
-                raise call.not_found() from None
-    raise call.conflict()
+
+    async def attempt(current: Stored, *, is_fresh: bool) -> tuple[JsonObject, bool] | None:
+        if not is_fresh and (options.uid or options.resource_version):
+            return None
+        return await _delete_seen(call, options, current, is_admitted=is_admitted)
+
+    return await retrying(call, attempt)
 
 
 async def _delete_seen(
@@ -66,14 +58,19 @@ async def _delete_seen(
     if is_finalized(call, marked):
         if options.is_dry_run:
             return with_revision(marked, current.revision), True
-        revision = await context.store.delete(call.key, seen=current.revision)
-        await strategy.release(call, obj, None)
+        revision = await uninterrupted(call, _remove(call, obj, seen=current.revision))
         return with_revision(marked if strategy.is_deleted_as_marked else obj, revision), True
     value = stored_bytes(marked)
     if options.is_dry_run or value == stored_bytes(decode(current.value)):
         return with_revision(marked, current.revision), False
     revision = await context.store.update(call.key, value, seen=current.revision)
     return with_revision(marked, revision), False
+
+
+async def _remove(call: RegistryCall, obj: JsonObject, *, seen: int) -> int:
+    revision = await call.context.store.delete(call.key, seen=seen)
+    await strategy_of(call.resource).release(call, obj, None)
+    return revision
 
 
 def check_preconditions(call: RegistryCall, options: DeleteOptions, old: JsonObject) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
 from kvstore_kube.apiserver.request.bodies import Shape
+from kvstore_kube.apiserver.request.offloading import computed
 from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api import defaults, validation
 from kvstore_kube.kube_api.apply import Manager, Writer, updated
@@ -66,20 +67,25 @@ def defaulted(resource: Resource, obj: JsonObject) -> JsonObject:
     return defaults.defaulted(resource.gvk, obj)
 
 
-async def create_errors(resource: Resource, obj: JsonObject) -> list[FieldError]:
+async def create_errors(
+    resource: Resource, obj: JsonObject, *, size_bytes: int = 0
+) -> list[FieldError]:
     """Validate a new object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(obj, resource, None, is_status=False)
-    return validation.create_errors(resource.gvk, obj)
+    return await computed(size_bytes, lambda: validation.create_errors(resource.gvk, obj))
 
 
 async def update_errors(
-    resource: Resource, new: JsonObject, old: JsonObject, *, subresource: str
+    resource: Resource, new: JsonObject, old: JsonObject, *, subresource: str, size_bytes: int = 0
 ) -> list[FieldError]:
     """Validate an updated object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(new, resource, old, is_status=subresource == "status")
-    return validation.update_errors(resource.gvk, new, old, subresource=subresource)
+    return await computed(
+        size_bytes,
+        lambda: validation.update_errors(resource.gvk, new, old, subresource=subresource),
+    )
 
 
 async def _custom_errors(

@@ -23,7 +23,7 @@ async def served(call: RegistryCall, obj: JsonObject) -> JsonObject:
     if isinstance(resource, CustomResource) and resource.conversion:
         obj = custom_loaded(obj, resource)
         obj = (await call.context.converter.objects(resource, [obj], resource.api_version))[0]
-    return rules.served_form(resource, obj)
+    return await call.computed(lambda: rules.served_form(resource, obj))
 
 
 async def stored(call: RegistryCall, obj: JsonObject) -> JsonObject:
@@ -36,7 +36,7 @@ async def stored(call: RegistryCall, obj: JsonObject) -> JsonObject:
     if isinstance(resource, CustomResource):
         version = next((one for one in resource.versions.values() if one.is_stored), resource)
         (obj,) = await call.context.converter.objects(resource, [obj], version.api_version)
-        return custom_stored(obj, version)
+        return await call.computed(lambda: custom_stored(obj, version))
     conversion = conversion_of(resource)
     return obj if conversion is None else conversion.to_stored(obj)
 

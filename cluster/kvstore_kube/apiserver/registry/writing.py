@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from kvstore_kube.apiserver.admission_interface import Operation
 from kvstore_kube.apiserver.registry import rules, versions
 from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.concurrency import retrying, uninterrupted
 from kvstore_kube.apiserver.registry.scaling import scale_of, scaled
 from kvstore_kube.apiserver.registry.status import with_status_of
 from kvstore_kube.apiserver.registry.strategies import strategy_of
@@ -37,8 +38,6 @@ from kvstore_kube.kube_api.validation import write_warnings
 
 CREATE_ATTEMPTS = 8
 """How many random names to try for an object with `generateName`."""
-UPDATE_ATTEMPTS = 16
-"""How many times to attempt an update that conflicts with other writers."""
 _SERVER_FIELDS = (
     "deletionTimestamp",
     "deletionGracePeriodSeconds",
@@ -77,7 +76,7 @@ async def create(
     _drop_repeated_owners(call, obj, is_admitted=call.is_patch)
     is_generated = not metadata.get("name") and bool(metadata.get("generateName"))
     for attempt in range(CREATE_ATTEMPTS):
-        candidate = copied(obj) if is_generated else obj
+        candidate = await call.computed(lambda: copied(obj)) if is_generated else obj
         if is_generated:
             name = call.context.generated_name(string_at(metadata, "generateName"))
             candidate["metadata"]["name"] = name
@@ -110,8 +109,8 @@ async def _create_once(
     call.name = string_at(metadata, "name")
     if resource.has_status and not strategy.keeps_status_on_create:
         obj.pop("status", None)
-    obj = rules.defaulted(resource, obj)
-    obj = (owns or rules.owned_by_update)(call, obj, None)
+    owned = owns or rules.owned_by_update
+    obj = await call.computed(lambda: owned(call, rules.defaulted(resource, obj), None))
     attributes = call.attributes(Operation.CREATE, obj)
     if is_generated:  # plugins see a generated name only after mutating admission
         del obj["metadata"]["name"]
@@ -124,8 +123,12 @@ async def _create_once(
         obj = rules.defaulted(resource, obj)
     _drop_repeated_owners(call, obj, is_admitted=True)
     await strategy.prepare_create(call, obj)
-    attributes.obj = obj = rules.defaulted(resource, obj)
-    _refuse(call, _metadata_errors(call, obj) + await rules.create_errors(resource, obj))
+    attributes.obj = obj = await call.computed(lambda: rules.defaulted(resource, obj))
+    _refuse(
+        call,
+        await _metadata_errors(call, obj)
+        + await rules.create_errors(resource, obj, size_bytes=call.size_bytes),
+    )
     _refuse(call, await strategy.create_errors(call, obj))
     call.warnings += write_warnings(resource.gvk, obj, None)
     await context.validate(attributes)
@@ -133,12 +136,15 @@ async def _create_once(
 
 
 async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
-    context, resource = call.context, call.resource
-    strategy = strategy_of(resource)
     if call.options.is_dry_run:
-        if (stored := await context.store.get(call.key)) is not None:
+        if (stored := await call.context.store.get(call.key)) is not None:
             raise _taken(call, stored)
         return Written(await versions.stored(call, obj), is_created=True)
+    return await uninterrupted(call, _store_new(call, obj))
+
+
+async def _store_new(call: RegistryCall, obj: JsonObject) -> Written:
+    context, strategy = call.context, strategy_of(call.resource)
     await strategy.reserve(call, obj, None)
     try:
         kept = await versions.stored(call, obj)
@@ -211,7 +217,7 @@ async def _updated(
 ) -> JsonObject:
     context, resource = call.context, call.resource
     strategy = strategy_of(resource)
-    new, old = copied(new), copied(live)
+    new, old = await call.computed(lambda: (copied(new), copied(live)))
     metadata = new["metadata"] = dict(object_at(new, "metadata"))
     _put_in_namespace(call, metadata)
     if not call.is_patch:
@@ -226,8 +232,8 @@ async def _updated(
             new["status"] = old["status"]
     new["metadata"].pop("resourceVersion", None)
     _keep_generation(new, old)
-    new = copied(rules.defaulted(resource, new))
-    new = (owns or rules.owned_by_update)(call, new, old)
+    owned = owns or rules.owned_by_update
+    new = await call.computed(lambda: owned(call, copied(rules.defaulted(resource, new)), old))
     await strategy.prepare_update(call, new, old)
     is_scale = call.subresource == "scale"  # admission then sees the Scale
     seen = [scale_of(resource, one) if is_scale else one for one in (new, old)]
@@ -237,11 +243,13 @@ async def _updated(
         assert attributes.obj is not None
         new = scaled(call, new, attributes.obj)
     _drop_repeated_owners(call, new, is_admitted=True)
-    _count_generation(call, new, old)
+    await call.computed(lambda: _count_generation(call, new, old))
     strategy.complete_update(call, new, old)
-    problems = _metadata_errors(call, new)
+    problems = await _metadata_errors(call, new)
     problems += metadata_update_errors(new["metadata"], old["metadata"])
-    problems += await rules.update_errors(resource, new, old, subresource=call.subresource)
+    problems += await rules.update_errors(
+        resource, new, old, subresource=call.subresource, size_bytes=call.size_bytes
+    )
     _refuse(call, problems)
     _refuse(call, await strategy.update_errors(call, new, old))
     call.warnings += write_warnings(resource.gvk, new, old, subresource=call.subresource)
@@ -255,32 +263,18 @@ async def modify(call: RegistryCall, change: Change) -> Written:
     The first attempt reads from the watch cache; if that is stale, the transaction fails. An error
     or a no-op result is only trusted if the object was read from the store.
     """
-    context = call.context
-    entry = context.cache.get(call.key)
-    current = None if entry is None else Stored(entry.key, entry.value, entry.revision)
-    is_fresh = False
-    for _ in range(UPDATE_ATTEMPTS):
-        if current is None:
-            if not is_fresh:
-                current = await context.store.get(call.key)
-            if current is None:
-                raise call.not_found()
-            is_fresh = True
+
+    async def attempt(current: Stored, *, is_fresh: bool) -> Written | None:
         try:
             live = object_of(current.value, current.revision)
             new = await change(await versions.served(call, live))
-            written = await _replace(call, current, new, is_fresh=is_fresh)
-        except Modified as newer:
-            current, is_fresh = newer.current, True
-            continue
+            return await uninterrupted(call, _replace(call, current, new, is_fresh=is_fresh))
         except ApiError:
             if is_fresh:
                 raise
-            written = None
-        if written is not None:
-            return written
-        current, is_fresh = await context.store.get(call.key), True
-    raise call.conflict()
+            return None
+
+    return await retrying(call, attempt)
 
 
 async def _replace(
@@ -291,7 +285,7 @@ async def _replace(
     new = await versions.stored(call, new)
     new["metadata"].pop("resourceVersion", None)
     old = decode(current.value)
-    if rules.is_same(new, old):
+    if await call.computed(lambda: rules.is_same(new, old)):
         return Written(with_revision(old, current.revision)) if is_fresh else None
     if is_finalized(call, new):
         if call.options.is_dry_run:
@@ -389,8 +383,8 @@ def _without(obj: JsonObject, names: set[str]) -> JsonObject:
     return {name: value for name, value in obj.items() if name not in names}
 
 
-def _metadata_errors(call: RegistryCall, obj: JsonObject) -> list[FieldError]:
-    return metadata_errors(call.resource, obj["metadata"])
+async def _metadata_errors(call: RegistryCall, obj: JsonObject) -> list[FieldError]:
+    return await call.computed(lambda: metadata_errors(call.resource, obj["metadata"]))
 
 
 def _refuse(call: RegistryCall, errors: list[FieldError]) -> None:
