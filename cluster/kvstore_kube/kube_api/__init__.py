@@ -14,6 +14,7 @@ inputs, so copy a result before you change it.
     patches, strategic_patch, apply          patch types, and server-side apply
     defaults, validation, metadata, names    defaulting and validation
     crd, cel, admission                      custom resources; CEL; admission control
+    autoscalers                              conversion between their versions
     tables                                   the output of `kubectl get`
     selectors, field_selectors               label and field selectors
     access_selectors, flow_control           access reviews; API Priority and Fairness

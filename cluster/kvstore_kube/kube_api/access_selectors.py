@@ -1,41 +1,18 @@
-"""Validates the field and label selectors in access reviews.
+"""Finds the field and label selectors in access reviews that cannot be parsed.
 
-RBAC ignores selectors, so they never change the decision. Invalid ones are still rejected or
-reported, as in Kubernetes.
+RBAC ignores selectors, so they never change the decision. Invalid ones are still reported, as in
+Kubernetes.
 """
 
 from collections.abc import Callable
 
 from kvstore_kube.kube_api.errors import ApiError
-from kvstore_kube.kube_api.field_errors import FieldError, invalid, required
 from kvstore_kube.kube_api.field_selectors import parse_field_selector
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.selectors import SelectorSyntaxError, parse_label_selector
-from kvstore_kube.kube_api.validation.checks import expression_errors
 
 _FIELDS, _LABELS = "fieldSelector", "labelSelector"
 _OPERATORS = frozenset({"In", "NotIn", "Exists", "DoesNotExist"})
-
-
-def selector_errors(attributes: JsonObject, path: str) -> list[FieldError]:
-    """Validate the selectors of `resourceAttributes`."""
-    errors = []
-    for name in (_FIELDS, _LABELS):
-        selector = attributes.get(name)
-        if selector is None:
-            continue
-        where = f"{path}.{name}"
-        raw, requirements = string_at(selector, "rawSelector"), list_at(selector, "requirements")
-        if raw and requirements:
-            why = "may not specified at the same time as requirements"
-            errors.append(invalid(f"{where}.rawSelector", raw, why))
-        elif not raw and not requirements:
-            why = f"when {where} is specified, requirements or rawSelector is required"
-            errors.append(required(f"{where}.requirements", why))
-        errors += expression_errors(
-            requirements, f"{where}.requirements", of_labels=name == _LABELS, knows_operators=False
-        )
-    return errors
 
 
 def evaluation_error(attributes: JsonObject, path: str) -> str:

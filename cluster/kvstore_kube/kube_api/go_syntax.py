@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Any
 
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.field_errors import Printed
+from kvstore_kube.kube_api.field_errors import Printed, as_json
 from kvstore_kube.kube_api.objects import compact, list_at, member, quoted, string_at
 
 _REQUIREMENT = "v1.LabelSelectorRequirement"
@@ -27,7 +27,7 @@ _TYPES = {
 def go_map(value: Mapping[str, Any] | None) -> Printed:
     """Return `map[string]string{"a":"b"}`."""
     if release.since(34):
-        return Printed(compact(value))
+        return Printed(as_json(value))
     if value is None:
         return Printed("map[string]string(nil)")
     pairs = ", ".join(f"{quoted(key)}:{quoted(str(value[key]))}" for key in sorted(value))
@@ -37,7 +37,7 @@ def go_map(value: Mapping[str, Any] | None) -> Printed:
 def go_list(items: Iterable[str | int] | None, kind: str = "string") -> Printed:
     """Return `[]string{"a", "b"}`."""
     if release.since(34):
-        return Printed(compact(None if items is None else list(items)))
+        return Printed(as_json(None if items is None else list(items)))
     if items is None:
         return Printed(f"[]{kind}(nil)")
     return Printed(f"[]{kind}{{{', '.join(map(compact, items))}}}")

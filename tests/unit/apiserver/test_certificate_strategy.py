@@ -52,7 +52,7 @@ async def problems(**changed: Any) -> str:
             "spec.expirationSeconds: Invalid value: 599: may not specify a duration less than 600"
             " seconds (10 minutes)",
         ),
-        ({"signerName": ""}, "spec.signerName: Required value: signerName must be provided"),
+        ({"signerName": ""}, "spec.signerName: Required value"),
         (
             {"signerName": "a.b/c/d"},
             f'{SIGNER}: "a.b/c/d": must be a fully qualified domain and path',

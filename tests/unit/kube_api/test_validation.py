@@ -181,7 +181,7 @@ def test_the_role_of_a_binding_cannot_change() -> None:
         return {"roleRef": {"kind": "Role", "name": name}}
 
     assert wrong("rolebindings", **bound("a")) == "[]"
-    assert "cannot change roleRef" in wrong_update("rolebindings", bound("a"), bound("b"))
+    assert wrong_update("rolebindings", bound("a"), bound("b")).startswith("roleRef: Invalid value")
 
 
 def test_only_the_size_of_a_claim_may_change() -> None:

@@ -1,8 +1,9 @@
-"""Admission for CertificateSigningRequests: signer permissions and subject restrictions."""
+"""Admission for certificates.k8s.io: signer permissions and subject restrictions."""
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
-from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
+from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.registry.strategies.certificates import organizations
+from kvstore_kube.apiserver.registry.strategies.signers import may_use_signer
 from kvstore_kube.apiserver.request.user import MASTERS
 from kvstore_kube.kube_api.errors import ApiError, forbidden
 from kvstore_kube.kube_api.objects import member, object_at, quoted, string_at
@@ -12,7 +13,7 @@ CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
 
 class CertificateRequests(Plugin):
-    """CertificateApproval, CertificateSigning and CertificateSubjectRestriction in one."""
+    """Certificate{Approval,Signing,SubjectRestriction} and ClusterTrustBundleAttest in one."""
 
     def __init__(self, rbac: Rbac) -> None:
         self._rbac = rbac
@@ -20,6 +21,8 @@ class CertificateRequests(Plugin):
     async def validate(self, attributes: Attributes) -> None:
         """Reject approval or signing without permission on the signer, and system:masters CSRs."""
         resource = attributes.resource
+        if (resource.group, resource.plural) == (GROUP, "clustertrustbundles"):
+            self._check_attestation(attributes)
         if (resource.group, resource.plural) != (GROUP, "certificatesigningrequests"):
             return
         if attributes.operation is Operation.CREATE:
@@ -32,13 +35,23 @@ class CertificateRequests(Plugin):
 
     def _check_signer(self, attributes: Attributes, verb: str) -> None:
         signer = string_at(attributes.old, "spec", "signerName")
-        domain = signer.partition("/")[0]
-        for name in (signer, f"{domain}/*"):
-            action = Action(verb=verb, group=GROUP, resource="signers", name=name)
-            if self._rbac.allows(attributes.user, action):
-                return
-        why = f"user not permitted to {verb} requests with signerName {quoted(signer)}"
-        raise _forbidden(attributes, why)
+        if not may_use_signer(self._rbac, attributes.user, verb, signer):
+            why = f"user not permitted to {verb} requests with signerName {quoted(signer)}"
+            raise _forbidden(attributes, why)
+
+    def _check_attestation(self, attributes: Attributes) -> None:
+        signer = string_at(attributes.obj, "spec", "signerName")
+        if not signer or _attested(attributes.obj) == _attested(attributes.old):
+            return
+        if not may_use_signer(self._rbac, attributes.user, "attest", signer):
+            why = f"user not permitted to attest for signerName {quoted(signer)}"
+            raise _forbidden(attributes, why)
+
+
+def _attested(bundle: object) -> list[object]:
+    """Return what a user can write in a bundle, except for what the garbage collector changes."""
+    paths = (("spec",), ("metadata", "labels"), ("metadata", "annotations"))
+    return [member(bundle, *path) for path in paths]
 
 
 def _check_subject(attributes: Attributes) -> None:

@@ -13,12 +13,11 @@ from kvstore_kube.apiserver.registry.rules import owned_by_update
 from kvstore_kube.apiserver.request.negotiation import form_of
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.apiserver.serviceaccount.tokens import BadToken
-from kvstore_kube.kube_api import field_errors
-from kvstore_kube.kube_api.access_selectors import evaluation_error, selector_errors
+from kvstore_kube.kube_api.access_selectors import evaluation_error
 from kvstore_kube.kube_api.errors import bad_request, invalid, method_not_allowed
-from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.go_fields import zero_metadata
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.validation.reviews import review_errors
 
 _ATTRIBUTES = (
     "verb", "group", "version", "resource", "subresource", "namespace", "name",
@@ -56,7 +55,10 @@ class Reviews:
         call = request.write_call()
         review = await request.object(call)
         metadata: JsonObject = zero_metadata() | object_at(review, "metadata")
-        self._check_metadata(request, metadata)
+        if request.resource.plural.endswith(_ACCESS):
+            call.check_namespace(review)
+            if problems := review_errors(request.resource.kind, review, request.info.namespace):
+                raise invalid("", AUTHORIZATION, "", problems)
         if request.resource.is_namespaced:
             metadata["namespace"] = request.info.namespace
         status = self._evaluators[request.resource.plural](self, request, review)
@@ -66,16 +68,6 @@ class Reviews:
         elif request.resource.plural == _RULES:
             result |= {"metadata": zero_metadata(), "spec": {}}
         return object_response(request.http, result, code=HTTPStatus.CREATED, form=form)
-
-    def _check_metadata(self, request: ResourceRequest, metadata: JsonObject) -> None:
-        """Reject an access review with non-empty metadata."""
-        if request.resource.group != AUTHORIZATION or not request.resource.plural.endswith(_ACCESS):
-            return
-        given = {name: value for name, value in metadata.items() if value}
-        if request.resource.is_namespaced and given.get("namespace") == request.info.namespace:
-            del given["namespace"]
-        if given:
-            self._refuse(request, [field_errors.invalid("metadata", given, "must be empty")])
 
     def _token(self, _: ResourceRequest, review: JsonObject) -> JsonObject:
         token = string_at(review, "spec", "token")
@@ -93,52 +85,22 @@ class Reviews:
     def _self(self, request: ResourceRequest, _: JsonObject) -> JsonObject:
         return {"userInfo": request.user.to_json()}
 
-    def _access(self, request: ResourceRequest, review: JsonObject) -> JsonObject:
+    def _access(self, _: ResourceRequest, review: JsonObject) -> JsonObject:
         spec = object_at(review, "spec")
         user, groups = string_at(spec, "user"), list_at(spec, "groups")
-        if not user and not groups:
-            why = "at least one of user or group must be specified"
-            self._refuse(request, [field_errors.invalid("spec.user", user, why)])
         extra = {key: tuple(map(str, values)) for key, values in object_at(spec, "extra").items()}
         who = User(user, tuple(map(str, groups)), string_at(spec, "uid"), extra)
-        return self._decided(who, self._action(request, spec)) | _not_understood(spec)
+        return self._decided(who, _action(spec)) | _not_understood(spec)
 
     def _self_access(self, request: ResourceRequest, review: JsonObject) -> JsonObject:
         spec = object_at(review, "spec")
-        return self._decided(request.user, self._action(request, spec)) | _not_understood(spec)
+        return self._decided(request.user, _action(spec)) | _not_understood(spec)
 
     def _decided(self, user: User, action: Action) -> JsonObject:
         if self._is_open or not self._rbac.allows(user, action):
             return {"allowed": self._is_open}
         reason = self._rbac.reason(user, action)
         return {"allowed": True} | ({"reason": reason} if reason else {})
-
-    def _action(self, request: ResourceRequest, spec: JsonObject) -> Action:
-        about, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
-        if about is None and path is None:
-            why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-            self._refuse(request, [field_errors.invalid("spec.resourceAttributes", None, why)])
-        if path is not None:
-            why = "cannot be specified in combination with resourceAttributes" if about else ""
-            if request.resource.is_namespaced:
-                why = "disallowed on this kind of request"
-            if why:
-                shown = field_errors.printed(
-                    f"authorization.NonResourceAttributes{{Path:{quoted(string_at(path, 'path'))},"
-                    f" Verb:{quoted(string_at(path, 'verb'))}}}",
-                    {name.title(): string_at(path, name) for name in ("path", "verb")},
-                )
-                where = "spec.nonResourceAttributes"
-                self._refuse(request, [field_errors.invalid(where, shown, why)])
-            return Action(verb=string_at(path, "verb"), path=string_at(path, "path"))
-        if problems := selector_errors(object_at(about), _RESOURCE):
-            self._refuse(request, problems)
-        action = Action(**{name: string_at(about, name) for name in _ATTRIBUTES})
-        if request.resource.is_namespaced and action.namespace != request.info.namespace:
-            where = "spec.resourceAttributes.namespace"
-            why = "must match metadata.namespace"
-            self._refuse(request, [field_errors.invalid(where, action.namespace, why)])
-        return action
 
     def _rules(self, request: ResourceRequest, review: JsonObject) -> JsonObject:
         namespace = string_at(review, "spec", "namespace")
@@ -151,9 +113,6 @@ class Reviews:
             "incomplete": False,
         }
 
-    def _refuse(self, request: ResourceRequest, problems: list[FieldError]) -> None:
-        raise invalid("", request.resource.group, "", problems)
-
     _evaluators: Mapping[str, Callable[["Reviews", ResourceRequest, JsonObject], JsonObject]] = {
         "tokenreviews": _token,
         _WHOAMI: _self,
@@ -162,6 +121,12 @@ class Reviews:
         "selfsubjectaccessreviews": _self_access,
         _RULES: _rules,
     }
+
+
+def _action(spec: JsonObject) -> Action:
+    if (path := spec.get("nonResourceAttributes")) is not None:
+        return Action(verb=string_at(path, "verb"), path=string_at(path, "path"))
+    return Action(**{name: string_at(spec, "resourceAttributes", name) for name in _ATTRIBUTES})
 
 
 def _not_understood(spec: JsonObject) -> JsonObject:

@@ -7,7 +7,7 @@
     deleting   delete and deletecollection: propagation, finalizers, grace periods
     strategy   per-kind hooks, implemented in `strategies/`
     rules      one interface to the schemas, defaults and validation in `kvstore_kube.kube_api`
-    versions   converts between served and storage versions, with `conversion` and `autoscalers`
+    versions   converts between served and storage versions, with `conversion`
 
 `binding`, `eviction`, `scaling` and `tokens` implement the subresources of those names.
 """

@@ -17,6 +17,11 @@ _FIXED: Mapping[tuple[str, str], frozenset[str]] = {
     ("flowcontrol.apiserver.k8s.io", "flowschemas"): _ALL,
     ("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations"): _ALL,
     ("networking.k8s.io", "servicecidrs"): _ALL,
+    ("certificates.k8s.io", "podcertificaterequests"): _ALL,
+    ("resource.k8s.io", "devicetaintrules"): _ALL,
+    ("resource.k8s.io", "resourceclaims"): _ALL,
+    ("storagemigration.k8s.io", "storageversionmigrations"): _ALL,
+    ("storage.k8s.io", "csinodes"): _ALL,
     ("storage.k8s.io", "volumeattachments"): _ALL,
 }
 

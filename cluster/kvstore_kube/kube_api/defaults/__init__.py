@@ -12,6 +12,7 @@ from typing import Any
 from kvstore_kube.kube_api.defaults import (
     configuration,
     core,
+    devices,
     network,
     pods,
     policy,
@@ -31,6 +32,7 @@ _SETTERS: Mapping[tuple[str, str], Setter] = {
     **storage.SETTERS,
     **policy.SETTERS,
     **configuration.SETTERS,
+    **devices.SETTERS,
 }
 
 
@@ -50,6 +52,9 @@ _STATUS: Mapping[tuple[str, str], JsonObject] = {
     ("batch", "Job"): {},
     ("apiregistration.k8s.io", "APIService"): {},
     ("certificates.k8s.io", "CertificateSigningRequest"): {},
+    ("certificates.k8s.io", "PodCertificateRequest"): {},
+    ("resource.k8s.io", "DeviceTaintRule"): {},
+    ("storagemigration.k8s.io", "StorageVersionMigration"): {},
     ("flowcontrol.apiserver.k8s.io", "FlowSchema"): {},
     ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration"): {},
     ("policy", "PodDisruptionBudget"): {

@@ -10,6 +10,7 @@ depend on cluster state, such as whether a port is free, belong to the API serve
     network, ingresses, addresses           NetworkPolicies, EndpointSlices; Ingresses; Service IPs
     storage, configuration                  storage.k8s.io; Leases and RuntimeClasses
     webhooks, admission, api_server         webhooks; admission policies; APIServices, flow control
+    devices, migrations                     resource.k8s.io; StorageVersionMigrations
     warnings                                what is valid but deprecated or doubtful
     fields, formats, ip_addresses, checks   shared helpers
     embedded, admission_expressions         core types and CEL inside other groups' kinds
@@ -38,9 +39,11 @@ from kvstore_kube.kube_api.validation import (
     autoscalers,
     configuration,
     core,
+    devices,
     ingresses,
     job_status,
     jobs,
+    migrations,
     network,
     pod_updates,
     pods,
@@ -64,9 +67,11 @@ _MODULES = (
     autoscalers,
     configuration,
     core,
+    devices,
     ingresses,
     job_status,
     jobs,
+    migrations,
     network,
     policy,
     rbac,

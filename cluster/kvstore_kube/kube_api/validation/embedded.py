@@ -33,6 +33,12 @@ def check_tolerations(tolerations: Field) -> None:
     tolerations.add(toleration_errors(tolerations.items, tolerations.path))
 
 
+def check_node_selector(selector: Field) -> None:
+    """Check an optional NodeSelector."""
+    if selector.is_set:
+        selector["nodeSelectorTerms"].require("must have at least one node selector term")
+
+
 def check_container_resource_name(name: Field) -> None:
     """Check the name of a resource that a container can request."""
     name.follows(names.qualified_name)

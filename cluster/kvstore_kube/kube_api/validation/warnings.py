@@ -106,6 +106,15 @@ def _driver(new: Field, old: Field) -> Iterator[str]:
         )
 
 
+def _resource_slice(new: Field, _: Field) -> Iterator[str]:
+    driver = new["spec"]["driver"].text
+    if release.since(35) and driver != driver.lower():
+        yield (
+            f"spec.driver: driver names should be lowercase; {quoted(driver)} contains uppercase"
+            " characters"
+        )
+
+
 WARNINGS = {
     ("apps", "Deployment", ""): _name,
     ("apps", "ReplicaSet", ""): _name,
@@ -116,6 +125,7 @@ WARNINGS = {
     ("networking.k8s.io", "Ingress", ""): _ingress,
     ("networking.k8s.io", "Ingress", "status"): _ingress_status,
     ("networking.k8s.io", "NetworkPolicy", ""): _network_policy,
+    ("resource.k8s.io", "ResourceSlice", ""): _resource_slice,
     ("storage.k8s.io", "CSIDriver", ""): _driver,
 }
 """By group, kind and subresource."""

@@ -7,7 +7,9 @@ workloads      jobs, replication controllers, autoscalers, events
 certificates   CertificateSigningRequests
 api_machinery  CRDs, APIServices, flow control, ServiceCIDRs
 
-`admission_policies`, `endpoint_slices` and `storage` have the kinds that their names say.
+`admission_policies`, `devices`, `endpoint_slices`, `pod_certificates`, `storage` and
+`trust_bundles` have the kinds that their names say. `signers` has what the kinds of
+certificates.k8s.io share.
 """
 
 from collections.abc import Mapping
@@ -32,10 +34,18 @@ from kvstore_kube.apiserver.registry.strategies.core import (
     SecretStrategy,
     VolumeStrategy,
 )
+from kvstore_kube.apiserver.registry.strategies.devices import (
+    ClaimStrategy,
+    ClaimTemplateStrategy,
+    SliceStrategy,
+    TaintRuleStrategy,
+)
 from kvstore_kube.apiserver.registry.strategies.endpoint_slices import EndpointSliceStrategy
+from kvstore_kube.apiserver.registry.strategies.pod_certificates import PodCertificateStrategy
 from kvstore_kube.apiserver.registry.strategies.pods import PodStrategy
 from kvstore_kube.apiserver.registry.strategies.services import ServiceStrategy
 from kvstore_kube.apiserver.registry.strategies.storage import DriverStrategy
+from kvstore_kube.apiserver.registry.strategies.trust_bundles import TrustBundleStrategy
 from kvstore_kube.apiserver.registry.strategies.workloads import (
     AutoscalerStrategy,
     DaemonSetStrategy,
@@ -71,6 +81,12 @@ _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("apps", "daemonsets"): DaemonSetStrategy(),
     ("apps", "deployments"): DeploymentStrategy(),
     ("discovery.k8s.io", "endpointslices"): EndpointSliceStrategy(),
+    ("certificates.k8s.io", "clustertrustbundles"): TrustBundleStrategy(),
+    ("certificates.k8s.io", "podcertificaterequests"): PodCertificateStrategy(),
+    ("resource.k8s.io", "devicetaintrules"): TaintRuleStrategy(),
+    ("resource.k8s.io", "resourceclaims"): ClaimStrategy(),
+    ("resource.k8s.io", "resourceclaimtemplates"): ClaimTemplateStrategy(),
+    ("resource.k8s.io", "resourceslices"): SliceStrategy(),
     ("storage.k8s.io", "csidrivers"): DriverStrategy(),
 }
 _CUSTOM = CustomStrategy()

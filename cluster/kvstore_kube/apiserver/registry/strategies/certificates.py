@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.strategies.signers import check_signer_name, pem_blocks
 from kvstore_kube.apiserver.registry.strategy import Strategy
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     duplicate,
@@ -14,7 +15,6 @@ from kvstore_kube.kube_api.field_errors import (
     invalid,
     not_supported,
     required,
-    too_long,
 )
 from kvstore_kube.kube_api.objects import (
     JsonObject,
@@ -22,9 +22,9 @@ from kvstore_kube.kube_api.objects import (
     list_at,
     member,
     object_at,
-    quoted,
     string_at,
 )
+from kvstore_kube.kube_api.validation.fields import Field
 
 if TYPE_CHECKING:
     from cryptography import exceptions, x509
@@ -37,8 +37,6 @@ else:
 DECISIONS = ("Approved", "Denied")
 _FINAL = (*DECISIONS, "Failed")
 LIFETIME_S_MIN = 600
-SIGNER_CHARS_MAX = 571
-"""The maximum length of a domain, a namespace and an object name, with separators."""
 USAGES = frozenset(
     {
         *("any", "cert sign", "client auth", "code signing", "content commitment", "crl sign"),
@@ -50,7 +48,6 @@ USAGES = frozenset(
 )
 _REQUESTER_FIELDS = ("username", "uid", "groups", "extra")
 _CONDITIONS = "status.conditions"
-_BEGIN, _END = b"-----BEGIN ", b"-----END "
 
 
 class CertificateRequestStrategy(Strategy):
@@ -97,7 +94,7 @@ class CertificateRequestStrategy(Strategy):
         except (ValueError, exceptions.UnsupportedAlgorithm) as error:
             problems.append(invalid("spec.request", request, str(error)))
         problems += _usage_errors(list_at(spec, "usages"))
-        problems += _signer_errors(string_at(spec, "signerName"), "spec.signerName")
+        problems += _signer_errors(string_at(spec, "signerName"))
         lifetime_s = member(spec, "expirationSeconds")
         if lifetime_s is not None and lifetime_s < LIFETIME_S_MIN:
             why = "may not specify a duration less than 600 seconds (10 minutes)"
@@ -190,37 +187,13 @@ def _usage_errors(usages: list[JsonValue]) -> list[FieldError]:
     ]
 
 
-def _signer_errors(signer: str, path: str) -> list[FieldError]:
-    """Validate a signer name, `DOMAIN/NAME`, where NAME may be `NAMESPACE.NAME`."""
-    if not signer:
-        return [required(path, "signerName must be provided")]
-    if signer == "kubernetes.io/legacy-unknown":
-        why = "the legacy signerName is not allowed via this API version"
-        return [invalid(path, signer, why)]
-    if signer.count("/") != 1:
-        why = "must be a fully qualified domain and path of the form 'example.com/signer-name'"
-        return [invalid(path, signer, why)]
-    domain, _, name = signer.partition("/")
-    problems = []
-    if len(domain) > names.SUBDOMAIN_CHARS_MAX:
-        problems.append(too_long(path, names.SUBDOMAIN_CHARS_MAX))
-    problems += _label_errors(domain, names.dns_label, path)
-    if "." not in domain:
-        why = "should be a domain with at least two segments separated by dots"
-        problems.append(invalid(path, domain, why))
-    problems += _label_errors(name, names.dns_subdomain, path)
-    if len(signer) > SIGNER_CHARS_MAX:
-        problems.append(too_long(path, SIGNER_CHARS_MAX))
-    return problems
-
-
-def _label_errors(text: str, rule: names.NameRule, path: str) -> list[FieldError]:
-    """Return the errors of the first invalid label in a dotted name."""
-    for label in text.split("."):
-        if problems := rule(label):
-            shown = f"validating label {quoted(label)}"
-            return [invalid(path, text, f"{shown}: {problem}") for problem in problems]
-    return []
+def _signer_errors(name: str) -> list[FieldError]:
+    signer = Field(name, "spec.signerName")
+    if name == "kubernetes.io/legacy-unknown":
+        signer.invalid("the legacy signerName is not allowed via this API version")
+    else:
+        check_signer_name(signer)
+    return signer.errors
 
 
 def check_certificates(text: bytes) -> None:
@@ -229,23 +202,18 @@ def check_certificates(text: bytes) -> None:
     Raises:
         ValueError: there is no certificate, or a block is invalid.
     """
-    count, at = 0, 0
-    while (begin := text.find(_BEGIN, at)) >= 0 and (end := text.find(_END, begin)) >= 0:
-        label, _, body = text[begin + len(_BEGIN) : end].partition(b"-----")
-        if label != b"CERTIFICATE":
-            found = label.decode(errors="replace")
-            raise ValueError(f'only CERTIFICATE PEM blocks are allowed, found "{found}"')
-        if b":" in body:
-            raise ValueError("no PEM block headers are permitted")
-        if not body.strip():
-            raise ValueError("found CERTIFICATE PEM block containing 0 certificates")
-        try:
-            x509.load_der_x509_certificate(base64.b64decode(body))
-        except ValueError:
-            raise ValueError("x509: malformed certificate") from None
-        count, at = count + 1, end + len(_END)
-    if not count:
+    blocks = list(pem_blocks(text.decode(errors="replace")))
+    if not blocks:
         raise ValueError("must contain at least one CERTIFICATE PEM block")
+    for block in blocks:
+        if block.label != "CERTIFICATE":
+            raise ValueError(f'only CERTIFICATE PEM blocks are allowed, found "{block.label}"')
+        if block.has_headers:
+            raise ValueError("no PEM block headers are permitted")
+        if not block.der:
+            raise ValueError("found CERTIFICATE PEM block containing 0 certificates")
+        if block.certificate() is None:
+            raise ValueError("x509: malformed certificate")
 
 
 def _decides(condition: JsonObject) -> bool:
@@ -267,14 +235,16 @@ def _condition_errors(obj: JsonObject) -> list[FieldError]:
         allowed = ("True",) if name in _FINAL else ("False", "True", "Unknown")
         if not name:
             problems.append(required(f"{path}.type"))
-        elif name in seen:
-            problems.append(duplicate(f"{path}.type", name))
         if not condition.get("status"):
             problems.append(required(f"{path}.status"))
         elif condition["status"] not in allowed:
             problems.append(not_supported(f"{path}.status", condition["status"], allowed))
         if name in DECISIONS and seen & (set(DECISIONS) - {name}):
             why = "Approved and Denied conditions are mutually exclusive"
-            problems.append(invalid(f"{path}.type", name, why))
+            problems.append(
+                invalid(_CONDITIONS if release.since(34) else f"{path}.type", name, why)
+            )
+        if name in seen:
+            problems.append(duplicate(f"{path}.type", name))
         seen.add(name)
     return problems
