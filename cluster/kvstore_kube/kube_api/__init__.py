@@ -20,6 +20,7 @@ inputs, so copy a result before you change it.
     access_selectors, flow_control           access reviews; API Priority and Fairness
     quantity, times, cron_schedule           value types
     patterns, go_syntax                      Go's regular expressions and value formatting
+    string_formats                           the `format`s of strings in schemas and in CEL
     node_selection, volume_claims, disruption, apparmor   pod helpers that components share
 
 Start with `objects`, `errors`, `catalogue` and `schema`.

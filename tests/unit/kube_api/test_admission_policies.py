@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.admission.matching import Request
+from kvstore_kube.kube_api.admission.matching import Request, inputs_of
 from kvstore_kube.kube_api.admission.policies import (
     ValidationFailure,
     Verdict,
@@ -14,7 +14,6 @@ from kvstore_kube.kube_api.admission.policies import (
     refusal,
 )
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.cel import authorizer_functions
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.validation import create_errors
 
@@ -44,9 +43,9 @@ def policy(*validations: dict[str, Any], **spec: Any) -> dict[str, Any]:
 
 
 def verdict(one: dict[str, Any], *, params: Any = None, request: Request = REQUEST) -> Verdict:
-    authorizer = authorizer_functions.functions(lambda attributes: attributes["verb"] == "get")
+    inputs = inputs_of(request, lambda attributes: (attributes["verb"] == "get", ""))
     namespace = {"metadata": {"labels": {"team": "a"}}}
-    return evaluate(one, request, authorizer, namespace=namespace, params=params)
+    return evaluate(one, inputs | {"namespaceObject": namespace, "params": params})
 
 
 @pytest.mark.parametrize(
@@ -164,7 +163,7 @@ def test_the_reason_of_a_denial_determines_its_status_code() -> None:
         ({"validations": [{"expression": "params.x"}]}, "undeclared reference to 'params'"),
         (
             {"variables": [{"name": "a-b", "expression": "1"}]},
-            'spec.variables[0].name: Invalid value: "a-b": name is not a valid CEL identifier',
+            'spec.variables[0].name: Invalid value: "a-b": must be a valid CEL identifier',
         ),
         (
             {"validations": [{"expression": "true", "reason": "Because"}]},

@@ -11,8 +11,8 @@ from kvstore_kube.kube_api.admission import limits, quotas, webhooks
 from kvstore_kube.kube_api.admission.matching import (
     ConditionFailed,
     Request,
+    inputs_of,
     meets_conditions,
-    scope_of,
 )
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.quantity import parse_quantity
@@ -201,7 +201,7 @@ def test_match_conditions_are_evaluated_against_the_request() -> None:
     def webhook(expression: str) -> dict[str, Any]:
         return {"matchConditions": [{"name": "c", "expression": expression}]}
 
-    scope = scope_of(REQUEST, {})
+    scope = inputs_of(REQUEST, lambda _: (False, ""))
     assert meets_conditions(webhook("object.metadata.name == 'p'"), scope)
     assert not meets_conditions(webhook("request.operation == 'DELETE'"), scope)
     with pytest.raises(ConditionFailed):

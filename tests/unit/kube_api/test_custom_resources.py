@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError
 from kvstore_kube.kube_api.crd import (
     CustomResource,
     custom_decoded,
@@ -16,7 +15,6 @@ from kvstore_kube.kube_api.crd import (
     established,
 )
 from kvstore_kube.kube_api.crd.resources import version_priority
-from kvstore_kube.kube_api.crd.rules import compiled
 from kvstore_kube.kube_api.field_errors import aggregate
 
 NOW = "2026-11-25T12:00:00Z"
@@ -52,7 +50,10 @@ SPEC: dict[str, Any] = {
     },
     "x-kubernetes-validations": [
         {"rule": "!has(self.name) || self.size < 9", "message": "named ones are small"},
-        {"rule": "self.size >= oldSelf.size", "messageExpression": "'was ' + string(oldSelf.size)"},
+        {
+            "rule": "self.size >= oldSelf.size",
+            "messageExpression": "'was %d'.format([oldSelf.size])",
+        },
     ],
 }
 
@@ -164,7 +165,7 @@ def test_defaults_replace_absent_and_null_fields(version: CustomResource) -> Non
         ),
         (
             {"size": 9, "name": "a"},
-            'spec: Invalid value: "object": named ones are small',
+            "spec: Invalid value: named ones are small",
         ),
         ({"size": 1, "share": "5%", "note": None}, "[]"),
     ],
@@ -229,7 +230,7 @@ TIGHT = {
             {"ports": [{"port": 1, "name": "c"}]},
             'spec.ports[0].name: Unsupported value: "c": supported values: "a"',
         ),
-        ({"mode": "new"}, 'spec.mode: Invalid value: "string": stays'),
+        ({"mode": "new"}, 'spec.mode: Invalid value: "new": stays'),
     ],
 )
 def test_old_errors_are_accepted_until_the_value_changes(
@@ -303,7 +304,8 @@ def test_an_embedded_object_keeps_its_metadata() -> None:
         "self.share > 0.5",
         "self.labels['a-b'] == 'c'",
         "self.inner.metadata.name == 'in' && self.inner.kind == 'Pod'",
-        "!has(self.inner.metadata.labels)",
+        "!has(dyn(self.inner.metadata).labels)",
+        "self.namespace == 'n' && self.?namespace.hasValue()",
         "!oldSelf.hasValue()",
     ],
 )
@@ -321,7 +323,7 @@ def test_rules_see_cel_types_and_escaped_names(rule: str) -> None:
         "labels": {"type": "object", "additionalProperties": text},
         "inner": EMBEDDED["properties"]["template"] | {"properties": {}},
     }
-    rules = [{"rule": rule, "optionalOldSelf": "oldSelf" in rule}]
+    rules = [{"rule": rule} | ({"optionalOldSelf": True} if "oldSelf" in rule else {})]
     spec = {"type": "object", "properties": properties, "x-kubernetes-validations": rules}
     definition = crd(spec)
     assert not definition_errors(definition)
@@ -345,13 +347,11 @@ def test_rules_see_cel_types_and_escaped_names(rule: str) -> None:
 def test_a_transition_rule_is_evaluated_only_on_update(version: CustomResource) -> None:
     assert wrong(version, size=1) == "[]"
     assert wrong(version, {"size": 1}, size=2) == "[]"
-    assert wrong(version, {"size": 3}, size=2) == 'spec: Invalid value: "object": was 3'
+    assert wrong(version, {"size": 3}, size=2) == "spec: Invalid value: was 3"
 
 
 @pytest.mark.parametrize("rule", ["self.", "self.x.strangeFunction()", "other.x"])
 def test_a_rule_that_cannot_be_evaluated_is_refused_with_its_definition(rule: str) -> None:
-    with pytest.raises(ExpressionSyntaxError):
-        compiled(rule)
     broken = SPEC | {"x-kubernetes-validations": [{"rule": rule}]}
     assert "compilation failed" in aggregate(definition_errors(crd(broken)))
 
@@ -384,9 +384,10 @@ def test_a_definition_with_an_invalid_default_is_refused(part: dict[str, Any], p
         ("self.sise > 1", 5),
         ("has(self.size) && oldSelf.size > self.inner.nothing", 44),
         ("self.size > 1 && self.inner.a.size() > 0", 0),
-        ("self.map.anything == 'a' && self.free.x.y == 1", 0),
+        ("self.map.anything == 'a'", 0),
+        ("self.free.x == 1", 10),
         ("self.name != 'self.nothing' // self.nothing", 0),
-        ("self.list.all(x, x.nothing == 1)", 0),
+        ("self.list.all(x, x.nothing == 1)", 19),
     ],
 )
 def test_a_definition_whose_rule_misspells_a_field_is_refused(rule: str, place: int) -> None:
@@ -413,7 +414,7 @@ def test_a_definition_whose_rule_misspells_a_field_is_refused(rule: str, place: 
         "self.s.find('[0-9]+') == '12' && self.s.upperAscii() == 'A12'",
         "self.s.matches('^[[:alpha:]]') && !matches(self.s, '^(a+)+$') && !'é'.matches('^\\\\w')",
         "quantity(self.q).isGreaterThan(quantity('1k')) && isQuantity('1Gi')",
-        "isIP('::1') && cidr('10.0.0.0/8') == '10.0.0.0/8' && url('http://a:1/b').getPort() == '1'",
+        "isIP('::1') && isCIDR('10.0.0.0/8') && url('http://a:1/b').getPort() == '1'",
         "self.l.map(x, string(x)).join(',') == '1,2,3' && self.s.split('1').size() == 2",
         "!format.dns1123Label().validate('a-b').hasValue() && !format.named('none').hasValue()",
         "format.named('uuid').value().validate('x').value() == ['does not match the UUID format']",
@@ -424,7 +425,8 @@ def test_functions_of_kubernetes_are_supported(rule: str) -> None:
     spec = {
         "type": "object",
         "x-kubernetes-validations": [{"rule": rule}],
-        "x-kubernetes-preserve-unknown-fields": True,
+        "properties": {"l": {"type": "array", "items": {"type": "integer"}}}
+        | {name: {"type": "string"} for name in "sq"},
     }
     (version,) = custom_resources(crd(spec))
     assert wrong(version, l=[1, 2, 3], s="a12", q="1Mi") == "[]"

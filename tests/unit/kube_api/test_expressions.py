@@ -4,10 +4,16 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.cel import authorizer_functions
-from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError, Scope, compiled, evaluated
+from kvstore_kube.kube_api.cel import CompileError, Environment, compile_expression, types
+from kvstore_kube.kube_api.cel.library import authorizer
 
 OBJECT = {"object": {"spec": {"replicas": 3, "ports": [80]}, "labels": {"a.b/c": "d"}}}
+ENVIRONMENT = Environment({"object": types.DYN})
+
+
+def evaluated(text: str) -> Any:
+    value, error, _ = compile_expression(text, ENVIRONMENT, is_stored=True).run(OBJECT)
+    return error or value
 
 
 @pytest.mark.parametrize(
@@ -25,20 +31,20 @@ OBJECT = {"object": {"spec": {"replicas": 3, "ports": [80]}, "labels": {"a.b/c":
     ],
 )
 def test_optional_fields_are_part_of_the_language(text: str, value: Any) -> None:
-    assert evaluated(text, OBJECT) == value
+    assert evaluated(text) == value
 
 
-@pytest.mark.parametrize("text", ["object.", "nobody == 1", "explode(object)", "[?object]"])
+@pytest.mark.parametrize("text", ["object.", "nobody == 1", "explode(object)", "[?1]"])
 def test_unsupported_functions_are_refused_before_an_evaluation(text: str) -> None:
-    with pytest.raises(ExpressionSyntaxError):
-        compiled(text, frozenset(OBJECT))
+    with pytest.raises(CompileError):
+        compile_expression(text, ENVIRONMENT)
 
 
 def test_the_error_of_a_malformed_pattern_shows_its_position() -> None:
-    with pytest.raises(ExpressionSyntaxError) as refused:
-        compiled("true &&\n object.a.matches(r'(')", frozenset(OBJECT))
+    with pytest.raises(CompileError) as refused:
+        compile_expression("true &&\n object.a.matches(r'(')", ENVIRONMENT)
     assert str(refused.value) == (
-        "ERROR: <input>:2:19: invalid matches argument\n"
+        "compilation failed: ERROR: <input>:2:19: invalid matches argument\n"
         " |  object.a.matches(r'(')\n"
         " | ..................^"
     )
@@ -47,14 +53,14 @@ def test_the_error_of_a_malformed_pattern_shows_its_position() -> None:
 def test_an_expression_can_check_other_permissions_of_the_user() -> None:
     checks = []
 
-    def allows(attributes: dict[str, Any]) -> bool:
+    def allows(attributes: dict[str, Any]) -> tuple[bool, str]:
         checks.append(attributes)
-        return attributes["verb"] == "get"
+        return attributes["verb"] == "get", "why"
 
-    scope = Scope({"authorizer": {}}, authorizer_functions.functions(allows))
-    pods = "authorizer.group('').resource('pods').namespace('a')"
-    assert scope.value(f"{pods}.check('get').allowed()") is True
-    assert scope.value("authorizer.path('/x').check('post').allowed()") is False
+    pods = "authorizer.group('').resource('pods').namespace('a').check('get')"
+    text = f"{pods}.allowed() && authorizer.path('/x').check('post').reason() == 'why'"
+    program = compile_expression(text, Environment({"authorizer": types.AUTHORIZER}))
+    assert program.run(authorizer.variables(allows, {})) == (True, "", 700_009)
     assert checks == [
         {"group": "", "resource": "pods", "namespace": "a", "verb": "get"},
         {"path": "/x", "verb": "post"},

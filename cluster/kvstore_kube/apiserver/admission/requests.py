@@ -6,6 +6,7 @@ from kvstore_kube.apiserver.admission_interface import Attributes
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry.versions import converted
+from kvstore_kube.apiserver.request.evaluation import on_loop
 from kvstore_kube.apiserver.request.user import (
     User,
     service_account_groups,
@@ -13,8 +14,7 @@ from kvstore_kube.apiserver.request.user import (
 )
 from kvstore_kube.kube_api.admission.matching import Request
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.cel import authorizer_functions
-from kvstore_kube.kube_api.cel.expressions import Functions
+from kvstore_kube.kube_api.cel.library.authorizer import Allows
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.patches import merge_difference, merge_patch
 from kvstore_kube.kube_api.resource import Resource
@@ -93,14 +93,15 @@ async def changed_in(
     return result
 
 
-def authorizer_of(rbac: Rbac, user: User) -> Functions:
-    """Return the CEL `authorizer` functions, which check the user's permissions."""
+def authorizer_of(rbac: Rbac, user: User) -> Allows:
+    """Return the function behind CEL's `authorizer`, which checks the user's permissions."""
 
-    def allows(question: JsonObject) -> bool:
+    def allows(question: JsonObject) -> tuple[bool, str]:
         who = user
         if question.get("account"):
             namespace, name = question["account"]
             who = User(service_account_name(namespace, name), service_account_groups(namespace))
-        return rbac.allows(who, Action(**{part: string_at(question, part) for part in _PARTS}))
+        action = Action(**{part: string_at(question, part) for part in _PARTS})
+        return rbac.allows(who, action), rbac.reason(who, action)
 
-    return authorizer_functions.functions(allows)
+    return on_loop(allows)

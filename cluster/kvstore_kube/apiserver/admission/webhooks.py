@@ -9,6 +9,7 @@ from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry import rules
+from kvstore_kube.apiserver.request.evaluation import evaluated
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.apiserver.webhook_client import CallFailed, WebhookClient
@@ -17,11 +18,12 @@ from kvstore_kube.kube_api.admission.matching import (
     GROUP,
     ConditionFailed,
     Request,
+    inputs_of,
     meets_conditions,
-    scope_of,
 )
 from kvstore_kube.kube_api.admission.webhooks import WebhookResponse
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.errors import forbidden
 from kvstore_kube.kube_api.objects import JsonObject, copied, list_at, object_at, same, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import schema_of
@@ -62,13 +64,14 @@ class _Webhooks(Plugin):
         """Call a webhook; return None if it was skipped, or failed with failurePolicy Ignore.
 
         Raises:
-            ApiError: 400, it does not support dry runs; 500, the call or a conversion failed.
+            ApiError: 400, it does not support dry runs; 403, a match condition failed; 500, the
+                call or a conversion failed.
         """
         webhook = match.webhook
         own = request_of(self._context, attributes)
         request = await seen_as(self._context, own, match.resource)
         try:
-            if not self._is_wanted(webhook, request, attributes.user):
+            if not await self._is_wanted(webhook, request, attributes.user):
                 return None
             webhooks.check_dry_run(webhook, request)
             body = await self._client.post(
@@ -78,7 +81,7 @@ class _Webhooks(Plugin):
                 sends_timeout=True,
             )
             response = webhooks.parse_response(webhook, request, body)
-        except (CallFailed, ConditionFailed) as failure:
+        except CallFailed as failure:
             error = webhooks.failed(webhook, str(failure))
             if error is not None:
                 raise error from None
@@ -90,10 +93,17 @@ class _Webhooks(Plugin):
             return response
         return replace(response, obj=await changed_in(self._context, own, request, response.obj))
 
-    def _is_wanted(self, webhook: JsonObject, request: Request, user: User) -> bool:
+    async def _is_wanted(self, webhook: JsonObject, request: Request, user: User) -> bool:
         if not webhook.get("matchConditions"):
             return True
-        return meets_conditions(webhook, scope_of(request, authorizer_of(self._rbac, user)))
+        inputs = inputs_of(request, authorizer_of(self._rbac, user))
+        try:
+            return await evaluated(lambda: meets_conditions(webhook, inputs))
+        except ConditionFailed as failure:
+            if string_at(webhook, "failurePolicy") == "Ignore":
+                return False
+            own, name = request.own, request.name or "Unknown"
+            raise forbidden(own.plural, own.group, name, str(failure)) from None
 
 
 def _typed(patched: JsonObject, resource: Resource, subresource: str) -> JsonObject:

@@ -1,12 +1,13 @@
 """One interface to `kvstore_kube.kube_api` for built-in and custom resources alike."""
 
-import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
 from kvstore_kube.apiserver.request.bodies import Shape
-from kvstore_kube.apiserver.request.offloading import computed
+from kvstore_kube.apiserver.request.evaluation import evaluated
+from kvstore_kube.apiserver.request.offloading import LARGE_BYTES
 from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api import defaults, validation
 from kvstore_kube.kube_api.apply import Manager, Writer, updated
@@ -73,7 +74,8 @@ async def create_errors(
     """Validate a new object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(obj, resource, None, is_status=False)
-    return await computed(size_bytes, lambda: validation.create_errors(resource.gvk, obj))
+    step = partial(validation.create_errors, resource.gvk, obj)
+    return await evaluated(step, is_large=size_bytes >= LARGE_BYTES)
 
 
 async def update_errors(
@@ -82,19 +84,16 @@ async def update_errors(
     """Validate an updated object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(new, resource, old, is_status=subresource == "status")
-    return await computed(
-        size_bytes,
-        lambda: validation.update_errors(resource.gvk, new, old, subresource=subresource),
-    )
+    step = partial(validation.update_errors, resource.gvk, new, old, subresource=subresource)
+    return await evaluated(step, is_large=size_bytes >= LARGE_BYTES)
 
 
 async def _custom_errors(
     obj: JsonObject, resource: CustomResource, old: JsonObject | None, *, is_status: bool
 ) -> list[FieldError]:
     """Validate a custom object; use a thread for a large one, so as not to block the event loop."""
-    if len(encode(obj)) <= INLINE_VALIDATION_BYTES_MAX:
-        return custom_errors(obj, resource, old, is_status=is_status)
-    return await asyncio.to_thread(custom_errors, obj, resource, old, is_status=is_status)
+    step = partial(custom_errors, obj, resource, old, is_status=is_status)
+    return await evaluated(step, is_large=len(encode(obj)) > INLINE_VALIDATION_BYTES_MAX)
 
 
 def served_form(resource: Resource, obj: JsonObject) -> JsonObject:

@@ -5,4 +5,5 @@ user         the authenticated identity
 options      the query parameters of the verbs
 negotiation  the Accept and Content-Type headers
 bodies       JSON, YAML and protobuf bodies
+evaluation   runs CEL without holding up other requests
 """

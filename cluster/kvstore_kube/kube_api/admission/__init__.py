@@ -1,6 +1,7 @@
 """The pure logic of admission control; the API server's plugins do the I/O.
 
 matching      admission requests, and the rules and selectors that match them
+expressions   their CEL expressions: variables, types and budgets
 webhooks      AdmissionReview requests and responses
 policies      ValidatingAdmissionPolicy
 pod_security  the Pod Security Standards

@@ -4,13 +4,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kvstore_kube.kube_api.cel.expressions import FAILURES, Functions, Scope
+from kvstore_kube.kube_api.admission.expressions import Evaluation, ExpressionFailed, OutOfBudget
+from kvstore_kube.kube_api.cel.library import authorizer
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import SelectorSyntaxError, label_selector
 
 GROUP = "admissionregistration.k8s.io"
-"""The API group of webhooks and policies. Its own objects are exempt from both."""
+"""The API group of webhooks and policies. Its own objects are exempt from webhooks."""
+CONDITIONS_COST_BUDGET = 2_500_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,9 +153,8 @@ class ConditionFailed(Exception):
     """A match condition could not be evaluated for this request."""
 
 
-def scope_of(request: Request, authorizer: Functions) -> Scope:
-    """Return the CEL variables and functions for expressions about a request."""
-    about = {"object": request.obj, "oldObject": request.old, "request": request.to_json()}
+def inputs_of(request: Request, allows: authorizer.Allows) -> dict[str, Any]:
+    """Return the CEL variables for expressions about a request."""
     resource = {
         "group": request.own.group,
         "resource": request.own.plural,
@@ -161,22 +162,30 @@ def scope_of(request: Request, authorizer: Functions) -> Scope:
         "namespace": request.namespace,
         "name": request.name,
     }
-    return Scope(about | {"authorizer": {"requestResource": resource}}, authorizer)
+    about = {"object": request.obj, "oldObject": request.old, "request": request.to_json()}
+    return {**about, "namespaceObject": None, **authorizer.variables(allows, resource)}
 
 
-def meets_conditions(matcher: JsonObject, scope: Scope) -> bool:
+def meets_conditions(matcher: JsonObject, inputs: Mapping[str, Any]) -> bool:
     """Whether all `matchConditions` of a webhook or a policy hold.
 
     Raises:
-        ConditionFailed: a condition could not be evaluated, and no other is false.
+        ConditionFailed: they cost too much, or one could not be evaluated and no other is false.
     """
-    problem = ""
+    if not matcher.get("matchConditions"):
+        return True
+    evaluation = Evaluation(matcher | {"variables": []}, inputs, CONDITIONS_COST_BUDGET)
+    values, problems = [], {}
     for condition in list_at(matcher, "matchConditions"):
         try:
-            if scope.value(string_at(condition, "expression")) is not True:
-                return False
-        except FAILURES as error:
-            problem = f"evaluating matchCondition {string_at(condition, 'name')}: {error}"
-    if problem:
-        raise ConditionFailed(problem)
+            values.append(evaluation.value(string_at(condition, "expression"), "condition"))
+        except ExpressionFailed as failure:
+            problems[str(failure)] = True
+        except OutOfBudget as failure:
+            raise ConditionFailed(str(failure)) from None
+    if any(one is not True for one in values):
+        return False
+    if problems:
+        joined = ", ".join(problems)
+        raise ConditionFailed(joined if len(problems) == 1 else f"[{joined}]")
     return True

@@ -7,21 +7,22 @@ bindings, which also select its `params` and the actions to take when a request 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
+from typing import Any
 
+from kvstore_kube.kube_api.admission.expressions import Evaluation, ExpressionFailed, OutOfBudget
 from kvstore_kube.kube_api.admission.matching import (
+    GROUP,
     ConditionFailed,
     Request,
     is_selected,
     matched,
     meets_conditions,
-    scope_of,
 )
-from kvstore_kube.kube_api.cel.expressions import FAILURES, Functions, Scope
+from kvstore_kube.kube_api.cel import COST_BUDGET, message_of
 from kvstore_kube.kube_api.errors import ApiError, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 
-MESSAGE_BYTES_MAX = 5 * 1024
 ANNOTATION_CHARS_MAX = 10 * 1024
 CODES = {
     "Unauthorized": HTTPStatus.UNAUTHORIZED,
@@ -37,6 +38,8 @@ class ValidationFailure:
 
     message: str
     reason: str = "Invalid"
+    index: int = field(default=0, compare=False)
+    """The position of the validation in its policy."""
 
 
 @dataclass(slots=True)
@@ -46,6 +49,8 @@ class Verdict:
     broken: list[ValidationFailure] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
     """The annotations for the audit log."""
+    denials: list[ValidationFailure] = field(default_factory=list)
+    """Failed annotations and misconfigurations, which deny whatever the binding's actions are."""
 
 
 def applied_to(
@@ -65,96 +70,82 @@ def applied_to(
     return request.resource if is_binding and not rules else matched(rules, resources, request)
 
 
-def evaluate(
-    policy: JsonObject,
-    request: Request,
-    authorizer: Functions,
-    *,
-    namespace: JsonObject | None,
-    params: JsonObject | None,
-) -> Verdict:
-    """Evaluate a policy that matches a request.
+def is_exempt(resource: Resource) -> bool:
+    """Whether policies do not see a resource, lest a bad policy lock everybody out for good."""
+    if resource.group == GROUP:
+        return resource.kind.endswith(("AdmissionPolicy", "AdmissionPolicyBinding"))
+    return resource.group in ("authentication.k8s.io", "authorization.k8s.io")
+
+
+def evaluate(policy: JsonObject, inputs: Mapping[str, Any]) -> Verdict:
+    """Evaluate a policy that matches a request, whose CEL variables are `inputs`.
 
     An evaluation error counts as a failed validation, unless `failurePolicy` is Ignore.
     """
-    spec = object_at(policy, "spec")
-    verdict = Verdict()
-    scope = scope_of(request, authorizer)
-    if "paramKind" in spec:
-        scope.define("params", params)
+    spec, verdict = object_at(policy, "spec"), Verdict()
     try:
-        if not meets_conditions(spec, scope):
-            return verdict
-    except ConditionFailed as failure:
-        verdict.broken += _failed(policy, str(failure))
-        return verdict
-    scope.define("namespaceObject", namespace)
-    failures = _define_variables(spec, scope)
-    for validation in list_at(spec, "validations"):
-        expression = string_at(validation, "expression")
+        if meets_conditions(spec, {**inputs, "namespaceObject": None}):
+            verdict.broken += _validate(spec, inputs)
+            _annotate(policy, inputs, verdict)
+    except (ConditionFailed, OutOfBudget) as failure:
+        return Verdict(_failed(spec, str(failure)))
+    return verdict
+
+
+def _failed(spec: JsonObject, why: str, index: int = 0) -> list[ValidationFailure]:
+    return [] if spec.get("failurePolicy") == "Ignore" else [ValidationFailure(why, index=index)]
+
+
+def _without_authorizer(inputs: Mapping[str, Any]) -> Mapping[str, Any]:
+    return {name: one for name, one in inputs.items() if not name.startswith("authorizer")}
+
+
+def _validate(spec: JsonObject, inputs: Mapping[str, Any]) -> Iterator[ValidationFailure]:
+    evaluation, validations = Evaluation(spec, inputs, COST_BUDGET), list_at(spec, "validations")
+    outcomes: list[bool | ExpressionFailed] = []
+    for validation in validations:
         try:
-            if scope.value(expression) is not True:
-                reason = string_at(validation, "reason") or "Invalid"
-                verdict.broken.append(ValidationFailure(_message(validation, scope), reason))
-        except FAILURES as error:
-            verdict.broken += _failed(policy, _why(expression, error, failures))
+            value = evaluation.value(string_at(validation, "expression"), "validation")
+            outcomes.append(value is True)
+        except ExpressionFailed as failure:
+            outcomes.append(failure)
+    messages = None
+    for index, (validation, outcome) in enumerate(zip(validations, outcomes, strict=True)):
+        if isinstance(outcome, ExpressionFailed):
+            yield from _failed(spec, str(outcome), index)
+        elif not outcome:
+            messages = messages or Evaluation(spec, _without_authorizer(inputs), evaluation.budget)
+            reason = string_at(validation, "reason") or "Invalid"
+            try:
+                yield ValidationFailure(_message(validation, messages), reason, index)
+            except OutOfBudget as failure:
+                yield from _failed(spec, f"failed messageExpression: {failure}", index)
+
+
+def _message(validation: JsonObject, evaluation: Evaluation) -> str:
+    expression = string_at(validation, "messageExpression")
+    try:
+        computed = message_of(evaluation.value(expression, "message")) if expression else ""
+    except ExpressionFailed:
+        computed = ""  # as in Kubernetes, which only logs the error
+    message = computed or string_at(validation, "message").strip()
+    return message or f"failed expression: {string_at(validation, 'expression').strip()}"
+
+
+def _annotate(policy: JsonObject, inputs: Mapping[str, Any], verdict: Verdict) -> None:
+    spec = object_at(policy, "spec")
+    if not spec.get("auditAnnotations"):
+        return
+    evaluation = Evaluation(spec, _without_authorizer(inputs), COST_BUDGET)
     for annotation in list_at(spec, "auditAnnotations"):
-        expression = string_at(annotation, "valueExpression")
         try:
-            value = scope.value(expression)
-        except FAILURES as error:
-            verdict.broken += _failed(policy, _why(expression, error, failures))
+            value = evaluation.value(string_at(annotation, "valueExpression"), "annotation")
+        except ExpressionFailed as failure:
+            verdict.denials += _failed(spec, str(failure))
             continue
         if isinstance(value, str) and value.strip():
             name = f"{string_at(policy, 'metadata', 'name')}/{string_at(annotation, 'key')}"
             verdict.annotations[name] = value.strip()[:ANNOTATION_CHARS_MAX]
-    return verdict
-
-
-def _define_variables(spec: JsonObject, scope: Scope) -> Mapping[str, str]:
-    """Evaluate the policy's `variables` in order; each may use the earlier ones.
-
-    Returns the evaluation errors by variable name. They matter only if another expression uses the
-    variable.
-    """
-    values: JsonObject = {}
-    failures: dict[str, str] = {}
-    scope.define("variables", values)
-    for variable in list_at(spec, "variables"):
-        name, expression = string_at(variable, "name"), string_at(variable, "expression")
-        try:
-            values[name] = scope.value(expression)
-        except FAILURES as error:
-            why = _why(expression, error, failures)
-            failures[name] = f'composited variable "{name}" fails to evaluate: {why}'
-        scope.define("variables", values)
-    return failures
-
-
-def _why(expression: str, error: Exception, failures: Mapping[str, str]) -> str:
-    causes = (why for name, why in failures.items() if f"variables.{name}" in expression)
-    why = next(causes, str(error))
-    return f"expression '{expression}' resulted in error: {why}"
-
-
-def _failed(policy: JsonObject, why: str) -> Iterator[ValidationFailure]:
-    if string_at(policy, "spec", "failurePolicy") != "Ignore":
-        yield ValidationFailure(why)
-
-
-def _message(validation: JsonObject, scope: Scope) -> str:
-    expression = string_at(validation, "messageExpression")
-    if expression:
-        try:
-            text = scope.value(expression)
-        except FAILURES:
-            text = ""  # as Kubernetes does, which logs the error
-        if isinstance(text, str):
-            text = text.strip()
-            if text and "\n" not in text and len(text.encode()) <= MESSAGE_BYTES_MAX:
-                return text
-    message = string_at(validation, "message").strip()
-    return message or f"failed expression: {string_at(validation, 'expression').strip()}"
 
 
 def refusal(request: Request, policy: str, binding: str, broken: ValidationFailure) -> ApiError:

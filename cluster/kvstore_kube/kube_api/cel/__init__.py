@@ -1,9 +1,41 @@
-"""The Common Expression Language (CEL), as admission policies and CRD validation rules use it.
+"""The Common Expression Language (CEL), as Kubernetes has it.
 
-expressions           compiles and evaluates expressions
-syntax                rewrites syntax that the CEL library lacks
-functions             Kubernetes' extension functions
-formats               the `format` library, and string formatting
-authorizer_functions  the `authorizer` variable
-library               imports the CEL library lazily
+    environment = Environment({"device": object_type("Device", {"driver": STRING.sized(63)})})
+    program = compile_expression("device.driver.startsWith('gpu')", environment)
+    program.type == BOOL
+    value, error, cost = program.run({"device": {"driver": "gpu.example.com"}})
+
+programs     the interface above, and a cache
+types        the types to declare variables with
+values       the values that are not JSON, and equality
+errors       the errors of compiling and evaluating
+effort       bounds the work for a request
+
+lexer, parser, macros, syntax            text to a tree
+checker, unification, literals           checks the tree
+estimator                                its greatest cost
+evaluator, calls, loops, access, frames  the tree to closures
+overloads, library                       the functions
 """
+
+from kvstore_kube.kube_api.cel.errors import CompileError
+from kvstore_kube.kube_api.cel.programs import (
+    COST_BUDGET,
+    OVER_LIMIT,
+    Environment,
+    Program,
+    Result,
+    compile_expression,
+    message_of,
+)
+
+__all__ = [
+    "COST_BUDGET",
+    "OVER_LIMIT",
+    "CompileError",
+    "Environment",
+    "Program",
+    "Result",
+    "compile_expression",
+    "message_of",
+]

@@ -1,83 +1,102 @@
-"""Rewrites CEL syntax that the library does not support.
+"""The syntax tree of an expression."""
 
-The library has optional values but not their syntax (`object.?spec.?paused.orValue(false)`), so
-`a.?b` and `a[?b]` become calls to `OPTIONAL_FIELD`. Its `matches` does not use RE2 and cannot be
-overridden, so `a.matches(b)` becomes a call to `MATCHES`. Kubernetes uses neither name.
-"""
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any
 
-import re
-from collections.abc import Collection, Iterator
+from kvstore_kube.kube_api.cel.errors import Issue
+from kvstore_kube.kube_api.cel.types import Type
 
-OPTIONAL_FIELD = "optional_field__"
-MATCHES = "matches__"
-_TOKEN = re.compile(
-    r"""
-    (?P<string> [rRbB]{0,2}
-        (?: \"{3}.*?\"{3} | '{3}.*?'{3} | "(?:[^"\\\n]|\\.)*" | '(?:[^'\\\n]|\\.)*' ) )
-  | (?P<comment> //[^\n]* )
-  | (?P<match> \.\s*(?P<function> matches | find | findAll )\s*\( )
-  | (?P<select> \.\s*\?\s*(?P<name>[A-Za-z_]\w*) )
-  | (?P<index> \[\s*\? )
-  | (?P<word> \w+ )
-  | (?P<other> . )
-    """,
-    re.VERBOSE | re.DOTALL,
-)
+if TYPE_CHECKING:
+    from kvstore_kube.kube_api.cel.overloads import Overload
 
 
-def desugared(text: str) -> str:
-    """Rewrite an expression. Malformed input is left for the compiler to reject."""
-    if "?" not in text and "matches" not in text:
-        return text
-    parts: list[str] = []
-    closings: list[str] = []
-    follows_value = False
-    for token in _TOKEN.finditer(text):
-        part = token[0]
-        if token["select"]:
-            part = f'.{OPTIONAL_FIELD}("{token["name"]}")'
-        elif token["function"] == "matches":
-            part = f".{MATCHES}("
-        elif token["index"] and follows_value:
-            part = f".{OPTIONAL_FIELD}("
-            closings.append(")")
-        elif part.startswith("["):  # a list literal: the library rejects a `?` in it
-            closings.append("]")
-        elif part == "]" and closings:
-            part = closings.pop()
-        parts.append(part)
-        if not part.isspace() and not token["comment"]:
-            follows_value = bool(token["word"] or token["select"] or part in ")]}")
-    return "".join(parts)
+class Form(Enum):
+    """What a node is, and what its `name` and `operands` are."""
+
+    LITERAL = auto()
+    NAME = auto()
+    SELECT = auto()
+    """The field `name` of the operand."""
+    HAS = auto()
+    CALL = auto()
+    """A function or an operator. The receiver of a method is the first operand."""
+    LIST = auto()
+    MAP = auto()
+    """The operands are keys and values in turn."""
+    OBJECT = auto()
+    """An object of the type `name`. The operands are field names and values in turn."""
+    LOOP = auto()
+    """An expansion of the macro `name`."""
 
 
-def pattern_literals(text: str) -> Iterator[tuple[str, str, int]]:
-    """Yield (function, literal, offset) for each call with a literal regular expression."""
-    function = ""
-    for token in _TOKEN.finditer(text):
-        if function and token["string"]:
-            yield function, token[0], token.start()
-        if not token[0].isspace():
-            function = token["function"] or ""
+@dataclass(slots=True, eq=False)
+class Node:
+    """An expression. The checker resolves its name, and sets `type` and `overloads`."""
+
+    form: Form
+    offset: int
+    name: str = ""
+    operands: list["Node"] = field(default_factory=list)
+    value: Any = None
+    is_method: bool = False
+    is_optional: bool = False
+    """Whether this item or value of a literal is marked with `?`."""
+    loop: "Loop | None" = None
+    type: Type | None = None
+    overloads: tuple["Overload", ...] = ()
+
+    def children(self) -> Iterator["Node"]:
+        """Yield the nodes directly below this one."""
+        yield from self.operands
+        if self.loop is not None:
+            loop = self.loop
+            yield from (loop.items, loop.start, loop.condition, loop.step, loop.result)
 
 
-def selections(
-    text: str, variables: Collection[str]
-) -> Iterator[tuple[int, list[tuple[int, str]]]]:
-    """Yield each variable's offset, with the (dot offset, name) of the fields selected from it.
+@dataclass(frozen=True, slots=True)
+class Loop:
+    """A comprehension.
 
-    `self.a.b.size()` selects `a` and `b`: a method name is not a field.
+    Its type and estimated cost follow from the fold that the specification expands a macro to.
+    It is evaluated from the macro's own arguments, `predicate` and `transform`, which are parts of
+    `step`.
     """
-    parts = [token for token in _TOKEN.finditer(text) if not token[0].isspace()]
-    for at, token in enumerate(parts):
-        if token[0] not in variables or (at and parts[at - 1][0] == "."):
-            continue
-        found = []
-        for dot, name, after in zip(
-            parts[at + 1 :: 2], parts[at + 2 :: 2], [*parts[at + 3 :: 2], None], strict=False
-        ):
-            is_called = after is not None and after[0] == "("
-            if dot[0] != "." or not name["word"] or is_called:
-                break
-            found.append((dot.start() - token.start(), name[0]))
-        yield token.start(), found
+
+    items: Node
+    variables: tuple[str, ...]
+    accumulator: str
+    start: Node
+    condition: Node
+    step: Node
+    result: Node
+    predicate: Node | None = None
+    transform: Node | None = None
+
+
+class Malformed(Exception):
+    """An expression cannot be parsed."""
+
+    def __init__(self, offset: int, message: str) -> None:
+        super().__init__(message)
+        self.issue = Issue(offset, message)
+
+
+def literal(offset: int, value: Any) -> Node:
+    """Return a literal."""
+    return Node(Form.LITERAL, offset, value=value)
+
+
+def call(offset: int, function: str, *operands: Node, is_method: bool = False) -> Node:
+    """Return a call."""
+    return Node(Form.CALL, offset, function, list(operands), is_method=is_method)
+
+
+def dotted_name(node: Node) -> str:
+    """Return `a.b.c` if a node is such a chain, otherwise ""."""
+    names = []
+    while node.form is Form.SELECT:
+        names.append(node.name)
+        node = node.operands[0]
+    return ".".join([node.name, *reversed(names)]) if node.form is Form.NAME else ""

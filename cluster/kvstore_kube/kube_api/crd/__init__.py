@@ -11,8 +11,9 @@ nodes              compiled schemas
 shaping            pruning and defaulting
 validation         validates custom objects
 values             validates values against their OpenAPI schema
-formats            the formats of strings
-rules              CEL rules (x-kubernetes-validations)
+rules              evaluates CEL rules (x-kubernetes-validations)
+rule_tree          the rules of a schema, and their compilation
+rule_types         the CEL types and sizes of schemas
 rule_values        converts objects to CEL values
 former             finds a field's old value, for ratcheting and transition rules
 embedded           embedded resources (x-kubernetes-embedded-resource)

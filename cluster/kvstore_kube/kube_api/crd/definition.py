@@ -11,13 +11,13 @@ from typing import Any
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.crd.conversion_checks import ca_bundle_errors, conversion_errors
 from kvstore_kube.kube_api.crd.embedded import kind_errors
-from kvstore_kube.kube_api.crd.formats import is_known_format
 from kvstore_kube.kube_api.crd.nodes import subschemas
 from kvstore_kube.kube_api.crd.schema_checks import schema_errors, selectable_field_errors
 from kvstore_kube.kube_api.crd.status import APPROVAL, approval, is_established
 from kvstore_kube.kube_api.field_errors import FieldError, invalid, not_supported, required
 from kvstore_kube.kube_api.metadata import IMMUTABLE
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
+from kvstore_kube.kube_api.string_formats import is_known_format
 
 _PARTS = {
     "schema": "validation",

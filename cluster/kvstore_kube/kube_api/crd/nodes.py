@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.crd.formats import is_known_format, string_format
 from kvstore_kube.kube_api.objects import JsonValue, list_at, object_at, string_at
+from kvstore_kube.kube_api.string_formats import is_known_format, string_format
 
 JUNCTORS = ("allOf", "anyOf", "oneOf")
 _LIMITS = {

@@ -8,6 +8,7 @@ from functools import cache, partial
 from kvstore_kube.kube_api.catalogue import READ_WRITE, SCALE
 from kvstore_kube.kube_api.crd.embedded import with_type_meta
 from kvstore_kube.kube_api.crd.nodes import Node
+from kvstore_kube.kube_api.crd.rule_tree import RuleTree, rule_tree
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -41,6 +42,8 @@ class CustomResource(Resource):
     """The `openAPIV3Schema` as written in the CRD."""
     root: Callable[[], Node] = field(compare=False, repr=False)
     """Returns the compiled `open_api`; most versions of most CRDs never need it."""
+    rules: Callable[[], RuleTree | None] = field(compare=False, repr=False)
+    """Returns the CEL rules of `open_api`."""
     versions: Mapping[str, "CustomResource"] = field(compare=False, repr=False)
     """All versions of the CRD, by apiVersion."""
     printer: Printer
@@ -114,6 +117,7 @@ def _version(
         schema=Schema(with_type_meta(open_api, is_root=True)),
         open_api=open_api,
         root=cache(partial(Node, open_api)),
+        rules=cache(partial(rule_tree, open_api)),
         versions=versions,
         printer=custom_printer(list_at(version, "additionalPrinterColumns")),
         scale=_scale(object_at(subresources, "scale")) if "scale" in subresources else None,

@@ -1,83 +1,122 @@
-"""Converts custom objects to the types and field names that CEL rules see."""
+"""Converts custom objects to the values that CEL rules see."""
 
 import base64
-import binascii
 import re
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from kvstore_kube.kube_api.cel.errors import EvaluationError
+from kvstore_kube.kube_api.cel.library import times
+from kvstore_kube.kube_api.cel.types import RESERVED
+from kvstore_kube.kube_api.cel.values import Duration, Invalid, KeyedList, Timestamp
 from kvstore_kube.kube_api.crd.embedded import is_embedded
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, object_at
-from kvstore_kube.kube_api.times import duration_s
+from kvstore_kube.kube_api.crd.rule_types import escaped, resource_properties
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, object_at
 
-_SEEN_METADATA = ("name", "generateName")
-_RESERVED = frozenset(
-    [
-        *("true", "false", "null", "in", "as", "break", "const", "continue", "else", "for"),
-        *("function", "if", "import", "let", "loop", "package", "namespace", "return", "var"),
-        *("void", "while"),
-    ]
-)
-_ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__slash__"}
+_HIDDEN = "\0"
+"""The prefix of fields that rules cannot name, but that count when objects are compared."""
 
 
-def escaped(name: str) -> str:
-    """Escape a field name for CEL, whose identifiers exclude keywords, `-`, `.` and `/`."""
-    if name in _RESERVED:
-        return f"__{name}__"
-    return re.sub(r"__|[-./]", lambda found: _ESCAPES[found[0]], name)
+class Converter:
+    """Converts the values of one request, each once however many rules are above it."""
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[int, int], tuple[object, Any]] = {}
+        """By the identities of a value and its schema, which the entry keeps alive."""
+
+    def value(self, value: JsonValue, schema: Mapping[str, Any], *, is_root: bool = False) -> Any:
+        """Return the CEL value of a part of an object."""
+        cls = type(value)
+        if cls is str:
+            return _formatted(value, schema) if "format" in schema else value
+        if cls is not dict and cls is not list:
+            kind = schema.get("type")
+            if cls is int and kind == "number":
+                return float(value)
+            return int(value) if cls is float and kind == "integer" else value
+        key = id(value), id(schema)
+        if key not in self._known:
+            converted = (
+                self._list(value, schema)
+                if cls is list
+                else self._object(value, schema, is_resource=is_root or is_embedded(schema))
+            )
+            self._known[key] = (value, schema), converted
+        return self._known[key][1]
+
+    def _list(self, value: list[Any], schema: Mapping[str, Any]) -> list[Any]:
+        item_schema = schema.get("items")
+        if not isinstance(item_schema, dict):
+            return value
+        items = [self.value(one, item_schema) for one in value]
+        if schema.get("x-kubernetes-list-type") not in ("map", "set"):
+            return items
+        keys = list_at(schema, "x-kubernetes-list-map-keys")
+        return KeyedList(items, tuple(escaped(key) or _HIDDEN + key for key in keys))
+
+    def _object(self, value: JsonObject, schema: Mapping[str, Any], *, is_resource: bool) -> Any:
+        values = schema.get("additionalProperties")
+        if isinstance(values, dict):
+            return {key: self.value(one, values) for key, one in value.items()}
+        properties = resource_properties(schema) if is_resource else object_at(schema, "properties")
+        seen = {}
+        for name, one in value.items():
+            field = escaped(name) if one is not None and name in properties else ""
+            if not field:
+                seen[_HIDDEN + name] = one
+                continue
+            seen[field] = self.value(one, properties[name])
+            if name in RESERVED:  # both spellings work
+                seen[name] = seen[field]
+        return seen
 
 
-def in_rules(value: JsonValue, schema: Mapping[str, Any], *, is_root: bool = False) -> Any:
-    """Convert a value for CEL rules. Of a resource's metadata, only the names are visible.
-
-    Raises:
-        ValueError: a string does not have the format that its schema requires.
-    """
-    if isinstance(value, dict):
-        return _object(value, schema, is_resource=is_root or is_embedded(schema))
-    if isinstance(value, list):
-        items = schema.get("items")
-        return [in_rules(one, items) for one in value] if isinstance(items, Mapping) else value
-    kind = schema.get("type")
-    if isinstance(value, str) and kind == "string":
-        return _FORMATS.get(schema.get("format"), str)(value)
-    if kind == "number" and isinstance(value, int) and not isinstance(value, bool):
-        return float(value)
-    if kind == "integer" and isinstance(value, float):
-        return int(value)
-    return value
-
-
-def _object(value: JsonObject, schema: Mapping[str, Any], *, is_resource: bool) -> JsonObject:
-    properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
-    seen = {}
-    for name, one in value.items():
-        if is_resource and name == "metadata":
-            seen[name] = {key: text for key, text in one.items() if key in _SEEN_METADATA}
-        elif name in properties:
-            seen[escaped(name)] = in_rules(one, properties[name])
-        else:
-            seen[name] = in_rules(one, values) if isinstance(values, Mapping) else one
-    return seen
-
-
-def _bytes(text: str) -> bytes:
+def _formatted(text: str, schema: Mapping[str, Any]) -> Any:
+    if schema["format"] not in _FORMATS or schema.get("type") != "string":
+        return text
+    what, parse = _FORMATS[schema["format"]]
     try:
-        return base64.b64decode(text, validate=True)
-    except binascii.Error as error:
-        raise ValueError(f"Invalid byte formatted string {text}: {error}") from None
+        return parse(text)
+    except (EvaluationError, ValueError) as error:
+        return Invalid(f"Invalid {what} {text}: {error}")
 
 
-def _moment(text: str) -> datetime:
-    moment = datetime.fromisoformat(text)
-    return moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)
+_UNIT_WORDS = (
+    (r"ns|nano.*", 1),
+    (r"us|µs|micro.*", 10**3),
+    (r"ms|milli.*", 10**6),
+    (r"s|sec.*", times.SECOND),
+    (r"m|min.*", 60 * times.SECOND),
+    (r"hr?|hour.*", 3600 * times.SECOND),
+    (r"d|day.*", 86_400 * times.SECOND),
+    (r"wk?|week.*", 7 * 86_400 * times.SECOND),
+)
 
 
-_FORMATS: Mapping[Any, Callable[[str], Any]] = {
-    "byte": _bytes,
-    "date": _moment,
-    "date-time": _moment,
-    "duration": lambda text: timedelta(seconds=duration_s(text)),
+def _duration(text: str) -> Duration:
+    """Parse a duration of Go, or one in words such as `2 weeks 1d`."""
+    try:
+        return times.parse_duration(text)
+    except EvaluationError:
+        parts = [
+            int(count) * nanoseconds
+            for count, word in re.findall(r"(?<!\d)(\d++)\s*+([A-Za-zµ]+)", text)
+            for pattern, nanoseconds in _UNIT_WORDS
+            if re.fullmatch(pattern, word.lower())
+        ]
+        if not parts:
+            raise
+        return Duration(sum(parts))
+
+
+def _date_time(text: str) -> Timestamp:
+    has_zone = re.search(r"(?:Z|[+-]\d\d:\d\d)\Z", text)
+    return times.parse_timestamp(text if has_zone else f"{text}Z") if text else Timestamp(0)
+
+
+_FORMATS: Mapping[Any, tuple[str, Callable[[str], Any]]] = {
+    "byte": ("byte formatted string", lambda text: base64.b64decode(text, "-_", validate=True)),
+    "date": ("date formatted string", lambda text: times.parse_timestamp(f"{text}T00:00:00Z")),
+    "date-time": ("date-time formatted string", _date_time),
+    "duration": ("duration", _duration),
 }

@@ -1,128 +1,180 @@
-"""Evaluates the CEL rules of custom resources: the `x-kubernetes-validations` of schemas."""
+"""Evaluates the CEL rules of custom objects, within Kubernetes' cost budget."""
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any, NamedTuple, NoReturn
 
-from kvstore_kube.kube_api.cel import expressions
-from kvstore_kube.kube_api.cel.expressions import FAILURES, evaluated
-from kvstore_kube.kube_api.cel.library import optional
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.cel import COST_BUDGET, OVER_LIMIT, CompileError, Program, message_of
+from kvstore_kube.kube_api.cel.values import NO_OVERLOAD, NONE, Optional
 from kvstore_kube.kube_api.crd.former import ABSENT, former_elements, former_member, is_unchanged
-from kvstore_kube.kube_api.crd.rule_values import in_rules
-from kvstore_kube.kube_api.field_errors import FieldError, Problem
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, object_at, string_at
+from kvstore_kube.kube_api.crd.nodes import inner_path
+from kvstore_kube.kube_api.crd.rule_tree import Rule, RuleTree, field_path
+from kvstore_kube.kube_api.crd.rule_values import Converter
+from kvstore_kube.kube_api.field_errors import FieldError, Problem, invalid
+from kvstore_kube.kube_api.objects import JsonValue, quoted, string_at
 
-if TYPE_CHECKING:
-    import cel
-
-_VARIABLES = frozenset({"self", "oldSelf"})
-_REASONS = {
-    "FieldValueInvalid": Problem.INVALID,
-    "FieldValueForbidden": Problem.FORBIDDEN,
-    "FieldValueRequired": Problem.REQUIRED,
+REASONS = {
     "FieldValueDuplicate": Problem.DUPLICATE,
+    "FieldValueForbidden": Problem.FORBIDDEN,
+    "FieldValueInvalid": Problem.INVALID,
+    "FieldValueRequired": Problem.REQUIRED,
 }
+_NO_FURTHER = "no further validation rules will be run"
+_OUT_OF_BUDGET = f"failed due to running out of cost budget, {_NO_FURTHER}"
+_NEVER = (None, ABSENT)
 
 
-def compiled(text: str) -> "cel.Program":
-    """Return the compiled rule.
-
-    Raises:
-        ExpressionSyntaxError: it cannot be compiled.
-    """
-    return expressions.compiled(text, _VARIABLES)
-
-
-def has_rules(schema: Mapping[str, Any]) -> bool:
-    """Whether a schema has rules anywhere."""
-    return bool(schema.get("x-kubernetes-validations")) or any(
-        has_rules(one)
-        for one in (
-            *object_at(schema, "properties").values(),
-            schema.get("items"),
-            schema.get("additionalProperties"),
-        )
-        if isinstance(one, Mapping)
-    )
-
-
-def rules_errors(obj: JsonObject, schema: Mapping[str, Any], old: Any = ABSENT) -> list[FieldError]:
-    """Return an error for each CEL rule that an object violates.
-
-    Transition rules apply only where an old value exists. Other rules are ratcheted: they do not
-    fail on unchanged values.
-    """
-    return list(_broken(_Node(obj, old, "", (obj, old), is_root=True), schema))
-
-
-@dataclass(frozen=True, slots=True)
-class _Node:
-    """A value in an object, with its path and its old value."""
+class _Place(NamedTuple):
+    """A value in an object, with its old value."""
 
     value: JsonValue
     old: Any
     path: str
     nearest: tuple[JsonValue, Any]
     """The nearest enclosing value whose old value is known, paired with that old value."""
-    is_root: bool = False
 
-    def below(self, value: JsonValue, old: Any, name: str) -> "_Node":
-        """Return the node of a field or list item."""
-        path = f"{self.path}{name}" if self.path else name.removeprefix(".")
-        return _Node(value, old, path, self.nearest if old is ABSENT else (value, old))
+    def below(self, value: JsonValue, old: Any, path: str) -> "_Place":
+        is_known = old is not ABSENT and self.nearest is not _NEVER
+        return _Place(value, old, path, (value, old) if is_known else self.nearest)
 
 
-def _broken(node: _Node, schema: Mapping[str, Any]) -> Iterator[FieldError]:
-    value, old = node.value, node.old
-    if value is None:
-        return
-    if schema.get("x-kubernetes-validations"):
-        yield from _broken_here(node, schema)
-    if isinstance(value, dict):
-        properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
-        is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
-        for name, one in value.items():
-            child = properties.get(name, values)
-            if isinstance(child, Mapping):
-                before = ABSENT if is_atomic else former_member(old, name)
-                yield from _broken(node.below(one, before, f".{name}"), child)
-    elif isinstance(value, list) and isinstance(schema.get("items"), Mapping):
-        for index, before in enumerate(former_elements(value, old, schema)):
-            yield from _broken(node.below(value[index], before, f"[{index}]"), schema["items"])
+class _Stopped(Exception):
+    """The rules have cost too much."""
 
 
-def _broken_here(node: _Node, schema: Mapping[str, Any]) -> Iterator[FieldError]:
-    variables = {"self": in_rules(node.value, schema, is_root=node.is_root)}
-    has_old = node.old is not ABSENT and node.old is not None
-    old = in_rules(node.old, schema, is_root=node.is_root) if has_old else None
-    for rule in list_at(schema, "x-kubernetes-validations"):
-        text = string_at(rule, "rule")
-        is_about_changes = "oldSelf" in compiled(text).variables()
-        if rule.get("optionalOldSelf") is True:
-            variables["oldSelf"] = optional(old)
-        elif has_old:
-            variables["oldSelf"] = old
-        elif is_about_changes:
-            continue
+class RuleRun:
+    """One validation, with its budget. The values must not change while it is in use."""
+
+    def __init__(self) -> None:
+        self.errors: list[FieldError] = []
+        self.ratcheted: list[FieldError] = []
+        """The errors in unchanged values, which are only warnings."""
+        self._budget = COST_BUDGET
+        self._converter = Converter()
+
+    def validate(
+        self, value: JsonValue, old: Any, tree: RuleTree, path: str = "", *, ratchets: bool = True
+    ) -> None:
+        """Evaluate the rules in and below `tree`. Transition rules need an old value."""
+        if self._budget < 0:
+            return
         try:
-            if evaluated(text, variables) is True:
+            self._walk(_Place(value, old, path, (value, old) if ratchets else _NEVER), tree)
+        except _Stopped:
+            self._budget = -1
+
+    def _walk(self, place: _Place, tree: RuleTree) -> None:
+        value, old, path, _ = place
+        if value is None:
+            return
+        if tree.rules:
+            self._evaluate(place, tree)
+        if isinstance(value, dict) and tree.values is not None:
+            for key, one in value.items():
+                self._walk(place.below(one, former_member(old, key), f"{path}[{key}]"), tree.values)
+        elif isinstance(value, dict):
+            for name, child in tree.fields.items():
+                if name in value:
+                    inner = place.below(
+                        value[name], former_member(old, name), inner_path(path, name)
+                    )
+                    is_type = tree.is_root and name in ("apiVersion", "kind")
+                    self._walk(inner._replace(nearest=_NEVER) if is_type else inner, child)
+        elif isinstance(value, list) and tree.items is not None:
+            for index, before in enumerate(former_elements(value, old, tree.schema)):
+                self._walk(place.below(value[index], before, f"{path}[{index}]"), tree.items)
+
+    def _evaluate(self, place: _Place, tree: RuleTree) -> None:
+        has_old = place.old is not ABSENT and place.old is not None
+        variables = {"self": self._converter.value(place.value, tree.schema, is_root=tree.is_root)}
+        for rule in tree.rules:
+            try:
+                program = rule.program(is_stored=True)
+            except CompileError as error:
+                self._uncompiled(place, tree, error)
                 continue
-            message = _message(rule, variables)
-        except FAILURES as error:
-            message = f"rule evaluation error: {error}"
-        if is_about_changes or not is_unchanged(*node.nearest):
-            problem = _REASONS.get(string_at(rule, "reason"), Problem.INVALID)
-            kind = string_at(schema, "type") or "object"
-            yield FieldError(problem, f"{node.path}{string_at(rule, 'fieldPath')}", kind, message)
+            seen = variables
+            if "oldSelf" in program.variables:
+                if has_old:
+                    old = self._converter.value(place.old, tree.schema, is_root=tree.is_root)
+                    variables["oldSelf"] = old
+                if rule.raw.get("optionalOldSelf") is True:
+                    seen = variables | {
+                        "oldSelf": Optional(variables["oldSelf"]) if has_old else NONE
+                    }
+                elif not has_old:
+                    continue
+            if not self._holds(place, tree, rule, program, seen):
+                broken = _violation(place, tree, rule, self._message(place, tree, rule, variables))
+                is_old = "oldSelf" not in program.variables and is_unchanged(*place.nearest)
+                (self.ratcheted if is_old else self.errors).append(broken)
 
+    def _uncompiled(self, place: _Place, tree: RuleTree, error: CompileError) -> None:
+        """Report a stored rule that does not compile; it was stored before rules had types.
 
-def _message(rule: Mapping[str, Any], variables: Mapping[str, JsonValue]) -> str:
-    expression = string_at(rule, "messageExpression")
-    if expression:
+        Unlike upstream, this ratchets, so that an object's finalizers can still be removed.
+        """
+        value, old = place.nearest
+        if tree.is_root and isinstance(old, dict):
+            value, old = ({**one, "metadata": None} for one in (value, old))
+        failure = _failure(place, tree, f"rule compile error: {error}")
+        (self.ratcheted if is_unchanged(value, old) else self.errors).append(failure)
+
+    def _stop(self, place: _Place, tree: RuleTree, why: str) -> NoReturn:
+        self.errors.append(_failure(place, tree, why))
+        raise _Stopped
+
+    def _holds(
+        self, place: _Place, tree: RuleTree, rule: Rule, program: Program, seen: Mapping[str, Any]
+    ) -> bool:
+        """Whether a rule is not false. An error in its evaluation is reported here."""
+        value, error, cost = program.run(seen)
+        self._budget -= cost
+        if self._budget < 0:
+            self._stop(place, tree, f"validation {_OUT_OF_BUDGET}")
+        if not error:
+            return value is True
+        name = (string_at(rule.raw, "message") or rule.text).strip()
+        if error == OVER_LIMIT:
+            why = f"'{error}': {_NO_FURTHER} due to call cost exceeds limit for rule: {name}"
+            self._stop(place, tree, why)
+        why = f"{error} evaluating rule: {name}"
+        if error.startswith(NO_OVERLOAD):
+            why = f"'{error}': call arguments did not match a supported operator, function or macro"
+            why += f" signature for rule: {name}"
+        self.errors.append(_failure(place, tree, why))
+        return True
+
+    def _message(self, place: _Place, tree: RuleTree, rule: Rule, variables: dict[str, Any]) -> str:
+        fallback = string_at(rule.raw, "message").strip() or f"failed rule: {rule.text.strip()}"
         try:
-            text = evaluated(expression, variables)
-        except FAILURES:
-            text = ""  # as Kubernetes does, which logs the error
-        if isinstance(text, str) and text.strip():
-            return text
-    return string_at(rule, "message") or f"failed rule: {string_at(rule, 'rule').strip()}"
+            program = rule.message_program(is_stored=True)
+        except CompileError:
+            return fallback
+        if program is None:
+            return fallback
+        value, error, cost = program.run(variables)
+        self._budget -= cost
+        if self._budget < 0:
+            self._stop(place, tree, f"messageExpression evaluation {_OUT_OF_BUDGET}")
+        if error == OVER_LIMIT:
+            text = quoted(string_at(rule.raw, "messageExpression"))
+            why = f"{_NO_FURTHER} due to call cost exceeds limit for messageExpression: {text}"
+            self._stop(place, tree, why)
+        return message_of(value) or fallback
+
+
+def _failure(place: _Place, tree: RuleTree, why: str) -> FieldError:
+    return invalid(place.path or "<nil>", string_at(tree.schema, "type"), why)
+
+
+def _violation(place: _Place, tree: RuleTree, rule: Rule, message: str) -> FieldError:
+    below = field_path(string_at(rule.raw, "fieldPath"), tree.schema)
+    path = (inner_path(place.path, below) if below else place.path) or "<nil>"
+    problem = REASONS.get(string_at(rule.raw, "reason"), Problem.INVALID)
+    detail, kind = "" if problem is Problem.DUPLICATE else message, string_at(tree.schema, "type")
+    if not release.since(35):
+        return FieldError(problem, path, kind, detail)
+    if kind in ("object", "array"):
+        return FieldError(problem, path, detail=detail)
+    return FieldError(problem, path, place.value, detail)

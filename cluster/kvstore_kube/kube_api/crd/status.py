@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable
 
 from kvstore_kube.kube_api.crd.conversion_checks import ca_bundle_errors
-from kvstore_kube.kube_api.crd.formats import is_request_uri
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
+from kvstore_kube.kube_api.string_formats import is_request_uri
 
 CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 APPROVAL = "api-approved.kubernetes.io"

@@ -9,7 +9,7 @@ from kvstore_kube.kube_api.crd.embedded import embedded_errors
 from kvstore_kube.kube_api.crd.former import ABSENT, former_member
 from kvstore_kube.kube_api.crd.nodes import Node
 from kvstore_kube.kube_api.crd.resources import CustomResource, ScalePaths
-from kvstore_kube.kube_api.crd.rules import has_rules, rules_errors
+from kvstore_kube.kube_api.crd.rules import RuleRun
 from kvstore_kube.kube_api.crd.values import value_errors
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, duplicate, invalid
 from kvstore_kube.kube_api.go_syntax import go_printed, go_type
@@ -59,7 +59,8 @@ def custom_errors(
 def _rules_errors(
     obj: JsonObject, resource: CustomResource, old: Any, errors: list[FieldError]
 ) -> list[FieldError]:
-    if not has_rules(resource.open_api):
+    tree = resource.rules()
+    if tree is None:
         return []
     if any(error.problem in _BLOCKING for error in errors):
         why = (
@@ -67,7 +68,9 @@ def _rules_errors(
             " existing errors to complete validation"
         )
         return [invalid("<nil>", None if release.since(34) else "null", why)]
-    return rules_errors(obj, resource.open_api, old)
+    run = RuleRun()
+    run.validate(obj, old, tree)
+    return run.errors
 
 
 def _new_errors(obj: JsonObject, old: JsonObject | None, root: Node) -> list[FieldError]:

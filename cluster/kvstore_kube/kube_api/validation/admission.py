@@ -3,9 +3,10 @@
 import re
 
 from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api.admission.expressions import Use
 from kvstore_kube.kube_api.admission.matching import GROUP
 from kvstore_kube.kube_api.go_syntax import go_list
-from kvstore_kube.kube_api.validation.admission_expressions import Expressions, Use
+from kvstore_kube.kube_api.validation.admission_expressions import Expressions
 from kvstore_kube.kube_api.validation.fields import Field, checker, reworded
 from kvstore_kube.kube_api.validation.formats import check_conditions
 from kvstore_kube.kube_api.validation.webhooks import (

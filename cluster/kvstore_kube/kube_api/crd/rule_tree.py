@@ -1,0 +1,109 @@
+"""The CEL rules of a CRD's schema (`x-kubernetes-validations`), and where they are."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from kvstore_kube.kube_api.cel import CompileError, Environment, Program, compile_expression, types
+from kvstore_kube.kube_api.crd.rule_types import Shape, Shapes, environment_of
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+
+VALIDATIONS = "x-kubernetes-validations"
+_STEP = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\[abfnrtv'\\])*+)'\]")
+_CONTROLS = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """One rule. It is compiled when it is first needed."""
+
+    raw: JsonObject
+    text: str
+    environment: Environment
+
+    def program(self, *, is_stored: bool) -> Program:
+        """Compile the rule.
+
+        Raises:
+            CompileError: it does not compile to a bool.
+        """
+        program = compile_expression(self.text, self.environment, is_stored=is_stored)
+        if not program.returns(types.BOOL, is_stored=is_stored):
+            raise CompileError("cel expression must evaluate to a bool")
+        return program
+
+    def message_program(self, *, is_stored: bool) -> Program | None:
+        """Compile the rule's messageExpression, if it has one; raises as `program` does."""
+        text = string_at(self.raw, "messageExpression")
+        if not text:
+            return None
+        try:
+            program = compile_expression(text, self.environment, is_stored=is_stored)
+        except CompileError as error:
+            raise CompileError(f"messageExpression {str(error).removeprefix('program ')}") from None
+        if not program.returns(types.STRING, is_stored=is_stored):
+            raise CompileError("messageExpression must evaluate to a string")
+        return program
+
+
+@dataclass(frozen=True, slots=True)
+class RuleTree:
+    """A node of a schema that has rules in or below it."""
+
+    schema: Mapping[str, Any]
+    is_root: bool
+    shape: Shape | None
+    """Set if the node itself has rules, unless its values have no type."""
+    rules: tuple[Rule, ...]
+    fields: Mapping[str, "RuleTree"]
+    items: "RuleTree | None"
+    values: "RuleTree | None"
+
+
+def rule_tree(schema: Mapping[str, Any]) -> RuleTree | None:
+    """Return the rules of an `openAPIV3Schema`, or None if it has none."""
+    return _tree(schema, Shapes(), is_root=True)
+
+
+def _tree(schema: Any, shapes: Shapes, *, is_root: bool = False) -> RuleTree | None:
+    if not isinstance(schema, dict):
+        return None
+    fields = {
+        name: tree
+        for name, child in object_at(schema, "properties").items()
+        if (tree := _tree(child, shapes)) is not None
+    }
+    items = _tree(schema.get("items"), shapes)
+    values = _tree(schema.get("additionalProperties"), shapes)
+    if not (fields or items or values or schema.get(VALIDATIONS)):
+        return None
+    shape = shapes.of(schema, is_root=is_root) if schema.get(VALIDATIONS) else None
+    rules = tuple(
+        Rule(
+            raw,
+            string_at(raw, "rule"),
+            environment_of(shape, is_old_optional=raw.get("optionalOldSelf") is True),
+        )
+        for raw in list_at(schema, VALIDATIONS)
+        if shape is not None
+    )
+    return RuleTree(schema, is_root, shape, rules, fields, items, values)
+
+
+def field_path(text: str, schema: Mapping[str, Any]) -> str | None:
+    """Return a rule's `fieldPath` as errors show it, or None if the schema has no such field."""
+    path, at = "", 0
+    while at < len(text):
+        step = _STEP.match(text, at)
+        if step is None:
+            return None
+        at = step.end()
+        name = step[1] or re.sub(r"\\(.)", lambda one: _CONTROLS.get(one[1], one[1]), step[2])
+        if name in object_at(schema, "properties"):
+            path, schema = f"{path}.{name}", schema["properties"][name]
+        elif not schema.get("properties") and "additionalProperties" in schema:
+            path, schema = f"{path}[{name}]", object_at(schema, "additionalProperties")
+        else:
+            return None
+    return path.removeprefix(".")
