@@ -8,6 +8,7 @@
     informers          one reflector per resource, shared by all subscribers
     work_queue         a deduplicating, rate-limited queue of keys
     controller         workers that reconcile keys; `environment` has their dependencies
+    component          runs controllers with a client, a recorder and informers of their own
     leader_election    Lease-based leader election; `process_identity` detects dead holders
     recorder           records Events
     conditions         updates status conditions

@@ -1,11 +1,12 @@
 """The kubelet: runs the pods of one node as host processes.
 
-    server   the HTTP API: logs, exec, attach and port-forward
-    kubelet  the main loop, with one worker per pod
-    node     node registration, status and Lease
-    pods     the pod worker: lifecycle, probes, hooks and status
-    sandbox  what a pod needs before it starts: network, volumes, container configuration
-    runtime  the container runtime
+    idle_node  a node that only pretends to run containers, for tests
+    server     the HTTP API: logs, exec, attach and port-forward
+    kubelet    the main loop, with one worker per pod
+    node       node registration, status and Lease
+    pods       the pod worker: lifecycle, probes, hooks and status
+    sandbox    what a pod needs before it starts: network, volumes, container configuration
+    runtime    the container runtime
 
 Four modules run in separate processes, without site-packages, so they import little:
 

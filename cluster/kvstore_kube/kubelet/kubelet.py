@@ -81,6 +81,7 @@ class Kubelet:
             environment.recorder,
             environment.clock,
             config.address,
+            config.runs_probes,
         )
         self._clock = environment.clock
         self._pods = environment.informers.store(PODS)

@@ -50,6 +50,8 @@ class NodeConfig:
     taints: tuple[JsonObject, ...] = ()
     capacity: Mapping[str, str] = field(default_factory=dict)
     """Overrides of the host's capacity, such as `{"cpu": "2"}`."""
+    runs_probes: bool = True
+    """If false, containers count as having no probes and no lifecycle hooks."""
 
 
 def node_object(config: NodeConfig, now: float) -> JsonObject:

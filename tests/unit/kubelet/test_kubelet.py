@@ -16,10 +16,10 @@ from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig
 from kvstore_kube.kubelet.pods import pod_worker
-from kvstore_kube.kubelet.runtime.interface import ContainerId
+from kvstore_kube.kubelet.runtime.idle_runtime import IdleRuntime
+from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId
 from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
-from tests.support.idle_runtime import IdleRuntime
 from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_objects import node, pod
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
@@ -29,8 +29,20 @@ class HookedRuntime(IdleRuntime):
     """A fake runtime whose exec results the test controls."""
 
     def __init__(self, directory: Path) -> None:
-        super().__init__(directory)
+        super().__init__(directory, SettableClock())
         self.codes: asyncio.Queue[int] = asyncio.Queue()
+        self.started: list[ContainerId] = []
+        self.is_stubborn = False
+        """Whether containers ignore every signal but SIGKILL."""
+
+    def start(self, container: ContainerId, config: ContainerConfig) -> None:
+        if container not in (run.id for run in self.runs()):
+            self.started.append(container)
+        super().start(container, config)
+
+    def signal(self, container: ContainerId, number: int) -> None:
+        if number == signal.SIGKILL or not self.is_stubborn:
+            super().signal(container, number)
 
     async def execute(
         self, container: ContainerId, command: Sequence[str], timeout_s: float

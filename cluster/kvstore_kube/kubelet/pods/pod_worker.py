@@ -55,6 +55,7 @@ from kvstore_kube.kubelet.runtime.interface import (
 
 logger = logging.getLogger(__name__)
 
+_PROBES_AND_HOOKS = ("startupProbe", "readinessProbe", "livenessProbe", "lifecycle")
 _RESYNC_S = 60.0
 _VOLUMES_RETRY_S = 2.0
 _CONFIG_RETRY_S = 10.0
@@ -93,6 +94,7 @@ class Node:
     recorder: EventSink
     clock: Clock
     host_ip: str
+    runs_probes: bool = True
 
 
 @dataclass(slots=True)
@@ -346,7 +348,8 @@ class PodWorker:
         for kind in ("containers", "initContainers", "ephemeralContainers"):
             for one in list_at(spec, kind):
                 if string_at(one, "name") == name:
-                    return dict(one)
+                    ignored = () if self._node.runs_probes else _PROBES_AND_HOOKS
+                    return {key: value for key, value in one.items() if key not in ignored}
         return {}
 
     # --- start

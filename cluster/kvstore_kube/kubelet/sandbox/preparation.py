@@ -107,23 +107,8 @@ class NodePreparation:
         uid = string_at(pod, "metadata", "uid")
         if self._networks is not None and self._has_network(uid):
             await self._networks.join(self.pod_ips[uid], host_ports(pod))
-        sources = LoadedSources()
-        wanted = {found for found in _references(pod) if found[1]}
-        namespace = string_at(pod, "metadata", "namespace")
-        for kind, name in sorted(wanted):
-            if kind == "configMap":
-                sources.config_maps[name] = await self._get(CONFIG_MAPS, namespace, name)
-            else:
-                sources.secrets[name] = await self._get(SECRETS, namespace, name)
+        facts, sources = await self._load(pod)
         tokens = await self._load_tokens(pod)
-        facts = PodFacts(
-            pod,
-            pod_ip=self.pod_ips.get(uid, self._host_ip),
-            host_ip=self._host_ip,
-            allocatable=self._allocatable,
-            services=self._services_for(namespace),
-            can_mount=self._can_mount,
-        )
         directory = self._runtime.directory(uid)
         mounts = await asyncio.to_thread(
             volumes.prepare,
@@ -136,6 +121,26 @@ class NodePreparation:
         files = await asyncio.to_thread(self._write_files, pod, directory, facts.pod_ip)
         facts = replace(facts, mounts=mounts, files=files)
         self._prepared[uid] = (facts, sources)
+
+    async def _load(self, pod: JsonObject) -> tuple[PodFacts, LoadedSources]:
+        """Fetch the ConfigMaps and Secrets that a pod refers to."""
+        sources = LoadedSources()
+        wanted = {found for found in _references(pod) if found[1]}
+        namespace = string_at(pod, "metadata", "namespace")
+        for kind, name in sorted(wanted):
+            if kind == "configMap":
+                sources.config_maps[name] = await self._get(CONFIG_MAPS, namespace, name)
+            else:
+                sources.secrets[name] = await self._get(SECRETS, namespace, name)
+        facts = PodFacts(
+            pod,
+            pod_ip=self.pod_ips.get(string_at(pod, "metadata", "uid"), self._host_ip),
+            host_ip=self._host_ip,
+            allocatable=self._allocatable,
+            services=self._services_for(namespace),
+            can_mount=self._can_mount,
+        )
+        return facts, sources
 
     async def _with_claimed(self, pod: JsonObject) -> JsonObject:
         """Return the pod with each PVC volume replaced by the source of its bound PV.
