@@ -57,8 +57,7 @@ async def start_cluster(
 
     Args:
         world: the world of a simulated test.
-        crds: CustomResourceDefinitions. The garbage collector finds those that are created later
-            only within 30 virtual seconds.
+        crds: CustomResourceDefinitions.
         controllers: the built-in controllers, as for `kvstore kube controller-manager`: names
             separated by commas, "*" for all, "*,-job" for all but one, or "" for none.
         scheduler: whether the scheduler runs. It binds pods to the Nodes that the test creates.

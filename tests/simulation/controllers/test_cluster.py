@@ -238,16 +238,17 @@ def test_the_built_in_controllers_read_no_real_clock():
 # --- what the simulation has found in the control plane
 
 
-def test_the_children_of_an_owner_that_the_collector_never_saw_are_collected():
+@pytest.mark.parametrize("life_s", [0, 1], ids=["never seen", "seen"])
+def test_the_children_of_an_owner_of_a_new_kind_are_collected_at_once(life_s):
     async def test(world):
         kube = await start_cluster(world)
         await asyncio.sleep(1)
         await kube.define(WIDGET_CRD)
         owner = await kube.api.create(WIDGETS, widget("a"))
         await kube.api.create(CONFIG_MAPS, child_of(owner, name="a"))
-        await asyncio.sleep(1)
+        await asyncio.sleep(life_s)
         await kube.api.delete(widget_ref("a"))
-        await kube.until(lambda: not kube.objects(CONFIG_MAPS), timeout=45)
+        await kube.until(lambda: not kube.objects(CONFIG_MAPS), timeout=2)
 
     passes(test)
 

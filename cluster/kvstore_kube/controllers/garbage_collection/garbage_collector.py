@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from kvstore_kube.controllers.common.ownership import uid_of
@@ -34,6 +35,9 @@ from kvstore_kube.kube_api.resource import Resource
 logger = logging.getLogger(__name__)
 
 _DISCOVER_EVERY_S = 30.0
+_DISCOVER_NEW_S = 0.05
+"""The first pause before looking for a new CRD's resource; it doubles while that is not served."""
+_DEFINITIONS = ("apiextensions.k8s.io", "customresourcedefinitions")
 _VERIFY_EVERY_S = 10.0
 Discover = Callable[[], Awaitable[Sequence[Resource]]]
 _IGNORED = {("", "events"), ("events.k8s.io", "events")}
@@ -66,6 +70,9 @@ class GarbageCollector(Controller):
         self._graph = OwnershipGraph()
         self._resources: dict[tuple[str, str], Resource] = {}
         self._followed: dict[tuple[str, str], asyncio.Task[None]] = {}
+        self._awaited: set[tuple[str, str]] = set()
+        """The resources of CRDs that discovery has not listed yet."""
+        self._has_new_definition = asyncio.Event()
 
     async def run(self) -> None:
         """Run the resource monitors and the workers until canceled."""
@@ -74,6 +81,7 @@ class GarbageCollector(Controller):
             tasks.create_task(super().run())
 
     async def _follow_all(self, tasks: asyncio.TaskGroup) -> None:
+        pause_s = _DISCOVER_NEW_S
         while True:
             try:
                 found = await self._discover()
@@ -91,17 +99,41 @@ class GarbageCollector(Controller):
             }
             for key in sorted(self._followed.keys() - wanted.keys()):
                 self._followed.pop(key).cancel()
+            if wanted.keys() - self._resources.keys():
+                for node in self._graph.virtual():  # its kind may be among the new ones
+                    self.enqueue(node.uid)
             self._resources = wanted
+            self._awaited -= wanted.keys()
             for key, resource in wanted.items():
                 if key not in self._followed:
                     reflector = self._reflector(resource)
                     self._followed[key] = tasks.create_task(reflector.run())
-            await asyncio.sleep(_DISCOVER_EVERY_S)
+            pause_s = min(2 * pause_s, _DISCOVER_EVERY_S) if self._awaited else _DISCOVER_EVERY_S
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await self._has_new_definition.wait()
+                pause_s = _DISCOVER_NEW_S
+                await asyncio.sleep(pause_s)
+            self._has_new_definition.clear()
+
+    def _definition_changed(self, change: Change) -> None:
+        """Look for a new CRD's resource now: a test is over long before the periodic discovery."""
+        key = (
+            string_at(change.object, "spec", "group"),
+            string_at(change.object, "status", "acceptedNames", "plural"),
+        )
+        if change.new is None:
+            self._awaited.discard(key)
+        elif key[1] and key not in self._resources:
+            self._awaited.add(key)
+            self._has_new_definition.set()
 
     def _reflector(self, resource: Resource) -> Reflector:
         def notify(changes: Sequence[Change]) -> None:
             for change in changes:
                 self.observe(resource, change)
+                if (resource.group, resource.plural) == _DEFINITIONS:
+                    self._definition_changed(change)
 
         return Reflector(self._api, resource, Store(), notify, self._entropy)
 

@@ -67,6 +67,10 @@ class OwnershipGraph:
         """Return the node with this UID, if any."""
         return self._nodes.get(uid)
 
+    def virtual(self) -> list[Node]:
+        """Return the owners that are known only from references."""
+        return [node for node in self._nodes.values() if node.ref is None]
+
     def dependents(self, uid: str) -> list[Node]:
         """Return the objects that name `uid` as an owner."""
         node = self._nodes.get(uid)
