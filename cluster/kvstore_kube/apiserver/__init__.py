@@ -3,6 +3,7 @@
 The layers, from the top; imports only point down (see the contract in pyproject.toml):
 
     server               wires up the parts, listens, and runs each request through the filters
+    filters/             metrics, the audit log, and the faults and the report for tests
     proxy/               requests served by kubelets, pods, services and aggregated API servers
     endpoints/           HTTP handlers: resources, subresources, watches, reviews, discovery
     admission/           the admission plugins and their order

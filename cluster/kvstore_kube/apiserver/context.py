@@ -12,6 +12,7 @@ from kvstore.base.entropy import Entropy
 from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.conversion_webhooks import Converter
+from kvstore_kube.apiserver.exchange import timed
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
 from kvstore_kube.apiserver.storage.store import Store
 from kvstore_kube.apiserver.storage.watch_cache import Entry, WatchCache
@@ -166,17 +167,19 @@ class ServerContext:
 
     async def mutate(self, attributes: Attributes) -> None:
         """Run mutating admission, and run it again if a webhook changed the object."""
-        for plugin in self.plugins:
-            await plugin.mutate(attributes)
-        if attributes.webhook_results:
-            attributes.is_reinvocation = True
+        with timed("admit", attributes.operation.value):
             for plugin in self.plugins:
                 await plugin.mutate(attributes)
+            if attributes.webhook_results:
+                attributes.is_reinvocation = True
+                for plugin in self.plugins:
+                    await plugin.mutate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
         """Run validating admission."""
-        for plugin in self.plugins:
-            await plugin.validate(attributes)
+        with timed("validate", attributes.operation.value):
+            for plugin in self.plugins:
+                await plugin.validate(attributes)
 
     async def admit(self, attributes: Attributes) -> None:
         """Run both admission phases, for a request that stores no object."""

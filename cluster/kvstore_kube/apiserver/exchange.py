@@ -1,17 +1,32 @@
 """The interface between the server and its filters: metrics, audit log, report and faults."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
+from typing import NamedTuple
 
 from aiohttp import web
 
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.user import User
 
+_ADMISSIONS_MAX = 1000
+"""A deletecollection has some for each object."""
 Lines = AsyncIterator[bytes]
 """The chunks of a watch, each of whole lines."""
+
+
+class Admission(NamedTuple):
+    """A phase of admission, or the call of a webhook in it."""
+
+    phase: str
+    """`admit` or `validate`."""
+    operation: str
+    webhook: str
+    is_rejected: bool
 
 
 @dataclass(slots=True, eq=False)
@@ -28,6 +43,8 @@ class Exchange:
     """Why there is no `user`. It is raised inside the filters, so that they see the response."""
     annotations: dict[str, str] = field(default_factory=dict)
     """For the audit event."""
+    admissions: list[tuple[Admission, float]] = field(default_factory=list)
+    """With their durations in seconds, for the metrics."""
     on_stream: list[Callable[[web.StreamResponse], None]] = field(default_factory=list)
     """Called before the headers are sent, if the handler streams its response."""
     relay: Callable[[Lines], Lines] | None = None
@@ -82,6 +99,20 @@ def annotate(key: str, value: str) -> None:
     """Add an annotation to the audit event of the current request. The first value is kept."""
     if (exchange := _current.get()) is not None:
         exchange.annotations.setdefault(key, value)
+
+
+@contextmanager
+def timed(phase: str, operation: str, webhook: str = "") -> Iterator[None]:
+    """Add the block to the admissions of the current request; an exception is a rejection."""
+    exchange, now = _current.get(), asyncio.get_running_loop().time
+    began, is_rejected = now(), True
+    try:
+        yield
+        is_rejected = False
+    finally:
+        if exchange is not None and len(exchange.admissions) < _ADMISSIONS_MAX:
+            admission = Admission(phase, operation, webhook, is_rejected)
+            exchange.admissions.append((admission, now() - began))
 
 
 class ObservedRequest(web.BaseRequest):

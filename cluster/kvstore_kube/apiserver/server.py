@@ -39,6 +39,7 @@ from kvstore_kube.apiserver.endpoints.responses import (
 )
 from kvstore_kube.apiserver.endpoints.reviews import Reviews
 from kvstore_kube.apiserver.exchange import Exchange, Filter, ObservedRequest, filtered
+from kvstore_kube.apiserver.filters.metrics import Metrics
 from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
 from kvstore_kube.apiserver.listener import Listener
@@ -90,8 +91,6 @@ class ApiServer:
         self.config = config
         self.port = config.port
         self.listener: Listener | None = None
-        self.filters: list[Filter] = []
-        """What each request passes through, from the outermost."""
         self.release = release.current()
         """The release that is served; it is read from the store when the server starts."""
         self._clock = clock or SystemClock()
@@ -121,6 +120,9 @@ class ApiServer:
                     for key in verification_keys(file.read_bytes())
                 ],
             )
+        self.metrics = Metrics(self.context)
+        self.filters: list[Filter] = [self.metrics]
+        """What each request passes through, from the outermost."""
         self._rbac = self.context.rbac
         self._rbac.allows_all = config.allows_all
         self._authenticator = Authenticator(

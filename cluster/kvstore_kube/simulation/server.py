@@ -13,10 +13,10 @@ from kvstore.simulation.injector import Injector
 from kvstore.simulation.timeline import Entry
 from kvstore_kube.apiserver.config import Config
 from kvstore_kube.apiserver.endpoints.responses import error_response
+from kvstore_kube.apiserver.filters.disturbances import answer_early, timeout_response
 from kvstore_kube.apiserver.request import bodies
 from kvstore_kube.apiserver.request.info import RequestInfo, read
 from kvstore_kube.apiserver.server import ApiServer
-from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import integer_at
 from kvstore_kube.simulation import wording
 from kvstore_kube.simulation.watches import Watches
@@ -87,15 +87,9 @@ class SimulatedServer(ApiServer):
     ) -> web.StreamResponse:
         is_over = asyncio.Event()
         self._injector.after(fate.duration_s, is_over.set)
-        response = error_response(
-            request,
-            ApiError(HTTPStatus.GATEWAY_TIMEOUT, "Timeout", "the request did not complete in time"),
-        )
+        response = timeout_response(request)
         if fate.kind is Fault.DELAY_REQUEST:
-            response.force_close()  # the next request must not queue behind this one
-            if not socket.is_closing():
-                await response.prepare(request)
-                await response.write_eof()
+            await answer_early(request, response)
             await is_over.wait()
         if fate.kind is not Fault.LOSE_REQUEST and _is_write(request):
             await self._served(request, entry)

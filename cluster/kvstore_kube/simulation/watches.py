@@ -14,11 +14,10 @@ from kvstore.simulation.fakes.sockets import SimSocket
 from kvstore.simulation.injector import Injector
 from kvstore.simulation.timeline import Entry
 from kvstore_kube.apiserver.endpoints.event_stream import chunk_of
-from kvstore_kube.apiserver.endpoints.presenter import error_line
-from kvstore_kube.kube_api.errors import expired
+from kvstore_kube.apiserver.filters.disturbances import GONE_LINE
 from kvstore_kube.simulation import wording
 
-_GONE = chunk_of(error_line(expired("too old resource version").status())) + b"0\r\n\r\n"
+_GONE = chunk_of(GONE_LINE) + b"0\r\n\r\n"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.exchange import annotate
 from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.admission.pod_security import (
     Level,
@@ -70,6 +71,7 @@ class PodSecurity(Plugin):
             raise forbidden("pods", "", attributes.name, why)
         if broken := violations(pod, policy.audit):
             message = f"would violate PodSecurity {_describe(policy.audit, broken)}"
+            annotate("pod-security.kubernetes.io/audit-violations", message)
             about = {"resource": attributes.resource.plural, "object": attributes.name}
             logger.info("PodSecurity audit annotation: %s", message, extra=about)
         if broken := violations(pod, policy.warn):

@@ -8,6 +8,7 @@ from kvstore_kube.apiserver.admission.requests import authorizer_of, changed_in,
 from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.exchange import timed
 from kvstore_kube.apiserver.registry import rules
 from kvstore_kube.apiserver.request.evaluation import evaluated
 from kvstore_kube.apiserver.request.user import User
@@ -59,6 +60,11 @@ class _Webhooks(Plugin):
                 resource = webhooks.matched_resource(webhook, request)
                 if resource is not None:
                     yield _Match(f"{entry.key}/{string_at(webhook, 'name')}", webhook, resource)
+
+    async def _timed_call(self, match: _Match, attributes: Attributes) -> WebhookResponse | None:
+        phase = "admit" if self._configurations is _MUTATING else "validate"
+        with timed(phase, attributes.operation.value, string_at(match.webhook, "name")):
+            return await self._call(match, attributes)
 
     async def _call(self, match: _Match, attributes: Attributes) -> WebhookResponse | None:
         """Call a webhook; return None if it was skipped, or failed with failurePolicy Ignore.
@@ -131,7 +137,7 @@ class MutatingWebhooks(_Webhooks):
         for match in list(self._matching(request_of(self._context, attributes))):
             if attributes.is_reinvocation and not _needs_reinvocation(match, left, attributes):
                 continue
-            response = await self._call(match, attributes)
+            response = await self._timed_call(match, attributes)
             if response is not None and response.obj is not None and attributes.obj is not None:
                 patched = _typed(response.obj, attributes.resource, attributes.subresource)
                 is_changed = is_changed or not same(patched, attributes.obj)
@@ -163,7 +169,7 @@ class ValidatingWebhooks(_Webhooks):
         """Raise the error of the first webhook that rejects the request."""
         match = self._matching(request_of(self._context, attributes))
         responses = await asyncio.gather(
-            *(self._call(webhook, attributes) for webhook in match), return_exceptions=True
+            *(self._timed_call(webhook, attributes) for webhook in match), return_exceptions=True
         )
         for response in responses:
             if isinstance(response, BaseException):

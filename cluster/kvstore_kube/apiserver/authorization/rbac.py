@@ -1,6 +1,6 @@
 """The RBAC authorizer, which reads roles and bindings from the watch cache."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from kvstore_kube.apiserver.request.info import RequestInfo
@@ -117,6 +117,8 @@ class Grant:
     rules: Sequence[Rule]
     reason: str
     """The authorization reason, which names the binding, role and subject."""
+    role: str
+    """Such as `ClusterRole view` or `Role default/reader`."""
 
 
 class Rbac:
@@ -127,6 +129,8 @@ class Rbac:
         self._root = root
         self.allows_all = False
         """Whether every action is allowed regardless of roles (AlwaysAllow)."""
+        self.observer: Callable[[User, Action, bool], None] | None = None
+        """Told of each action that a role allows, and of each denial that fails a request."""
         self._seen: tuple[int, ...] = ()
         self._grants: dict[tuple[str, str], list[Grant]] = {}
 
@@ -134,7 +138,10 @@ class Rbac:
         """Whether the user may perform the action."""
         if MASTERS in user.groups:
             return True
-        return any(rule.allows(action) for rule in self.rules(user, action.namespace))
+        is_allowed = any(rule.allows(action) for rule in self.rules(user, action.namespace))
+        if is_allowed and self.observer is not None:
+            self.observer(user, action, is_allowed)
+        return is_allowed
 
     def reason(self, user: User, action: Action) -> str:
         """Return the reason why an action is allowed; empty if it is denied or needs no binding."""
@@ -152,6 +159,8 @@ class Rbac:
             ApiError: 403.
         """
         if not self.allows(user, action):
+            if self.observer is not None:
+                self.observer(user, action, False)  # noqa: FBT003  # a callable has no keywords
             raise denied(user, action)
 
     def rules(self, user: User, namespace: str) -> Iterator[Rule]:
@@ -163,11 +172,13 @@ class Rbac:
             yield from grant.rules
 
     def _held(self, user: User, namespace: str) -> Iterator[Grant]:
+        return (grant for grant in self.grants(user) if grant.namespace in (None, namespace))
+
+    def grants(self, user: User) -> Iterator[Grant]:
+        """Yield what the user is granted in any namespace."""
         self._refresh()
         for subject in [("User", user.name), *(("Group", group) for group in user.groups)]:
-            for grant in self._grants.get(subject, ()):
-                if grant.namespace is None or grant.namespace == namespace:
-                    yield grant
+            yield from self._grants.get(subject, ())
 
     def role_key(self, reference: JsonObject, namespace: str) -> str:
         """Return the key of the role that a roleRef in a namespace names."""
@@ -197,6 +208,8 @@ class Rbac:
         name = string_at(binding, "metadata", "name")
         bound = f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
         by = f'{bound} of {string_at(role, "kind")} "{string_at(role, "name")}"'
+        scope = f"{namespace}/" if string_at(role, "kind") == "Role" else ""
+        title = f"{string_at(role, 'kind')} {scope}{string_at(role, 'name')}"
         for subject in list_at(binding, "subjects"):
             kind, name = string_at(subject, "kind"), string_at(subject, "name")
             to = f'{kind} "{name}"'
@@ -204,7 +217,7 @@ class Rbac:
                 where = string_at(subject, "namespace") or namespace or ""
                 to = f'{kind} "{name}/{where}"'
                 kind, name = "User", service_account_name(where, name)
-            grant = Grant(namespace, rules, f"RBAC: allowed by {by} to {to}")
+            grant = Grant(namespace, rules, f"RBAC: allowed by {by} to {to}", title)
             self._grants.setdefault((kind, name), []).append(grant)
 
     def rules_of(self, role: JsonObject) -> list[Rule]:
@@ -268,7 +281,7 @@ def escalation(rbac: Rbac, user: User, rules: Iterable[Rule], namespace: str) ->
         return []
     own = list(rbac.rules(user, namespace))
     missing: dict[Rule, Rule] = {}
-    for one in (single for rule in rules for single in _single(rule)):
+    for one in (single for rule in rules for single in singles(rule)):
         if not _covered(own, one):
             about = one if one.paths else replace(one, verbs=())
             known = missing.get(about)
@@ -277,7 +290,8 @@ def escalation(rbac: Rbac, user: User, rules: Iterable[Rule], namespace: str) ->
     return list(missing.values())
 
 
-def _single(rule: Rule) -> Iterator[Rule]:
+def singles(rule: Rule) -> Iterator[Rule]:
+    """Yield a rule for each combination of the items in a rule's lists."""
     for verb in rule.verbs:
         for path in rule.paths:
             yield Rule((verb,), paths=(path,))

@@ -122,7 +122,7 @@ class Documents:
         issuer = {"/.well-known/openid-configuration", KEY_SET_PATH}
         return sorted(
             {"/api", "/api/v1", "/apis", "/healthz", "/livez", "/readyz", "/version"}
-            | {"/openapi/v2", "/openapi/v3"}
+            | {"/metrics", "/metrics/slis", "/openapi/v2", "/openapi/v3"}
             | (issuer if self._context.signer else set())
             | {f"/apis/{group}" for group, _ in groups}
             | {f"/apis/{group}/{name}" for group, name in groups}

@@ -123,6 +123,10 @@ class Store:
         result = await self._client.range(COMPACT_KEY, count_only=True)
         return result.header.revision
 
+    async def size_bytes(self) -> int:
+        """Return the size of the database of the member that answers."""
+        return (await self._client.status()).db_size
+
     async def has_ordered_progress(self) -> bool:
         """Return whether a progress notification is sent only after all events that it covers.
 
