@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +16,10 @@ import uvloop
 
 from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import ISSUER, AggregatorFiles, Config, TlsFiles
-from kvstore_kube.cli import release_options, request_options
+from kvstore_kube.cli import addition_options, release_options, request_options
 from kvstore_kube.cli.logs import log_to_standard_error
 from kvstore_kube.kube_api.release import ReleaseError
+from kvstore_kube.launcher.additions import Additions, running
 
 _CA_BUNDLE_VARIABLE = "SSL_CERT_FILE"
 _YOUNG_OBJECTS = 100_000
@@ -123,6 +125,7 @@ _count = click.IntRange(min=0)
 )
 @request_options.options
 @release_options.options
+@addition_options.options(reads_environment=False)
 def apiserver(  # noqa: PLR0913  # one parameter per flag
     *,
     endpoints: str,
@@ -202,10 +205,10 @@ def apiserver(  # noqa: PLR0913  # one parameter per flag
         **request_options.settings(flags),
         **release_options.settings(flags),
     )
-    serve(config)
+    serve(config, addition_options.additions(flags))
 
 
-def serve(config: Config) -> None:
+def serve(config: Config, additions: Additions | None = None) -> None:
     """Serve until SIGINT or SIGTERM.
 
     Raises:
@@ -219,7 +222,7 @@ def serve(config: Config) -> None:
     problem = ""
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(_serve(config))
+            runner.run(_serve(config, additions or Additions()))
     except* (OSError, ReleaseError) as group:
         problem = "\n".join(map(str, _single(group)))
     if problem:  # `except*` would wrap an exception raised inside it in a group
@@ -249,15 +252,18 @@ def _unusable_keys(config: Config) -> Iterator[str]:
             yield f"{path}: {error}"
 
 
-async def _serve(config: Config) -> None:
+async def _serve(config: Config, additions: Additions) -> None:
     with _quick_imports():
         from kvstore_kube.apiserver.server import ApiServer
         from kvstore_kube.kube_api.decoding import RECURSION_LIMIT
+
+        if additions.collects_garbage or additions.idle_nodes is not None:
+            import_module("kvstore_kube.launcher.built_in")  # now, while the store still starts
     sys.setrecursionlimit(RECURSION_LIMIT)
     server = ApiServer(config)
 
     async def serve() -> None:
-        async with server.running():
+        async with running(server, additions):
             scheme = "http" if config.tls is None else "https"
             print(f"ready: {scheme}://{config.host}:{server.port}", flush=True)
             _tune_gc()

@@ -18,6 +18,7 @@ COMMANDS = {
     ),
     "diff": ("kvstore_kube.cli.history:diff", "Diff an object against its previous revision."),
     "dns": ("kvstore_kube.cli.dns:dns", "Run the cluster DNS server."),
+    "faults": ("kvstore_kube.cli.controls:faults", "Inject faults into a test's API server."),
     "history": ("kvstore_kube.cli.history:history", "List the revisions of an object."),
     "kubeconfig": (
         "kvstore_kube.cli.kubeconfigs:kubeconfig",
@@ -29,6 +30,7 @@ COMMANDS = {
         "Run the control plane and nodes on this machine.",
     ),
     "proxy": ("kvstore_kube.cli.proxy:proxy", "Run a node's service proxy (kube-proxy)."),
+    "report": ("kvstore_kube.cli.controls:report", "Show what a test's clients have done."),
     "scheduler": (
         "kvstore_kube.cli.scheduler:scheduler",
         "Run the scheduler, which assigns pods to nodes.",

@@ -18,7 +18,7 @@ from kvstore_kube.apiserver.config import (
     Config,
     TlsFiles,
 )
-from kvstore_kube.cli import release_options, request_options
+from kvstore_kube.cli import addition_options, release_options, request_options
 from kvstore_kube.cli.apiserver import serve
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, WITHOUT_EFFECT
 
@@ -177,6 +177,7 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
 )
 @request_options.options
 @release_options.options
+@addition_options.options(reads_environment=True)
 @click.option(
     "--version",
     is_flag=True,
@@ -190,7 +191,7 @@ def kube_apiserver(**flags: Any) -> None:
     """Run kvstore's Kubernetes API server with kube-apiserver's flags, until SIGINT or SIGTERM."""
     if unused := list(_without_effect(flags)):
         click.echo(f"ignoring unsupported flags: {' '.join(unused)}", err=True)
-    serve(_config(flags))
+    serve(_config(flags), addition_options.additions(flags))
 
 
 for _name in WITHOUT_EFFECT:

@@ -30,10 +30,9 @@ WITHOUT_EFFECT = _names("""
     allow-metric-labels allow-metric-labels-manifest allow-privileged api-audiences
     apiserver-count audit-log-batch-buffer-size audit-log-batch-max-size
     audit-log-batch-max-wait audit-log-batch-throttle-burst audit-log-batch-throttle-enable
-    audit-log-batch-throttle-qps audit-log-compress audit-log-format audit-log-maxage
-    audit-log-maxbackup audit-log-maxsize audit-log-mode audit-log-path
+    audit-log-batch-throttle-qps
     audit-log-truncate-enabled audit-log-truncate-max-batch-size
-    audit-log-truncate-max-event-size audit-log-version audit-policy-file
+    audit-log-truncate-max-event-size audit-log-version
     audit-webhook-batch-buffer-size audit-webhook-batch-initial-backoff
     audit-webhook-batch-max-size audit-webhook-batch-max-wait audit-webhook-batch-throttle-burst
     audit-webhook-batch-throttle-enable audit-webhook-batch-throttle-qps

@@ -9,11 +9,11 @@ from pathlib import Path
 import click
 
 from kvstore_kube.controllers.common.pod_state import condition
-from kvstore_kube.controllers.storage.volume_plan import PROVISIONER
-from kvstore_kube.informer.api import ApiError, Unreachable, is_already_exists
+from kvstore_kube.controllers.storage.default_class import ensure_default_class
+from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
-from kvstore_kube.informer.resources import NODES, STORAGE_CLASSES
+from kvstore_kube.informer.resources import NODES
 from kvstore_kube.kubelet.runtime.process_runtime import ProcessRuntime
 from kvstore_kube.launcher import companion, nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
@@ -86,7 +86,7 @@ async def _wait_until_ready(directory: Path, count: int, stopping: threading.Eve
         while not stopping.is_set():
             with suppress(ApiError, Unreachable):
                 if not has_class:
-                    await _ensure_storage_class(api)
+                    await ensure_default_class(api)
                     has_class = True
                 found = (await api.list(NODES)).items
                 ready = [
@@ -99,18 +99,6 @@ async def _wait_until_ready(directory: Path, count: int, stopping: threading.Eve
                     return sorted(ready)
             await asyncio.sleep(_POLL_S)
     return []
-
-
-async def _ensure_storage_class(api: HttpApi) -> None:
-    """Create a default storage class, so that claims without a class get a volume."""
-    mark = "storageclass.kubernetes.io/is-default-class"
-    metadata = {"name": "standard", "annotations": {mark: "true"}}
-    body = {"metadata": metadata, "provisioner": PROVISIONER}
-    try:
-        await api.create(STORAGE_CLASSES, body)
-    except ApiError as error:
-        if not is_already_exists(error):
-            raise
 
 
 def _end_containers(directory: Path, addresses: Addresses, count: int) -> None:

@@ -6,5 +6,7 @@ supervisor        keeps those components running
 addresses         the IP ranges; `host_network` configures the host for pod namespaces
 pki               the CA, certificates and keys
 kubeconfig        writes kubeconfigs; `own_kubeconfig` edits the user's own
+additions         what an API server runs on request; `built_in` is its controllers and nodes
+controls          the client for its faults and report
 envtest_programs  writes the scripts that stand in for envtest's binaries
 """

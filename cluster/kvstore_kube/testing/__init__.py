@@ -6,10 +6,12 @@
     with KubeCluster() as cluster:               # without pytest
         os.environ["KUBECONFIG"] = str(cluster.kubeconfig())
 
-Like Go's envtest, it serves the whole API, including authentication and RBAC, but has no nodes or
-controllers, so pods never run. The fixtures in `plugin` share one cluster per test process.
+Like Go's envtest, it serves the whole API, including authentication and RBAC, and by default has
+no nodes or controllers. On request it runs them, injects `Faults`, and keeps a `Report`. The
+fixtures in `plugin` share one cluster per test process.
 """
 
+from kvstore_kube.launcher.controls import ControlFailed, Faults, Report
 from kvstore_kube.testing.kube_cluster import KubeCluster
 
-__all__ = ["KubeCluster"]
+__all__ = ["ControlFailed", "Faults", "KubeCluster", "Report"]

@@ -17,8 +17,10 @@ from urllib.parse import urlsplit
 
 from kvstore.base.trust import client_context
 from kvstore.testing import KVSTORED, Cluster, Program
+from kvstore_kube.informer.connection import Connection
 from kvstore_kube.kube_api import release
 from kvstore_kube.launcher import kubeconfig, pki
+from kvstore_kube.launcher.controls import Faults, Report
 
 HOST = "127.0.0.1"
 CONTEXT = "kvstore-test"
@@ -33,20 +35,45 @@ class ApiServerDidNotStart(Exception):
 
 
 class KubeCluster:
-    """A cluster without nodes and controllers, in a temporary directory; use as a context manager.
+    """A cluster in a temporary directory; use as a context manager.
 
     Key generation is slow, so keys are cached per user and reused by later clusters. The server
-    certificate is only valid for loopback. `version` is the Kubernetes release, such as "1.35".
+    certificate is only valid for loopback.
     """
 
-    def __init__(
-        self, *, program: Program = KVSTORED, flags: Sequence[str] = (), version: str = ""
+    def __init__(  # noqa: PLR0913  # each a keyword, with a default
+        self,
+        *,
+        version: str = "",
+        garbage_collection: bool = False,
+        workloads: bool = False,
+        faults: bool = False,
+        report: bool = False,
+        program: Program = KVSTORED,
+        flags: Sequence[str] = (),
     ) -> None:
+        """Prepare a cluster, by default without controllers and nodes.
+
+        Args:
+            version: the Kubernetes release, such as "1.35"; by default the newest.
+            garbage_collection: run garbage collection, namespace deletion and service accounts.
+            workloads: run all controllers, the scheduler, and a node that pretends to run pods.
+            faults: let the attribute `faults` inject faults.
+            report: record what clients do, for the attribute `report`.
+            program: the store's server.
+            flags: more flags for `kvstore kube apiserver`.
+        """
+        switches = {
+            "--garbage-collection": garbage_collection,
+            "--workloads": workloads,
+            "--faults": faults,
+            "--report": report,
+        }
         if version:
             flags = (f"--emulated-version=1.{release.minor_of(version)}", *flags)
         self.directory = Path(tempfile.mkdtemp(prefix="kvstore-kube-"))
         self._store = Cluster(1, program=program)
-        self._flags = tuple(flags)
+        self._flags = (*(f"{flag}=true" for flag, is_on in switches.items() if is_on), *flags)
         self._process: subprocess.Popen[bytes] | None = None
         self._files, self._ca = pki.ensure(_key_directory(), [HOST, "localhost"])
         self._key = pki.kept_rsa_key(_key_directory() / "users.key")
@@ -54,6 +81,8 @@ class KubeCluster:
         self._admin = self._user("kubernetes-admin", ["system:masters"])
         self.url = ""
         """The API server's URL."""
+        self.faults = Faults(self._connection)
+        self.report = Report(self._connection)
 
     @property
     def endpoints(self) -> str:
@@ -92,7 +121,7 @@ class KubeCluster:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def restart(self) -> None:
-        """Stop the API server and start it again, on the same port."""
+        """Stop the API server and start it again, on the same port, without faults or report."""
         assert self._process is not None, "the API server is running"
         self._process.terminate()
         self._process.wait(STOP_TIMEOUT_S)
@@ -130,10 +159,8 @@ class KubeCluster:
             RuntimeError: the server responded with an error.
         """
         url = urlsplit(self.url)
-        context = client_context(pem=self._ca.pair.certificate)
-        context.load_cert_chain(*self._admin_files())
         connection = http.client.HTTPSConnection(
-            url.hostname or HOST, url.port, context=context, timeout=30
+            url.hostname or HOST, url.port, context=self._connection().tls, timeout=30
         )
         try:
             connection.request(method, path, None if body is None else json.dumps(body))
@@ -144,6 +171,11 @@ class KubeCluster:
         if response.status >= http.HTTPStatus.BAD_REQUEST:
             raise RuntimeError(f"{method} {path}: {result.get('message')}")
         return result
+
+    def _connection(self) -> Connection:
+        context = client_context(pem=self._ca.pair.certificate)
+        context.load_cert_chain(*self._admin_files())
+        return Connection(self.url, context)
 
     def _admin_files(self) -> tuple[Path, Path]:
         certificate, key = self.directory / "admin.crt", self.directory / "admin.key"

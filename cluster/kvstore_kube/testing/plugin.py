@@ -3,13 +3,14 @@
 The cluster's modules are imported only when a fixture is used.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
+    from kvstore_kube.launcher.controls import Faults, Report
     from kvstore_kube.testing.kube_cluster import KubeCluster
 
 
@@ -21,13 +22,38 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 @pytest.fixture(scope="session")
-def kube_cluster(pytestconfig: pytest.Config) -> Iterator["KubeCluster"]:
+def kube_cluster_options() -> Mapping[str, Any]:
+    """Arguments for `KubeCluster`. Override it in conftest.py: `{"garbage_collection": True}`."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def kube_cluster(
+    request: pytest.FixtureRequest, kube_cluster_options: Mapping[str, Any]
+) -> Iterator["KubeCluster"]:
     """A Kubernetes API server, started on first use and shared by the session."""
     from kvstore_kube.testing.kube_cluster import KubeCluster
 
-    version = pytestconfig.getoption("kube_version") or pytestconfig.getini("kube_version")
-    with KubeCluster(version=version) as cluster:
+    used = {name for item in request.session.items for name in getattr(item, "fixturenames", ())}
+    needed = {"faults": "kube_faults" in used, "report": "kube_report" in used}
+    version = request.config.getoption("kube_version") or request.config.getini("kube_version")
+    with KubeCluster(**{"version": version, **needed, **kube_cluster_options}) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def kube_faults(kube_cluster: "KubeCluster") -> Iterator["Faults"]:
+    """Injects faults into the API server; they are removed after the test."""
+    yield kube_cluster.faults
+    kube_cluster.faults.clear()
+
+
+@pytest.fixture
+def kube_report(kube_cluster: "KubeCluster") -> Iterator["Report"]:
+    """What clients have done since the test began. pytest shows it if the test fails."""
+    kube_cluster.report.reset()
+    yield kube_cluster.report
+    print(kube_cluster.report.text())  # pytest captures it
 
 
 @pytest.fixture
