@@ -5,34 +5,81 @@ from pathlib import Path
 import click
 
 from kvstore_kube.cli import release_options
+from kvstore_kube.kube_api import release
 from kvstore_kube.launcher import envtest_programs
+
+_directory = click.Path(file_okay=False, path_type=Path)
+
+
+def _version(
+    context: click.Context, parameter: click.Parameter, value: str | None
+) -> tuple[int, int] | None:
+    """Return the minor and the patch version; the latter only names setup-envtest's directory."""
+    minor = release_options.minor(context, parameter, value)
+    patch = "".join((value or "").strip().split(".")[2:])
+    return None if minor is None else (minor, int(patch) if patch.isdecimal() else 0)
 
 
 @click.command(epilog="Example: `export KUBEBUILDER_ASSETS=$(kvstore kube assets)`")
 @click.option(
     "--dir",
     "directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=_directory,
     help="Directory to write to. Default: under the user's cache directory.",
 )
 @click.option(
     "--version",
-    "minor",
     metavar="VERSION",
-    callback=release_options.minor,
-    help=f"Kubernetes release to serve, {release_options.RANGE}. Default: the newest.",
+    callback=_version,
+    help=f"Kubernetes release to serve, {release_options.RANGE}. Default: the newest;"
+    " for setup-envtest, all.",
 )
-def assets(directory: Path | None, minor: int | None) -> None:
+@click.option("--setup-envtest", is_flag=True, help="Write to setup-envtest's default directory.")
+@click.option(
+    "--bin-dir",
+    type=_directory,
+    help="Write to this --bin-dir of setup-envtest; kubebuilder's is bin.",
+)
+def assets(
+    *,
+    directory: Path | None,
+    version: tuple[int, int] | None,
+    setup_envtest: bool,
+    bin_dir: Path | None,
+) -> None:
     """Create envtest's etcd, kube-apiserver and kubectl scripts, and print their directory.
 
     The etcd and kube-apiserver scripts run kvstore. The kubectl script runs the kubectl on your
     PATH.
     """
-    folder = (directory or envtest_programs.default_folder(minor)).absolute()
+    store = bin_dir or (envtest_programs.default_store() if setup_envtest else None)
+    if store is not None and directory is not None:
+        raise click.UsageError("--dir cannot be used with --setup-envtest or --bin-dir")
     try:
+        if store is not None:
+            _fill(store.absolute(), [version] if version else [(one, 0) for one in release.MINORS])
+            return
+        minor = version[0] if version else None
+        folder = (directory or envtest_programs.default_folder(minor)).absolute()
         envtest_programs.write(folder, minor)
     except OSError as error:
+        flag = "--dir" if store is None else "--bin-dir"
+        where = error.filename or store or directory
         raise click.ClickException(
-            f"{error.filename or folder}: {error.strerror}; choose another directory with --dir"
+            f"{where}: {error.strerror}; choose another directory with {flag}"
         ) from error
     click.echo(folder)
+
+
+def _fill(store: Path, versions: list[tuple[int, int]]) -> None:
+    """Write a directory for each version, or none if tests would silently use the real binaries."""
+    rivals = [str(one) for version in versions for one in envtest_programs.rivals(store, *version)]
+    if rivals:
+        raise click.ClickException(
+            f"setup-envtest has real binaries in {', '.join(rivals)};"
+            " remove them with `setup-envtest cleanup VERSION`, or choose another --version"
+        )
+    for minor, patch in versions:
+        folder = envtest_programs.folder_in_store(store, minor, patch)
+        envtest_programs.write(folder, minor)
+        click.echo(folder)

@@ -6,6 +6,7 @@ environment. It refers only to module names, so it survives an upgrade of the pa
 
 import hashlib
 import os
+import platform
 import shlex
 import shutil
 import sys
@@ -14,6 +15,7 @@ from pathlib import Path
 from kvstore.local import extras
 
 _MARK = "# Written by `kvstore kube assets`."
+_GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _MODULES = {"etcd": "kvstore.cli.server", "kube-apiserver": "kvstore_kube.cli.kube_apiserver"}
 
 
@@ -22,6 +24,36 @@ def default_folder(minor: int | None = None) -> Path:
     cache = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     python = hashlib.sha256(sys.executable.encode()).hexdigest()[:12]
     return Path(cache) / "kvstore" / "kube-assets" / (f"{python}-1.{minor}" if minor else python)
+
+
+def default_store() -> Path:
+    """Return the directory in which setup-envtest looks if it has no `--bin-dir`."""
+    if sys.platform == "darwin":
+        return Path.home() / "Library" / "Application Support" / "io.kubebuilder.envtest"
+    data = os.environ.get("XDG_DATA_HOME") or str(Path.home() / ".local" / "share")
+    return Path(data) / "kubebuilder-envtest"
+
+
+def folder_in_store(store: Path, minor: int, patch: int) -> Path:
+    """Return the directory in which setup-envtest looks for a version on this machine."""
+    machine = _GO_ARCHITECTURES.get(platform.machine(), platform.machine())
+    return store / "k8s" / f"1.{minor}.{patch}-{platform.system().lower()}-{machine}"
+
+
+def rivals(store: Path, minor: int, patch: int) -> list[Path]:
+    """Return the directories with real binaries that we would replace, or that would be preferred.
+
+    Asked for `1.35`, setup-envtest takes the highest patch version that it has.
+    """
+    found = []
+    for folder in sorted((store / "k8s").glob(f"1.{minor}.*")):
+        other = folder.name.partition("-")[0].rpartition(".")[2]
+        is_relevant = other.isdecimal() and int(other) >= patch
+        if is_relevant and folder == folder_in_store(store, minor, int(other)):
+            programs = [folder / name for name in (*_MODULES, "kubectl")]
+            if any(one.exists() and _MARK.encode() not in _beginning(one) for one in programs):
+                found.append(folder)
+    return found
 
 
 def write(folder: Path, minor: int | None = None) -> None:

@@ -5,6 +5,7 @@ A label's value is never a client's own text: what is not served is counted unde
 
 import asyncio
 import logging
+from collections.abc import Awaitable
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
@@ -94,17 +95,22 @@ class Metrics(Filter):
             return None
         if exchange.info.verb not in {"get", "head"}:
             raise method_not_allowed()
+        store = self._context.store
         if exchange.info.path == "/metrics":
-            body = metrics_text.metrics(self.measurements, self._context, await self._store_bytes())
+            size_bytes = await _if_answered(store.size_bytes())
+            body = metrics_text.metrics(self.measurements, self._context, size_bytes)
         else:
-            body = metrics_text.slis(self.measurements, self._context)
+            has_store = await _if_answered(store.revision()) is not None
+            body = metrics_text.slis(self.measurements, has_store=has_store)
         headers = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8"}
         return web.Response(status=HTTPStatus.OK, body=body, headers=headers)
 
-    async def _store_bytes(self) -> int | None:
-        try:
-            async with asyncio.timeout(_STORE_TIMEOUT_S):
-                return await self._context.store.size_bytes()
-        except (RpcError, TimeoutError) as error:  # the other metrics matter most at such a time
-            logger.warning("the size of the store is unknown", extra={"error": repr(error)})
-            return None
+
+async def _if_answered(call: Awaitable[int]) -> int | None:
+    """Return the store's answer, or None: the other metrics matter most while it is down."""
+    try:
+        async with asyncio.timeout(_STORE_TIMEOUT_S):
+            return await call
+    except (RpcError, TimeoutError) as error:
+        logger.warning("the metrics lack an answer of the store", extra={"error": repr(error)})
+        return None

@@ -38,17 +38,14 @@ def metrics(measured: Measurements, context: ServerContext, store_bytes: int | N
     )
 
 
-def slis(measured: Measurements, context: ServerContext) -> bytes:
+def slis(measured: Measurements, *, has_store: bool) -> bytes:
     """Return the content of `/metrics/slis`."""
     states, totals = [], []
     for path in HEALTH_PATHS:
         series = measured.requests.get(Labels("GET", subresource=f"/{path}"))
         codes: Mapping[int, int] = series.codes if series else {}
         good, bad = codes.get(HTTPStatus.OK, 0), codes.get(HTTPStatus.INTERNAL_SERVER_ERROR, 0)
-        for name, is_up, failed in (
-            ("ping", True, 0),
-            ("etcd", context.cache.is_ready.is_set(), bad),
-        ):
+        for name, is_up, failed in (("ping", True, 0), ("etcd", has_store or path == "livez", bad)):
             labels = {"name": name, "type": path}
             states.append((labels, float(is_up)))
             totals.append((labels | {"status": "success"}, good + bad - failed))
