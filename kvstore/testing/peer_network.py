@@ -125,7 +125,7 @@ class PeerNetwork:
             relay.add_done_callback(lambda _: connection.close())
 
     async def _relay(self, connection: socket.socket, port: int, target: str) -> None:
-        source = self._source(port)
+        source = self._source(port, target)
         if source is None or source == target:
             return
         # Members that joined later are unknown here, and are never blocked.
@@ -150,9 +150,9 @@ class PeerNetwork:
                     pump.cancel()
                 await asyncio.gather(*pumps, return_exceptions=True)
 
-    def _source(self, port: int) -> str | None:
+    def _source(self, port: int, target: str) -> str | None:
         """Return the member that connects from `port`: "" if none does, None if it has left."""
-        inode = _socket_inode(port)
+        inode = _socket_inode(port, self.ports[target])
         if inode is None:
             return None
         wanted = f"socket:[{inode}]"
@@ -174,7 +174,7 @@ class ClientNetwork(PeerNetwork):
         super().__init__([client, *members], lambda _: None)
         self._client = client
 
-    def _source(self, port: int) -> str:
+    def _source(self, port: int, target: str) -> str:
         return self._client
 
 
@@ -206,12 +206,15 @@ async def _connected(*address: Any, **options: Any) -> AsyncIterator[_Streams]:
         writer.transport.abort()
 
 
-def _socket_inode(port: int) -> str | None:
-    """Return the inode of the established socket with the local `port` on loopback."""
-    local = f"0100007F:{port:04X}"
+def _socket_inode(port: int, remote_port: int) -> str | None:
+    """Return the inode of the socket from `port` to `remote_port` on loopback.
+
+    The local port alone is ambiguous: Linux reuses it for connections to different destinations.
+    """
+    ends = [f"0100007F:{one:04X}" for one in (port, remote_port)]
     for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
         columns = line.split()
-        if columns[1] == local and columns[9] != "0":
+        if columns[1:3] == ends and columns[9] != "0":
             return columns[9]
     return None
 

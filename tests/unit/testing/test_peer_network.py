@@ -4,8 +4,9 @@ import gc
 import os
 import socket
 import warnings
+from contextlib import ExitStack
 
-from kvstore.testing.peer_network import PeerNetwork
+from kvstore.testing.peer_network import PeerNetwork, _socket_inode
 
 
 def test_connections_that_are_being_accepted_are_closed_with_the_network() -> None:
@@ -40,3 +41,18 @@ def test_an_unknown_peer_is_never_blocked() -> None:
                     assert accepted.recv(5) == b"hello"
         finally:
             network.close()
+
+
+def test_connections_from_the_same_local_port_are_distinguished() -> None:
+    """Taking another process's socket for a member's would exempt its connection from cuts."""
+    with ExitStack() as stack:
+        port, inodes = 0, {}
+        for _ in range(2):
+            server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+            client = stack.enter_context(socket.socket())
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            client.bind(("127.0.0.1", port))
+            client.connect(server.getsockname())
+            port = client.getsockname()[1]
+            inodes[server.getsockname()[1]] = str(os.fstat(client.fileno()).st_ino)
+        assert {remote: _socket_inode(port, remote) for remote in inodes} == inodes
