@@ -48,6 +48,23 @@ def test_a_suspended_job_may_get_other_resources_since_1_36(minor: int, may_resi
         assert errors_of("jobs-suspended", "update", change, SUSPENDED | {"status.active": 1})
 
 
+@pytest.mark.parametrize(
+    ("expression", "problem"),
+    [
+        ("device.attributes['a.io'].model.matches('^a.*')", ""),
+        ("device.capacity['a.io'].memory.compareTo(quantity('1Gi')) >= 0", ""),
+        ("cel.bind(a, device.attributes['a.io'], a.v.isGreaterThan(semver('1.0.0')) && a.on)", ""),
+        ("device.attributes['a.io'].on", ""),
+        ("device.driver", "must evaluate to bool or the unknown type, not string"),
+        ("device.vendor == ''", "undefined field 'vendor'"),
+        ("device.attributes.all(a, " * 4 + "true))))", "too complex, exceeds cost limit"),
+    ],
+)
+def test_a_selector_of_devices_is_compiled(expression: str, problem: str) -> None:
+    errors = errors_of("deviceclasses", "create", {"spec.selectors.0.cel.expression": expression})
+    assert [problem in error for error in errors] == ([True] if problem else []), errors
+
+
 def test_a_stored_object_keeps_an_error_but_gets_no_new_one() -> None:
     stored = {"spec.strategy.rollingUpdate.maxUnavailable": "200%"}
     assert errors_of("deployments", "create", stored)

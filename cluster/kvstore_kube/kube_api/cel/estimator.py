@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kvstore_kube.kube_api.cel import macros, types
 from kvstore_kube.kube_api.cel.overloads import UNBOUNDED, Operand
 from kvstore_kube.kube_api.cel.syntax import Form, Loop, Node
-from kvstore_kube.kube_api.cel.types import Kind, Type
+from kvstore_kube.kube_api.cel.types import DEVICE, Kind, Type
 from kvstore_kube.kube_api.cel.values import size_of
 
 LIST_COST, MAP_COST, OBJECT_COST = 10, 30, 40
@@ -62,6 +62,8 @@ def _type(node: Node) -> Type:
 class _Estimator:
     def __init__(self, root: Type) -> None:
         self._root = root
+        # Only for a device does Kubernetes know the size of a map's value that is read as a field.
+        self._has_attributes = root.name == DEVICE
         self._locals: ChainMap[str, _Known] = ChainMap()
         self._known: dict[Node, _Known] = {}
 
@@ -93,6 +95,8 @@ class _Estimator:
                 at = at.parameters[-1] if at.kind is Kind.CONTAINER else None
             elif step == "@keys":
                 at = at.parameters[0] if at.name == "map" else None
+            elif at.name == "map" and at.parameters[1].kind is Kind.DYN and self._has_attributes:
+                at = at.parameters[1]
             else:
                 at = None if at.fields is None else at.fields.get(step)
         return at.size_max if path and at is not None else None

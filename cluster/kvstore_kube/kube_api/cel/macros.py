@@ -26,6 +26,22 @@ def expanded(node: Node, minor: int) -> Node:
     return expand(node, _variables(node, count), node.operands[1 + count :])
 
 
+def with_bindings(node: Node) -> Node:
+    """Return the expansion of `cel.bind(name, value, result)`, or any other call as it is.
+
+    Raises:
+        Malformed: the first argument is no name.
+    """
+    match node.operands:
+        case [owner, name, value, result] if (
+            node.is_method and owner.form is Form.NAME and (owner.name, node.name) == ("cel", BIND)
+        ):
+            if name.form is not Form.NAME:
+                raise Malformed(name.offset, "cel.bind() variable names must be simple identifiers")
+            return _bound(node.offset, name.name, value, result)
+    return node
+
+
 def _has(node: Node) -> Node:
     (selection,) = node.operands
     if selection.form is not Form.SELECT:

@@ -34,7 +34,7 @@ _EXPECTED_START = (
 )
 
 
-def parse(text: str, minor: int) -> Node:
+def parse(text: str, minor: int, *, has_bindings: bool = False) -> Node:
     """Return the tree of an expression, with the macros of Kubernetes 1.`minor` expanded.
 
     Raises:
@@ -43,7 +43,7 @@ def parse(text: str, minor: int) -> Node:
     if len(text) > CHARACTERS_MAX:
         why = f"expression code point size exceeds limit: size: {len(text)}, limit {CHARACTERS_MAX}"
         raise Malformed(-1, why)
-    parser = _Parser(tokens(text), minor)
+    parser = _Parser(tokens(text), minor, has_bindings=has_bindings)
     tree = parser.expression()
     parser.expect(END)
     return tree
@@ -52,10 +52,11 @@ def parse(text: str, minor: int) -> Node:
 class _Parser:
     """Parses by recursive descent."""
 
-    def __init__(self, found: Sequence[Token], minor: int) -> None:
+    def __init__(self, found: Sequence[Token], minor: int, *, has_bindings: bool) -> None:
         self._tokens = [*found, found[-1]]
         self._at = 0
         self._minor = minor
+        self._has_bindings = has_bindings
         self._nesting = 0
         self._heights: dict[Node, int] = {}
 
@@ -231,6 +232,8 @@ class _Parser:
                 operands.append(self.expression())
         self.expect(")")
         node = call(offset, function, *operands, is_method=bool(receiver))
+        if self._has_bindings:
+            node = macros.with_bindings(node)
         return self._measured(macros.expanded(node, self._minor), operands, own=len(receiver))
 
     def _list(self) -> Node:

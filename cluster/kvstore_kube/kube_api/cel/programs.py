@@ -49,6 +49,8 @@ class Environment:
     functions: tuple[Overload, ...] = ()
     sizes: Type | None = None
     """The type whose `size_max` bound the variables, if the cost is to be estimated."""
+    has_bindings: bool = False
+    """Whether `cel.bind` exists, as it does in the selectors of devices."""
 
 
 class Result(NamedTuple):
@@ -165,7 +167,7 @@ def compile_expression(text: str, environment: Environment, *, is_stored: bool =
 
 def _checked(text: str, environment: Environment, minor: int, *, is_stored: bool) -> Node:
     try:
-        tree = parse(text, minor)
+        tree = parse(text, minor, has_bindings=environment.has_bindings)
     except Malformed as error:
         raise compile_error(text, [error.issue]) from None
     has_patch_types = environment.has_patch_types

@@ -104,6 +104,8 @@ PATH_CHECK = object_type("kubernetes.authorization.PathCheck", {})
 GROUP_CHECK = object_type("kubernetes.authorization.GroupCheck", {})
 RESOURCE_CHECK = object_type("kubernetes.authorization.ResourceCheck", {})
 DECISION = object_type("kubernetes.authorization.Decision", {})
+DEVICE = "kubernetes.DRADevice"
+"""The name of the type that DRA's selectors see; its fields depend on feature gates."""
 OBJECT = object_type("Object", None)
 JSON_PATCH = object_type("JSONPatch", {"op": STRING, "path": STRING, "from": STRING, "value": DYN})
 

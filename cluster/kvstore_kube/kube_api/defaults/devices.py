@@ -29,7 +29,14 @@ def _template(obj: JsonObject) -> None:
     _claim_spec(struct(struct(obj, "spec"), "spec"))
 
 
+def _slice(obj: JsonObject) -> None:
+    for device in each(struct(obj, "spec"), "devices"):
+        for mapping in object_at(device, "nodeAllocatableResourceMappings").values():
+            default(mapping, allocationMultiplier="1")
+
+
 SETTERS = {
+    ("resource.k8s.io", "ResourceSlice"): _slice,
     ("resource.k8s.io", "ResourceClaim"): _claim,
     ("resource.k8s.io", "ResourceClaimTemplate"): _template,
 }

@@ -1,8 +1,9 @@
-"""Validates the policy by which claims share a device's capacity."""
+"""Validates how claims share a device's capacities, and how they count on its node."""
 
 from itertools import pairwise
 
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.field_errors import not_found
 from kvstore_kube.kube_api.quantity import NANO, parse_quantity
 from kvstore_kube.kube_api.validation.checks import NEGATIVE
 from kvstore_kube.kube_api.validation.devices.parts import items
@@ -100,3 +101,48 @@ def _steps(bounds: Field, default: Field, whole: Field, unit: int) -> None:
         if one.is_set and (_rounded(one, unit) - _rounded(least, unit)) % _rounded(step, unit):
             why = f"value is not a multiple of a given step ({step.value}) from ({least.value})"
             step.invalid(why, one.value)
+
+
+def check_node_resources(device: Field) -> None:
+    """Check `nodeAllocatableResources`, which 1.36 has as `nodeAllocatableResourceMappings`."""
+    foreign = "must be a node allocatable resource name"
+    for name, mapping in device["nodeAllocatableResourceMappings"].entries():
+        if "/" in name.text and "kubernetes.io/" not in name.text:
+            name.invalid(foreign)
+        _positive(mapping["allocationMultiplier"])
+        _capacity_key(mapping["capacityKey"], device)
+    for name, resource in device["nodeAllocatableResources"].entries():
+        if name.text not in ("cpu", "memory") and not name.text.startswith("hugepages-"):
+            name.invalid(foreign)
+        mapping, overhead = resource["mapping"], resource["overhead"]
+        if not mapping.is_set and not overhead.is_set:
+            resource.missing("at least one of mapping or overhead must be set")
+        _mapping(mapping, device)
+        if overhead.is_set and not overhead:
+            overhead.invalid("at least one of perPod or perContainer must be set", "")
+        for amount in (overhead["perPod"], overhead["perContainer"]):
+            if _nano(amount) < 0:
+                amount.invalid("must be non-negative")
+
+
+def _mapping(mapping: Field, device: Field) -> None:
+    key, multiplier = mapping["capacityKey"], mapping["capacityMultiplier"]
+    _capacity_key(key, device)
+    if key.is_set:
+        multiplier.require_set("capacityMultiplier is required when capacityKey is set")
+        _positive(multiplier)
+    _positive(mapping["deviceMultiplier"])
+    if multiplier.is_set:
+        key.require_set("capacityKey is required when capacityMultiplier is set")
+
+
+def _capacity_key(key: Field, device: Field) -> None:
+    if key.value == "":
+        key.invalid("capacityKey must not be an empty string")
+    elif key and not device["capacity"][key.text].is_set:
+        key.add([not_found(key.path, key.text)])
+
+
+def _positive(amount: Field) -> None:
+    if amount.is_set and _nano(amount) <= 0:
+        amount.invalid("must be positive")

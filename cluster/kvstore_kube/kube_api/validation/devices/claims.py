@@ -11,7 +11,11 @@ from kvstore_kube.kube_api.validation.devices.parts import (
     check_tolerations,
     items,
 )
-from kvstore_kube.kube_api.validation.devices.selectors import check_selectors
+from kvstore_kube.kube_api.validation.devices.selectors import (
+    COST_MAX,
+    check_derivation,
+    check_selectors,
+)
 from kvstore_kube.kube_api.validation.fields import Field
 
 REQUESTS_MAX = CONFIGURATIONS_MAX = _CONSTRAINTS_MAX = 32
@@ -108,6 +112,35 @@ def _claim_spec(spec: Field) -> None:
     for configuration in items(devices["config"], CONFIGURATIONS_MAX):
         check_request_references(configuration["requests"], known)
         check_configuration(configuration)
+    if (
+        sum(_derived_attributes(one, devices["constraints"]) for one in devices["requests"])
+        > COST_MAX
+    ):
+        devices.forbidden(
+            "too complex, total cost of derived attribute CEL expressions in the claim exceeds cost"
+            " limit"
+        )
+
+
+def _derived_attributes(request: Field, constraints: Field) -> int:
+    """Check the attributes that a request and its alternatives derive, and return their cost."""
+    cost, name = 0, request["name"].text
+    ways = [(one, f"{name}/{one['name'].text}") for one in request["firstAvailable"]]
+    for wanted, full_name in ((request["exactly"], name), *ways):
+        for attribute in items(wanted["derivedAttributes"], None, "name"):
+            used = (
+                (one["matchAttribute"] or one["distinctAttribute"]).text
+                for one in constraints
+                if not one["requests"] or {name, full_name} & set(one["requests"].items)
+            )
+            if attribute["name"] and attribute["name"].text not in used:
+                attribute["name"].invalid(
+                    "must be referenced by at least one matchAttribute or distinctAttribute"
+                    " constraint targeting this request"
+                )
+            if attribute["expression"]:
+                cost += check_derivation(attribute["expression"])
+    return cost
 
 
 def _request(request: Field) -> None:

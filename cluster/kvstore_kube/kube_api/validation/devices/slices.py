@@ -4,10 +4,14 @@ import re
 
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.objects import same
-from kvstore_kube.kube_api.validation.devices.capacities import check_request_policy
+from kvstore_kube.kube_api.validation.devices.capacities import (
+    check_node_resources,
+    check_request_policy,
+)
 from kvstore_kube.kube_api.validation.devices.parts import (
     check_attribute_name,
     check_binding_conditions,
+    check_full_attribute_name,
     check_pool_name,
     check_skipped_operations,
     check_taint,
@@ -56,7 +60,26 @@ def check_slice(new: Field, old: Field) -> None:
     for shared in items(spec["sharedCounters"], _COUNTER_SETS_MAX if is_recent else None, "name"):
         shared["name"].require_name(names.dns_label)
         _counters(shared["counters"])
+    if spec["partitionTypeAttribute"].is_set:
+        _partition_types(spec)
     check_skipped_operations(spec["skipNodeOperations"])
+
+
+def _partition_types(spec: Field) -> None:
+    name = spec["partitionTypeAttribute"]
+    partitions = [one for one in spec["devices"] if one["consumesCounters"]]
+    if not partitions:
+        name.invalid("may only be set on a slice which declares devices that consume counters")
+    trial = Field(name.text)
+    check_full_attribute_name(trial)
+    for device in () if trial.errors else partitions:
+        attributes, bare = device["attributes"], name.text.removeprefix(f"{spec['driver'].text}/")
+        found = (attributes[name.text] or attributes[bare]).at(f"{attributes.path}[{name.text}]")
+        why = "`partitionTypeAttribute` names this attribute"
+        if not found.is_set:
+            found.missing(f"device consumes counters and {why}, so it must be set")
+        elif not found["string"].is_set:
+            found.invalid(f"must be a string value because {why}")
 
 
 def _lists(attribute: Field) -> list[Field]:
@@ -141,6 +164,7 @@ def _device(device: Field, old: Field, spec: Field) -> None:
         _counters(consumption["counters"])
     _device_nodes(device, spec)
     check_binding_conditions(device)
+    check_node_resources(device)
 
 
 def _capacities(device: Field) -> None:
