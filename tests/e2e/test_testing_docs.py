@@ -28,16 +28,26 @@ class Page(NamedTuple):
     """The guides of released versions lack some of these."""
 
 
-@pytest.fixture(params=editions("docs/guides/testing.md"))
-def page(request: pytest.FixtureRequest) -> Page:
-    return Page(*(block.text for block in request.param if block.language == "python"))
+def pages_with_new(*names: str) -> pytest.MarkDecorator:
+    """Run a test on today's page, and on each released one in which these examples differ."""
+    seen: set[str] = {""}
+    chosen = []
+    for edition in editions("docs/guides/testing.md"):
+        page = Page(*(block.text for block in edition.values[0] if block.language == "python"))
+        examples = {getattr(page, name) for name in names}
+        if not examples <= seen:
+            chosen.append(pytest.param(page, id=edition.id))
+        seen |= examples
+    return pytest.mark.parametrize("page", chosen)
 
 
+@pages_with_new("lock")
 def test_the_newcomers_property_test_is_short(page: Page) -> None:
     lines = [line for line in page.lock.splitlines() if line.strip()]
     assert len(lines) < LINES_MAX
 
 
+@pages_with_new("alone")
 def test_clusters_are_context_managers_without_pytest(page: Page) -> None:
     done = subprocess.run(
         [sys.executable, "-c", page.alone], capture_output=True, text=True, check=False, timeout=240
@@ -46,6 +56,7 @@ def test_clusters_are_context_managers_without_pytest(page: Page) -> None:
     assert done.stdout == "revision 2\nrevision 2\n"
 
 
+@pages_with_new("fixtures", "lock", "application", "model", "threads")
 def test_the_documented_tests_pass(page: Page, pytester: pytest.Pytester) -> None:
     further = [text for text in (page.application, page.model, page.threads) if text]
     pytester.makepyfile(test_page="".join([page.fixtures, page.lock, *further]))
@@ -54,6 +65,7 @@ def test_the_documented_tests_pass(page: Page, pytester: pytest.Pytester) -> Non
 
 
 @pytest.mark.timeout(900)
+@pages_with_new("lock", "hasty")
 def test_the_hasty_lock_is_caught(page: Page, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(test_page=page.lock + page.hasty)
     for _ in range(_TRIES):  # each run draws different examples, and may miss the bug
