@@ -48,7 +48,9 @@ for name; do
   command -v go >/dev/null || missing "go, to build $name $version"
   echo "building $name $version (only once)" >&2
   # Build under a temporary name, so that an interrupted build does not look finished.
-  go build -C "$module" -buildvcs=false -ldflags='-s -w' -o "$cache/$name.$$" "$package" ||
+  # The linker drops debug data, so the compiler need not produce any.
+  go build -C "$module" -buildvcs=false -gcflags=all=-dwarf=false -ldflags='-s -w' \
+    -o "$cache/$name.$$" "$package" ||
     missing "the Go module proxy, or a Go new enough to build $name $version"
   mv "$cache/$name.$$" "$cache/$name"
 done
