@@ -5,7 +5,8 @@ Run it as `python -m tools.generate_kubernetes_data`; it needs Go, for `go mod d
 A line of a table is `KEY RELEASES: VALUE`, where RELEASES is
 `34-35`, or `34-` if the line still holds for the newest release. The tables are:
 
-* `resources.txt`: the resources and subresources that a release can serve.
+* `resources.txt`: the resources and subresources that a release can serve, each with its kind
+  and its storageVersionHash.
 * `go_fields.txt`: a struct's fields in protobuf order. A word is the field's name, then `:N` unless
   its number is the previous one plus one, `*` if it is a pointer, `!` if it is serialized even when
   empty, and `~` if it is omitted when zero. `^Type` is an embedded struct, whose fields are inlined
@@ -13,6 +14,7 @@ A line of a table is `KEY RELEASES: VALUE`, where RELEASES is
 * `enums.txt`: the values of a field whose type is marked `+enum`, separated by `|`.
 * `field_gates.txt`, `field_defaults.txt`: a field's `+featureGate` and `+default`.
 * `field_rules.txt`: a field's `+k8s:` validation tags, separated by `; `.
+* `gates.txt`: the stage of each feature gate, then the gates that it depends on.
 * `roles.txt`: the rules of each default role `NAMESPACE/NAME`, separated by `; `. A rule is
   `verbs | groups | resources [| names]` or `verbs | paths`; `-` stands for the core group.
 * `role_bindings.txt`: each default binding's role, then its subjects as `Kind:[NAMESPACE/]NAME`.
@@ -97,6 +99,17 @@ class Source:
                 waiting += [field.type for field in known[name]]
         return found
 
+    @cached_property
+    def gates(self) -> Mapping[str, Mapping[str, Any]]:
+        """The default, the lock and the stage of each feature gate."""
+        file = self.root / "test/compatibility_lifecycle/reference/versioned_feature_list.yaml"
+        return {
+            gate["name"]: spec  # the last one that is not of a later release
+            for gate in _yaml(file)
+            for spec in gate["versionedSpecs"]
+            if tuple(map(int, spec["version"].split("."))) <= (1, self.minor)
+        }
+
     def fields(self) -> Iterator[tuple[str, Field]]:
         """Yield every field that a struct has in JSON, with the key `definition.field`."""
         for name in self.structs:
@@ -105,12 +118,15 @@ class Source:
 
 
 def resources(source: Source) -> Rows:
-    """Yield the kind of each resource and subresource in the discovery documents."""
+    """Yield each resource and subresource of the discovery documents."""
     for file in (source.root / "api" / "discovery").glob("api*__v*.json"):
         document = json.loads(file.read_bytes())
         group, _, version = document["groupVersion"].rpartition("/")
         for one in document["resources"]:
-            yield f"{group}/{version}/{one['name']}", one["kind"]
+            yield (
+                f"{group}/{version}/{one['name']}",
+                f"{one['kind']} {one.get('storageVersionHash', '')}".strip(),
+            )
 
 
 def go_fields(source: Source) -> Rows:
@@ -185,6 +201,16 @@ def _rules(tags: list[str]) -> list[str]:
     return [re.sub(r"^(alpha|beta)(\(since:[\d.]+\))?=", r"\1 ", tag) for tag in plain]
 
 
+def gates(source: Source) -> Rows:
+    """Yield the stage and the dependencies of each feature gate."""
+    text = (source.root / "pkg/features/kube_features.go").read_text()
+    table = text.partition("FeatureGateDependencies = ")[2].partition("\n}")[0]
+    needs = dict(re.findall(r"(\w+): +\{(.*?)\}", re.sub(r"\w+\.|//.*|,", "", table)))
+    for name, spec in source.gates.items():
+        known = [other for other in needs.get(name, "").split() if other in source.gates]
+        yield name, " ".join([spec["preRelease"], *known])
+
+
 def roles(source: Source) -> Rows:
     """Yield the rules of the default roles, except for the roles that aggregate others."""
     for key, role in _policy(source, "roles"):
@@ -228,6 +254,7 @@ TABLES: Mapping[str, Callable[[Source], Rows]] = {
     "field_gates": field_gates,
     "field_defaults": field_defaults,
     "field_rules": field_rules,
+    "gates": gates,
     "roles": roles,
     "role_bindings": role_bindings,
 }
@@ -246,16 +273,9 @@ def merged(tables: Mapping[int, Mapping[str, str]]) -> Iterator[str]:
 
 def gate_states(source: Source) -> Rows:
     """Yield the state of each feature gate, as a letter."""
-    reference = source.root / "test" / "compatibility_lifecycle" / "reference"
-    for gate in _yaml(reference / "versioned_feature_list.yaml"):
-        known = [
-            spec
-            for spec in gate["versionedSpecs"]
-            if tuple(map(int, spec["version"].split("."))) <= (1, source.minor)
-        ]
-        if known:
-            letter = "t" if known[-1]["default"] else "f"
-            yield gate["name"], letter.upper() if known[-1]["lockToDefault"] else letter
+    for name, spec in source.gates.items():
+        letter = "t" if spec["default"] else "f"
+        yield name, letter.upper() if spec["lockToDefault"] else letter
 
 
 def gate_lines(sources: list[Source]) -> Iterator[str]:

@@ -6,6 +6,7 @@ Only roles and bindings are reconciled, because a newer server may need addition
 import asyncio
 import logging
 from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from ipaddress import IPv4Network
 
@@ -15,7 +16,7 @@ from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.registry import writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
-from kvstore_kube.apiserver.storage.store import RpcError
+from kvstore_kube.apiserver.storage.store import Modified, RpcError
 from kvstore_kube.kube_api import catalogue
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
@@ -69,8 +70,10 @@ _VERSION_PRIORITIES = {
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
     ("autoscaling", "v2"): 30,
     ("resource.k8s.io", "v1"): 21,
+    ("resource.k8s.io", "v1beta2"): 15,
+    ("admissionregistration.k8s.io", "v1beta1"): 12,
 }
-_VERSION_PRIORITY_DEFAULT = 15
+_STABLE_PRIORITY, _BETA_PRIORITY = 15, 9
 
 
 def namespaces() -> Iterable[JsonObject]:
@@ -166,6 +169,8 @@ async def _is_ensured(context: ServerContext, obj: JsonObject) -> bool:
 
 async def ensure_one(context: ServerContext, obj: JsonObject) -> None:
     """Create a missing object; restore missing rules and subjects of a role or binding."""
+    if not _is_served(context, obj):
+        return
     call = _call(context, obj)
     entry = context.cache.get(call.key)
     if entry is not None:
@@ -193,6 +198,10 @@ def _missing_items(wanted: JsonObject, live: JsonObject) -> JsonObject:
 async def _completed(wanted: JsonObject, live: JsonObject) -> JsonObject:
     lacking = _missing_items(wanted, live)
     return live | {part: [*list_at(live, part), *missing] for part, missing in lacking.items()}
+
+
+def _is_served(context: ServerContext, obj: JsonObject) -> bool:
+    return context.resources.by_kind(obj["apiVersion"], obj["kind"]) is not None
 
 
 def _call(context: ServerContext, obj: JsonObject) -> RegistryCall:
@@ -237,7 +246,8 @@ async def write(context: ServerContext, wanted: Sequence[JsonObject]) -> None:
     """Create the objects, or replace everything but their metadata."""
     await ensure(context, wanted)
     for one in wanted:
-        await _if_admitted(_replace(context, one))
+        if _is_served(context, one):
+            await _if_admitted(_replace(context, one))
 
 
 async def _replace(context: ServerContext, wanted: JsonObject) -> None:
@@ -245,6 +255,16 @@ async def _replace(context: ServerContext, wanted: JsonObject) -> None:
         return live | {k: v for k, v in wanted.items() if k != "metadata"}
 
     await writing.update(_call(context, wanted), make)
+
+
+async def remove_stale_api_services(context: ServerContext) -> None:
+    """Delete the built-in APIServices of group versions that are no longer served."""
+    resource = catalogue.BY_PLURAL["apiregistration.k8s.io", "v1", "apiservices"]
+    wanted = {one["metadata"]["name"] for one in api_services()}
+    for entry in list(context.cache.range(context.prefix(resource))):
+        if entry.labels == _API_SERVICE_LABELS and entry.key.rpartition("/")[2] not in wanted:
+            with suppress(Modified):  # another server has dealt with it
+                await context.store.delete(entry.key, seen=entry.revision)
 
 
 def api_services() -> Iterator[JsonObject]:
@@ -255,10 +275,11 @@ def api_services() -> Iterator[JsonObject]:
 
 
 def _api_service(group: str, version: str, priority: int) -> JsonObject:
+    usual = _BETA_PRIORITY if "beta" in version else _STABLE_PRIORITY
     spec = {
         "version": version,
         "groupPriorityMinimum": priority,
-        "versionPriority": _VERSION_PRIORITIES.get((group, version), _VERSION_PRIORITY_DEFAULT),
+        "versionPriority": _VERSION_PRIORITIES.get((group, version), usual),
     }
     return {
         "apiVersion": "apiregistration.k8s.io/v1",

@@ -6,7 +6,8 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from kvstore_kube.apiserver.request.user import User
-from kvstore_kube.kube_api.release import Release
+from kvstore_kube.kube_api import feature_gates, runtime_config
+from kvstore_kube.kube_api.release import Release, ReleaseError
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 
@@ -79,10 +80,27 @@ class Config:
     """The names of admission plugins to enable in addition to the default ones."""
     minor: int | None = None
     """The release to serve. None means that of the stored cluster, or the default for a new one."""
+    feature_gates: Mapping[str, bool] = field(default_factory=dict)
+    runtime_config: Mapping[str, bool] = field(default_factory=dict)
+    warnings: Sequence[str] = ()
+    """Warnings about settings that are ignored, for the log and for clients."""
 
     def release(self, minor: int) -> Release:
-        """Return release 1.`minor` as it is configured."""
-        return Release(minor)
+        """Return release 1.`minor` as it is configured.
+
+        Raises:
+            ReleaseError: it cannot be served with the configured gates and APIs.
+        """
+        chosen = Release(minor, feature_gates.overrides(minor, self.feature_gates))
+        return runtime_config.configured(chosen, self.runtime_config)
+
+    def all_warnings(self, chosen: Release) -> list[str]:
+        """Return a warning for each setting that does less than it does in kube-apiserver."""
+        return [
+            *self.warnings,
+            *feature_gates.warnings(chosen),
+            *runtime_config.warnings(chosen, self.runtime_config),
+        ]
 
     def problems(self) -> list[str]:
         """Return an error message for each invalid setting."""
@@ -105,4 +123,12 @@ class Config:
             IPv4Network(self.service_range)
         except ValueError as error:
             found.append(f"the service IP range must be an IPv4 CIDR such as 10.96.0.0/12: {error}")
-        return found
+        return found + self._release_problems()
+
+    def _release_problems(self) -> list[str]:
+        try:
+            if self.minor is not None:  # otherwise only the store knows the release
+                self.release(self.minor)
+        except ReleaseError as error:
+            return [str(error)]
+        return []

@@ -160,6 +160,9 @@ class ApiServer:
     @asynccontextmanager
     async def _running(self) -> AsyncIterator[None]:
         self.context.resources.set_built_in(catalogue.served())
+        self._documents.warnings = self.config.all_warnings(self.release)
+        for warning in self._documents.warnings:
+            logger.warning("%s", warning)
         self.context.plugins = plugins(
             self.context,
             self._rbac,
@@ -177,6 +180,7 @@ class ApiServer:
             )
             if SERVICE_ACCOUNT not in self.config.disabled_plugins:
                 await bootstrap.ensure(self.context, bootstrap.default_accounts())
+            await bootstrap.remove_stale_api_services(self.context)
             custom = CustomResources(self.context)
             await custom.refresh()
             following_custom = tasks.create_task(custom.run())

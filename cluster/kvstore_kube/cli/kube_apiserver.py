@@ -20,7 +20,7 @@ from kvstore_kube.apiserver.config import (
 )
 from kvstore_kube.cli import addition_options, release_options, request_options
 from kvstore_kube.cli.apiserver import serve
-from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, WITHOUT_EFFECT
+from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, PROTECTIONS, WITHOUT_EFFECT
 
 CERTIFICATE_STEM = "apiserver"
 """`--cert-dir` holds `apiserver.crt` and `apiserver.key`."""
@@ -273,6 +273,11 @@ def _config(flags: Mapping[str, Any]) -> Config:
         allows_all=_ALWAYS_ALLOW in modes,
         accepts_anonymous=flags["anonymous_auth"],
         **request_options.settings(flags),
+        warnings=[
+            f"kvstore ignores {flag}, which gives NO PROTECTION: {PROTECTIONS[flag]}"
+            for flag in _without_effect(flags)
+            if flag in PROTECTIONS
+        ],
         **release_options.settings(flags),
         disabled_plugins=flags["disable_admission_plugins"],
     )

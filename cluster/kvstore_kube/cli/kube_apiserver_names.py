@@ -1,4 +1,4 @@
-"""The admission plugin and flag names that kube-apiserver 1.33 accepts."""
+"""The admission plugin and flag names that kube-apiserver accepts, in any served release."""
 
 
 def _names(text: str) -> frozenset[str]:
@@ -23,6 +23,7 @@ NEVER_ON = _names("""
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
     MutatingAdmissionPolicy NamespaceAutoProvision NamespaceExists NodeRestriction
     PodNodeSelector PodTolerationRestriction PodTopologyLabels
+    NodeDeclaredFeatureValidator PodGroupProtection PodGroupWorkloadExists PodResizeValidator
 """)
 
 WITHOUT_EFFECT = _names("""
@@ -50,7 +51,7 @@ WITHOUT_EFFECT = _names("""
     encryption-provider-config encryption-provider-config-automatic-reload
     endpoint-reconciler-type etcd-compaction-interval etcd-count-metric-poll-period
     etcd-db-metric-poll-interval etcd-healthcheck-timeout etcd-readycheck-timeout
-    etcd-servers-overrides event-ttl external-hostname feature-gates goaway-chance
+    etcd-servers-overrides event-ttl external-hostname goaway-chance
     http2-max-streams-per-connection kubelet-port kubelet-preferred-address-types
     kubelet-read-only-port kubelet-timeout kubernetes-service-node-port
     lease-reuse-duration-seconds livez-grace-period log-flush-frequency
@@ -61,7 +62,7 @@ WITHOUT_EFFECT = _names("""
     peer-advertise-ip peer-advertise-port peer-ca-file permit-address-sharing
     permit-port-sharing profiling requestheader-extra-headers-prefix
     requestheader-group-headers requestheader-uid-headers requestheader-username-headers
-    runtime-config runtime-config-emulation-forward-compatible
+    runtime-config-emulation-forward-compatible
     service-account-extend-token-expiration service-account-lookup
     service-account-max-token-expiration service-account-signing-endpoint
     service-node-port-range show-hidden-metrics-for-version shutdown-delay-duration
@@ -71,3 +72,20 @@ WITHOUT_EFFECT = _names("""
     watch-cache-sizes
 """)
 """Flags that are accepted but ignored."""
+
+PROTECTIONS = {
+    "--admission-control-config-file": "admission plugins have their default settings",
+    "--api-audiences": "tokens are checked against the issuer's audience only",
+    "--audit-webhook-config-file": "no audit events are sent",
+    "--authentication-config": "its JWT authenticators and anonymous rules do not apply",
+    "--authentication-token-webhook-config-file": "the webhook is never asked",
+    "--authorization-config": "its authorizers are never asked",
+    "--authorization-policy-file": "its policy does not apply",
+    "--authorization-webhook-config-file": "the webhook is never asked",
+    "--egress-selector-config-file": "all connections are direct",
+    "--encryption-provider-config": "Secrets are stored UNENCRYPTED",
+    "--oidc-issuer-url": "OIDC tokens are not accepted",
+    "--tls-cipher-suites": "the default cipher suites are accepted",
+    "--tls-min-version": "TLS 1.2 is accepted",
+}
+"""The ignored flags that promise protection, and what happens instead."""

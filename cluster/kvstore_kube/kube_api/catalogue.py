@@ -429,18 +429,29 @@ def served() -> tuple[Resource, ...]:
     return _served(release.current())
 
 
-def is_served(resource: Resource) -> bool:
-    """Return whether the current release has a built-in resource."""
-    return any(one.gvk == resource.gvk for one in served())
-
-
 @cache
 def _served(current: release.Release) -> tuple[Resource, ...]:
-    known = release.table("resources", current.minor)
+    known, chosen = release.table("resources", current.minor), dict(current.apis)
+    stable = [one for one in BUILT_IN if _path(one) in known and chosen.get(_path(one), True)]
+    beta = [_beta(path) for path in sorted(chosen, reverse=True) if chosen[path]]
+    groups = [one.group for one in BUILT_IN]
     return tuple(
         _as_of(one, current.minor)
-        for one in BUILT_IN
-        if _path(one) in known and (one.kind not in _GATES or current.enabled(_GATES[one.kind]))
+        for one in sorted(stable + beta, key=lambda one: groups.index(one.group))
+        if one.kind not in _GATES or current.enabled(_GATES[one.kind])
+    )
+
+
+def _beta(path: str) -> Resource:
+    """Return a beta version of a resource, which is stored as v1."""
+    group, version, plural = path.split("/")
+    stable = BY_PLURAL[group, "v1", plural]
+    parts = " ".join(one.name for one in stable.subresources)
+    return replace(
+        stable,
+        version=version,
+        definition=definition_name(group, version, stable.kind),
+        subresources=_subresources(parts, Kind(group, version, stable.kind)),
     )
 
 
@@ -457,6 +468,11 @@ def _as_of(resource: Resource, minor: int) -> Resource:
         },
     )
     return resource if result == resource else result
+
+
+def storage_version_hash(resource: Resource) -> str:
+    """Return what discovery reports for a served resource; empty if it is not stored."""
+    return release.table("resources", release.current().minor)[_path(resource)].partition(" ")[2]
 
 
 def _path(resource: Resource) -> str:

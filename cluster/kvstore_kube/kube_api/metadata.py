@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     Printed,
@@ -196,7 +196,11 @@ def _printed(value: object) -> object:
     """Format a timestamp as Go prints it; return any other value unchanged."""
     text = str(value)
     is_instant = text.endswith("Z") and text[10:11] == "T"
-    return Printed(f"{text[:10]} {text[11:-1]} +0000 UTC") if is_instant else value
+    return (
+        Printed(f"{text[:10]} {text[11:-1]} +0000 UTC")
+        if is_instant and not release.since(34)
+        else value
+    )
 
 
 def _shortened(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:

@@ -5,7 +5,8 @@ kubectl uses them to learn list merge keys, whether the server validates fields 
 Each kind therefore has its schema and a single path: the object's PATCH operation.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kvstore_kube.kube_api import catalogue, release
@@ -16,6 +17,9 @@ from kvstore_kube.kube_api.schema import (
     INT_OR_STRING,
     OBJECT_META,
     QUANTITY,
+    Form,
+    Schema,
+    definition,
     definitions,
     references,
 )
@@ -41,6 +45,8 @@ _PARAMETERS = (
 _EITHER = {INT_OR_STRING: ("integer", "string"), QUANTITY: ("string", "number")}
 """Types that version 2 can only describe as a string."""
 
+_META = OBJECT_META.rpartition(".")[0]
+_ZEROS: Mapping[Form, object] = {Form.STRING: "", Form.INTEGER: 0, Form.BOOLEAN: False}
 _TYPE_META = ("apiVersion", "kind", "metadata")
 _NOT_IN_V2 = ("allOf", "anyOf", "oneOf", "not", "nullable")
 _PRESERVES = "x-kubernetes-preserve-unknown-fields"
@@ -66,8 +72,7 @@ def document_v3(
         for resource in resources
         if resource.is_custom
     }
-    wanted = [resource.definition for resource in resources if not resource.is_custom]
-    schemas = _closure([*wanted, OBJECT_META]) | result
+    schemas = _closure([*_published(resources), OBJECT_META]) | result
     return {
         "openapi": "3.0.0",
         "info": _info(),
@@ -92,12 +97,27 @@ def document_v2(
         "swagger": "2.0",
         "info": _info(),
         "paths": {_item_path(resource): _item_v2(resource) for resource in (*built_in, *custom)},
-        "definitions": _closure(resource.definition for resource in built_in) | result,
+        "definitions": _closure(_published(built_in)) | result,
     }
 
 
 def _info() -> JsonObject:
     return {"title": "Kubernetes", "version": release.current().version}
+
+
+def _published(resources: Iterable[Resource]) -> Iterator[str]:
+    """Yield the definitions of what the built-in resources' endpoints take and return."""
+    for resource in resources:
+        if resource.is_custom:
+            continue
+        kinds = [resource.gvk, *(one.kind for one in resource.subresources)]
+        names = [catalogue.definition_name(one.group, one.version, one.kind) for one in kinds]
+        if "watch" in resource.verbs:
+            names += [
+                f"{_META}.{kind}" for kind in ("DeleteOptions", "Patch", "Status", "WatchEvent")
+            ]
+        names += [f"{resource.definition}List", f"{_META}.APIResourceList"]
+        yield from (name for name in names if name in definitions())
 
 
 def _closure(names: Iterable[str]) -> JsonObject:
@@ -113,17 +133,43 @@ def _closure(names: Iterable[str]) -> JsonObject:
 
 
 def _schema_v3(name: str, schema: JsonObject) -> JsonObject:
-    """Convert a definition to OpenAPI v3, adding union types and enums."""
+    """Convert a definition to OpenAPI v3, adding union types, defaults and enums."""
     if name in _EITHER:
         return {"oneOf": [{"type": one} for one in _EITHER[name]]} | {
             key: value for key, value in schema.items() if key != "type"
         }
-    result: JsonObject = _referring(schema)
+    result: JsonObject = _referring(_with_defaults(name) if name in definitions() else schema)
     for field, one in object_at(result, "properties").items():
         if texts := enum_values(name, field):
             holder = one.get("items") or one.get("additionalProperties") or one
             holder["enum"] = texts
     return result
+
+
+def _with_defaults(name: str) -> JsonObject:
+    """Return a definition with its `+default`s, and the zero values that Go never leaves out."""
+    struct, declared = definition(name), release.table("field_defaults", release.current().minor)
+    properties = {}
+    for key, field in struct.properties.items():
+        one = properties[key] = dict(struct.raw["properties"][key])
+        if f"{name}.{key}" in declared:
+            one["default"] = json.loads(declared[f"{name}.{key}"])
+        elif (
+            (go := field.go)
+            and not go.is_pointer
+            and (go.is_always_printed or field.form is Form.STRUCT)
+        ):
+            one |= _zero(field)
+        if field.form is Form.LIST and not release.since(37):
+            one["items"] = one["items"] | _zero(field.items)
+        elif field.form is Form.MAP and not release.since(37):
+            one["additionalProperties"] = one["additionalProperties"] | _zero(field.values)
+    return {**struct.raw, **({"properties": properties} if properties else {})}
+
+
+def _zero(field: Schema) -> JsonObject:
+    zero = {} if field.form is Form.STRUCT else _ZEROS.get(field.form)
+    return {} if zero is None else {"default": zero}
 
 
 def _referring(value: Any) -> Any:

@@ -23,10 +23,12 @@ class ReleaseError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Kubernetes 1.`minor`, with the feature gates that differ from its defaults."""
+    """Kubernetes 1.`minor`, with the feature gates and APIs that differ from its defaults."""
 
     minor: int
     overrides: frozenset[tuple[str, bool]] = frozenset()
+    apis: frozenset[tuple[str, bool]] = frozenset()
+    """The resources that are turned on or off, as `GROUP/VERSION/RESOURCE`."""
 
     def __str__(self) -> str:
         return f"1.{self.minor}"
@@ -47,6 +49,10 @@ class Release:
         states = _gates()[gate][: self.minor - MINORS.start + 1].rstrip(".")
         default = states[-1:] in ("t", "T")
         return default != ((gate, not default) in self.overrides)
+
+    def is_locked(self, gate: str) -> bool:
+        """Return whether a feature gate is locked to its default."""
+        return _gates()[gate][self.minor - MINORS.start] in "TF"
 
 
 DEFAULT = Release(MINORS[-1])

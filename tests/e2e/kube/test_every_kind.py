@@ -166,6 +166,7 @@ BODIES: Mapping[str, dict[str, Any]] = {
 STATUSES: Mapping[str, dict[str, Any]] = {
     "horizontalpodautoscalers": {"currentReplicas": 1, "desiredReplicas": 2},
     "cronjobs": {"lastScheduleTime": "2026-05-01T10:00:00Z"},
+    "csinodes": {},  # its only field needs a feature gate
     "flowschemas": {"conditions": [CONDITION, {"type": "Dangling", "status": "False"}]},
     "ingresses": BALANCED,
     "persistentvolumeclaims": {"phase": "Pending"},
@@ -177,7 +178,7 @@ STATUSES: Mapping[str, dict[str, Any]] = {
     "volumeattachments": {"attached": True},
 }
 STATUS_ALONE = (
-    *("flowschemas", "prioritylevelconfigurations", "servicecidrs"),
+    *("csinodes", "flowschemas", "prioritylevelconfigurations", "servicecidrs"),
     *("validatingadmissionpolicies", "volumeattachments"),
 )
 """Kinds whose metadata stays as it is when their status is written."""

@@ -138,3 +138,12 @@ def fields(message: bytes) -> dict[int, list[bytes]]:
             found.setdefault(tag >> 3, []).append(message[at : at + size])
             at += size
     return found
+
+
+def test_v3_has_lists_subresource_kinds_and_defaults() -> None:
+    pods = [one for one in served() if one.plural == "pods"]
+    schemas = document_v3(pods)["components"]["schemas"]
+    assert {"io.k8s.api.core.v1.PodList", "io.k8s.api.policy.v1.Eviction"} < schemas.keys()
+    port = schemas["io.k8s.api.core.v1.ContainerPort"]["properties"]
+    defaults = {name: field["default"] for name, field in port.items() if "default" in field}
+    assert defaults == {"containerPort": 0, "protocol": "TCP"}

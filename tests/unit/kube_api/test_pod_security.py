@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.admission.pod_security import Level, Standard, policy_of, violations
 
 SAFE = {
@@ -157,3 +158,41 @@ def test_malformed_labels_enforce_the_strictest_level() -> None:
     ]
     policy = policy_of({f"{prefix}/warn": "baseline", f"{prefix}/warn-version": "v1.30"})
     assert [str(policy.warn), str(policy.enforce)] == ["baseline:v1.30", "privileged:latest"]
+
+
+PROBED = {"spec": {"containers": [{"name": "a", "livenessProbe": {"tcpSocket": {"host": "h"}}}]}}
+ROOT = pod(SAFE | {"runAsNonRoot": False, "runAsUser": 0}, hostUsers=False)
+UNMASKED = pod(SAFE | {"procMount": "Unmasked"}, hostUsers=False)
+
+
+def with_sysctl(name: str) -> dict[str, Any]:
+    return pod({}, securityContext={"sysctls": [{"name": f"net.ipv4.{name}"}]})
+
+
+@pytest.mark.parametrize(
+    ("obj", "level", "refused_in"),
+    [
+        (PROBED, Level.BASELINE, [34, 35, 36, 37]),
+        (ROOT, Level.RESTRICTED, [33, 34]),
+        (UNMASKED, Level.BASELINE, [33, 34]),
+        (UNMASKED, Level.RESTRICTED, [33, 34, 35, 36, 37]),
+        (with_sysctl("tcp_rmem"), Level.BASELINE, []),
+        (with_sysctl("tcp_notsent_lowat"), Level.BASELINE, [33, 34, 35, 36]),
+    ],
+)
+def test_the_standards_are_those_of_the_label_but_no_newer_than_the_release(
+    obj: dict[str, Any], level: Level, refused_in: list[int]
+) -> None:
+    for minor in range(33, 38):
+        with release.serve(release.Release(37)):
+            assert bool(messages(obj, level, minor)) == (minor in refused_in)
+        with release.serve(release.Release(minor)):
+            assert messages(obj, level) == messages(obj, level, 99) == messages(obj, level, minor)
+
+
+def test_without_a_warn_level_the_enforced_one_warns() -> None:
+    enforce, warn = (f"pod-security.kubernetes.io/{mode}" for mode in ("enforce", "warn"))
+    labels = {enforce: "baseline", f"{enforce}-version": "v1.30"}
+    assert policy_of(labels).warn == Standard(Level.BASELINE, 30)
+    assert policy_of(labels | {warn: "privileged"}).warn == Standard()
+    assert policy_of({enforce: "nonsense"}).warn == Standard()

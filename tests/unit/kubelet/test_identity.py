@@ -31,3 +31,10 @@ def test_the_container_security_context_overrides_the_pod(
 def test_run_as_non_root_prevents_starting_as_root() -> None:
     with pytest.raises(CannotStart, match="runAsNonRoot"):
         identity({"runAsUser": 0}, {"runAsNonRoot": True})
+
+
+def test_root_of_a_user_namespace_does_not_become_root_of_the_machine() -> None:
+    pod = {"spec": {"hostUsers": False}}
+    with pytest.raises(CannotStart, match="hostUsers"):
+        identity_of(pod, {})
+    assert identity_of(pod, {"securityContext": {"runAsUser": 7}}) == (7, 0)

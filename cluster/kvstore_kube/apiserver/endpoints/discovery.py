@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from kvstore_kube.apiserver.request.negotiation import media_types
 from kvstore_kube.apiserver.storage.codec import encode
+from kvstore_kube.kube_api import catalogue
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject
@@ -165,8 +166,8 @@ def _resource(resource: Resource) -> JsonObject:
         entry["shortNames"] = list(resource.short_names)
     if resource.categories:
         entry["categories"] = list(resource.categories)
-    if "list" in resource.verbs:
-        entry["storageVersionHash"] = _storage_version_hash(resource)
+    if "list" in resource.verbs and (digest := _storage_version_hash(resource)):
+        entry["storageVersionHash"] = digest
     return entry
 
 
@@ -187,6 +188,8 @@ def _is_foreign(resource: Resource, sub: Subresource) -> bool:
 
 def _storage_version_hash(resource: Resource) -> str:
     """Return the storageVersionHash, which changes with the resource's storage version."""
+    if not resource.is_custom:
+        return catalogue.storage_version_hash(resource)
     text = f"{resource.group}/{resource.version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 

@@ -11,6 +11,7 @@ from aiohttp import web
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints import discovery
 from kvstore_kube.apiserver.endpoints.responses import (
+    add_warnings,
     json_response,
     not_found_response,
     object_response,
@@ -49,6 +50,8 @@ class Documents:
         self._made: dict[tuple[str, ...], bytes] = {}
         self._hashes: dict[tuple[str, str], str] = {}
         self._generation = context.resources.generation
+        self.warnings: Sequence[str] = ()
+        """Sent with discovery, which every client reads: envtest hides the server's log."""
 
     async def serve(self, request: web.BaseRequest, info: RequestInfo) -> web.StreamResponse | None:
         """Return a document, or None if there is none at this path.
@@ -82,7 +85,9 @@ class Documents:
         resources = self._context.resources.discovered()
         match segments:
             case ("api",) | ("apis",):
-                return self._root(request, segments[0])
+                response = self._root(request, segments[0])
+                add_warnings(response, self.warnings if segments == ("apis",) else ())
+                return response
             case (".well-known", "openid-configuration") | ("openid", "v1", "jwks"):
                 return self._issuer(request, is_key_set=segments[0] == "openid")
             case ("api", name):

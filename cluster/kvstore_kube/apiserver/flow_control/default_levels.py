@@ -1,4 +1,4 @@
-"""The default FlowSchemas and priority levels of kube-apiserver 1.33.
+"""The default FlowSchemas and priority levels of kube-apiserver.
 
 `dispatcher` applies them even before they are in the store.
 """
@@ -6,6 +6,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject
 
 GROUP = "flowcontrol.apiserver.k8s.io"
@@ -92,6 +93,7 @@ _SCHEMAS = (
     _Schema("global-default", "global-default", 9900, _USER, _ALL_USERS, _EVERYTHING),
     _Schema("catch-all", "catch-all", 10000, _USER, _ALL_USERS, _EVERYTHING),
 )
+_ONLY_IN_33 = ("endpoint-controller", "workload-leader-election")
 _QUEUES = {  # shares, lendable percent, queues, hand size
     "global-default": (20, 50, 128, 6),
     "leader-election": (10, 0, 16, 4),
@@ -118,7 +120,8 @@ def objects() -> Iterator[JsonObject]:
         }
         yield _level(name, {"type": "Limited", "limited": limited})
     for schema in _SCHEMAS:
-        yield _object("FlowSchema", schema.name, _spec(schema))
+        if schema.name not in _ONLY_IN_33 or not release.since(34):
+            yield _object("FlowSchema", schema.name, _spec(schema))
 
 
 def _level(name: str, spec: JsonObject) -> JsonObject:

@@ -6,6 +6,7 @@ field of the other version.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from kvstore_kube.kube_api import autoscalers
 from kvstore_kube.kube_api.objects import JsonObject
@@ -33,6 +34,9 @@ class Conversion:
 
 def conversion_of(resource: Resource) -> Conversion | None:
     """Return the conversion of a resource; None if it is stored as it is served."""
+    if "beta" in resource.version and not resource.is_custom:  # served only with v1's schema
+        versions = (f"{resource.group}/v1", resource.api_version)
+        return Conversion(*(partial(_renamed, names={}, api_version=one) for one in versions))
     return _CONVERSIONS.get((resource.group, resource.version, resource.plural))
 
 

@@ -26,6 +26,8 @@ from kvstore_kube.kube_api.resource import Kind, Resource
 from kvstore_kube.kube_api.schema import Schema, schema_of
 from kvstore_kube.kube_api.tables import printer_of
 from kvstore_kube.kube_api.tables.cells import Printer
+from kvstore_kube.kube_api.tags import gates
+from kvstore_kube.kube_api.tags.validation import with_declared
 
 INLINE_VALIDATION_BYTES_MAX = 4096
 """Larger custom objects are validated in a thread, because a CRD's patterns can be slow."""
@@ -68,13 +70,22 @@ def defaulted(resource: Resource, obj: JsonObject) -> JsonObject:
     return defaults.defaulted(resource.gvk, obj)
 
 
+def drop_disabled(resource: Resource, new: JsonObject, old: JsonObject | None) -> None:
+    """Remove the fields of feature gates that are off from `new`, unless `old` uses them."""
+    if not resource.is_custom:
+        gates.drop_disabled(resource.gvk, new, old)
+
+
 async def create_errors(
     resource: Resource, obj: JsonObject, *, size_bytes: int = 0
 ) -> list[FieldError]:
     """Validate a new object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(obj, resource, None, is_status=False)
-    step = partial(validation.create_errors, resource.gvk, obj)
+
+    def step() -> list[FieldError]:
+        return with_declared(validation.create_errors(resource.gvk, obj), resource.gvk, obj, None)
+
     return await evaluated(step, is_large=size_bytes >= LARGE_BYTES)
 
 
@@ -84,7 +95,11 @@ async def update_errors(
     """Validate an updated object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(new, resource, old, is_status=subresource == "status")
-    step = partial(validation.update_errors, resource.gvk, new, old, subresource=subresource)
+
+    def step() -> list[FieldError]:
+        handwritten = validation.update_errors(resource.gvk, new, old, subresource=subresource)
+        return with_declared(handwritten, resource.gvk, new, old)
+
     return await evaluated(step, is_large=size_bytes >= LARGE_BYTES)
 
 

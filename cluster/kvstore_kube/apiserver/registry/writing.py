@@ -122,6 +122,7 @@ async def _create_once(
     if attributes.webhook_results:
         obj = rules.defaulted(resource, obj)
     _drop_repeated_owners(call, obj, is_admitted=True)
+    await call.computed(lambda: rules.drop_disabled(resource, obj, None))
     await strategy.prepare_create(call, obj)
     attributes.obj = obj = await call.computed(lambda: rules.defaulted(resource, obj))
     _refuse(
@@ -243,6 +244,7 @@ async def _updated(
         assert attributes.obj is not None
         new = scaled(call, new, attributes.obj)
     _drop_repeated_owners(call, new, is_admitted=True)
+    await call.computed(lambda: rules.drop_disabled(resource, new, old))
     await call.computed(lambda: _count_generation(call, new, old))
     strategy.complete_update(call, new, old)
     problems = await _metadata_errors(call, new)

@@ -1,4 +1,4 @@
-"""The Pod Security Standards of Kubernetes 1.33, with upstream's messages.
+"""The Pod Security Standards, with upstream's messages.
 
 Each check inspects a pod or a pod template, and returns a violation or None. A namespace's labels
 select the level and the version of the standards.
@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
-from kvstore_kube.kube_api import apparmor
+from kvstore_kube.kube_api import apparmor, release
 from kvstore_kube.kube_api.field_errors import FieldError, invalid
 from kvstore_kube.kube_api.objects import (
     JsonObject,
@@ -22,8 +22,8 @@ from kvstore_kube.kube_api.objects import (
 )
 
 LABEL = "pod-security.kubernetes.io/"
-_NEWEST = 31
-"""The last minor version in which a standard changed."""
+_NEVER = 1000
+"""A minor version that is later than all."""
 _CAPABILITIES = frozenset(
     {
         *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD"),
@@ -37,6 +37,8 @@ _SYSCTLS = {
     "net.ipv4.ip_local_reserved_ports": 27,
     **dict.fromkeys(("net.ipv4.tcp_keepalive_time", "net.ipv4.tcp_fin_timeout"), 29),
     **dict.fromkeys(("net.ipv4.tcp_keepalive_intvl", "net.ipv4.tcp_keepalive_probes"), 29),
+    **dict.fromkeys(("net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem"), 32),
+    **dict.fromkeys(("net.ipv4.tcp_slow_start_after_idle", "net.ipv4.tcp_notsent_lowat"), 37),
 }
 """Safe sysctls, and the minor version from which each is allowed."""
 _SELINUX_TYPES = {"container_t": 0, "container_init_t": 0, "container_kvm_t": 0} | {
@@ -88,9 +90,17 @@ class Policy:
 
 
 def policy_of(labels: Mapping[str, Any]) -> Policy:
-    """Parse a namespace's labels into a policy. An invalid enforce level means `restricted`."""
+    """Parse a namespace's labels into a policy.
+
+    An invalid enforce level means `restricted`. Without a warn level, a valid enforce level is
+    also that, so that a workload whose pods will be refused gets a warning.
+    """
     errors: list[FieldError] = []
     standards = {mode: _standard(labels, mode, errors) for mode in ("enforce", "audit", "warn")}
+    enforce, warn = standards["enforce"], f"{LABEL}warn"
+    if warn not in labels and labels.get(f"{LABEL}enforce") == str(enforce.level):
+        minor = standards["warn"].minor if f"{warn}-version" in labels else enforce.minor
+        standards["warn"] = Standard(enforce.level, minor)
     return Policy(**standards, errors=errors)
 
 
@@ -145,6 +155,14 @@ class _Pod:
     def is_exempt(self) -> bool:
         """Whether this is a Windows pod, which is exempt from Linux-only checks."""
         return self.minor >= 25 and string_at(self.spec, "os", "name") == "windows"  # noqa: PLR2004  1.25
+
+    @property
+    def may_be_root(self) -> bool:
+        """Whether the pod has its own user namespace, and the standards take that into account."""
+        is_relaxed = self.minor >= 35 or (  # noqa: PLR2004  1.35
+            release.enabled("UserNamespacesPodSecurityStandards")
+        )
+        return is_relaxed and self.spec.get("hostUsers") is False
 
     def containers(self) -> Iterator[JsonObject]:
         """Yield the containers of all kinds."""
@@ -249,6 +267,24 @@ def _host_ports(pod: _Pod) -> Violation | None:
     return Violation("hostPort", why)
 
 
+def _probe_hosts(pod: _Pod) -> Violation | None:
+    names, hosts = set[str](), set[str]()
+    for container in pod.containers() if pod.minor >= 34 else ():  # noqa: PLR2004  1.34
+        handlers = [container.get(f"{one}Probe") for one in ("liveness", "readiness", "startup")]
+        handlers += [member(container, "lifecycle", one) for one in ("postStart", "preStop")]
+        found = {
+            string_at(one, way, "host") for one in handlers for way in ("httpGet", "tcpSocket")
+        }
+        if found := found - {""}:
+            names.add(string_at(container, "name"))
+            hosts |= found
+    if not names:
+        return None
+    reason, verb = "probe or lifecycle host", "use" if len(names) > 1 else "uses"
+    why = f"{_some('container', sorted(names))} {verb} {_some(reason, sorted(hosts))}"
+    return Violation(reason, why)
+
+
 def _privileged(pod: _Pod) -> Violation | None:
     bad = pod.bad(lambda context: context.get("privileged") is True)
     why = f"{bad} must not set securityContext.privileged=true"
@@ -256,6 +292,10 @@ def _privileged(pod: _Pod) -> Violation | None:
 
 
 def _proc_mount(pod: _Pod) -> Violation | None:
+    return None if pod.may_be_root else _default_proc_mount(pod)
+
+
+def _default_proc_mount(pod: _Pod) -> Violation | None:
     bad = pod.bad(lambda context: context.get("procMount") not in (None, "Default"))
     values = joined_quoted(sorted(pod.values("procMount") - {"Default"}))
     why = f"{bad} must not set securityContext.procMount to {values}"
@@ -326,7 +366,7 @@ def _seccomp_set(pod: _Pod) -> Violation | None:
 
 def _sysctls(pod: _Pod) -> Violation | None:
     names = [string_at(one, "name") for one in list_at(pod.spec, "securityContext", "sysctls")]
-    bad = [name for name in names if _SYSCTLS.get(name, _NEWEST + 1) > pod.minor]
+    bad = [name for name in names if _SYSCTLS.get(name, _NEVER) > pod.minor]
     return Violation("forbidden sysctls", ", ".join(bad)) if bad else None
 
 
@@ -359,6 +399,8 @@ def _volumes(pod: _Pod) -> Violation | None:
 
 
 def _not_root(pod: _Pod) -> Violation | None:
+    if pod.may_be_root:
+        return None
     reason = "runAsNonRoot != true"
     if bad := pod.setters(lambda context: context.get("runAsNonRoot") is False):
         return Violation(reason, f"{bad} must not set securityContext.runAsNonRoot=false")
@@ -371,27 +413,33 @@ def _not_root(pod: _Pod) -> Violation | None:
 
 def _user(pod: _Pod) -> Violation | None:
     bad = pod.setters(lambda context: context.get("runAsUser") == 0)
-    return Violation("runAsUser=0", f"{bad} must not set runAsUser=0") if bad else None
+    return (
+        Violation("runAsUser=0", f"{bad} must not set runAsUser=0")
+        if bad and not pod.may_be_root
+        else None
+    )
 
 
 _Check = Callable[[_Pod], Violation | None]
 _BASELINE: tuple[tuple[_Check, int], ...] = (
-    (_apparmor, _NEWEST + 1),
+    (_apparmor, _NEVER),
     (_capabilities, 22),
-    (_host_namespaces, _NEWEST + 1),
+    (_host_namespaces, _NEVER),
     (_host_paths, 0),
-    (_host_ports, _NEWEST + 1),
-    (_privileged, _NEWEST + 1),
-    (_proc_mount, _NEWEST + 1),
-    (_selinux, _NEWEST + 1),
+    (_host_ports, _NEVER),
+    (_probe_hosts, _NEVER),
+    (_privileged, _NEVER),
+    (_proc_mount, 35),
+    (_selinux, _NEVER),
     (_seccomp, 19),
-    (_sysctls, _NEWEST + 1),
-    (_host_process, _NEWEST + 1),
+    (_sysctls, _NEVER),
+    (_host_process, _NEVER),
 )
 """The `baseline` checks, each with the minor version from which `restricted` overrides it."""
 _RESTRICTED: tuple[tuple[_Check, int], ...] = (
     (_escalation, 8),
     (_capabilities_dropped, 22),
+    (_default_proc_mount, 35),
     (_volumes, 0),
     (_not_root, 0),
     (_user, 23),
@@ -404,7 +452,7 @@ def violations(obj: JsonObject, standard: Standard) -> list[Violation]:
     """Return the violations of a standard by a pod or a template, in Kubernetes' order."""
     if standard.level is Level.PRIVILEGED:
         return []
-    minor = _NEWEST if standard.minor is None else min(standard.minor, _NEWEST)
+    minor = min(_NEVER if standard.minor is None else standard.minor, release.current().minor)
     checks = [check for check, _ in _BASELINE]
     if standard.level is Level.RESTRICTED:
         checks = [check for check, until in _BASELINE if minor < until]

@@ -22,6 +22,7 @@ from kvstore_kube.kube_api.defaults import (
 from kvstore_kube.kube_api.defaults.setting import Setter
 from kvstore_kube.kube_api.objects import JsonObject, copied
 from kvstore_kube.kube_api.resource import Kind
+from kvstore_kube.kube_api.tags.defaults import set_defaults
 
 _SETTERS: Mapping[tuple[str, str], Setter] = {
     ("", "Pod"): pods.set_pod,
@@ -77,6 +78,7 @@ def defaulted(kind: Kind, obj: Mapping[str, Any]) -> JsonObject:
     setter = _SETTERS.get((kind.group, kind.kind))
     if setter is not None:
         setter(result)
+    set_defaults(kind, result)
     return result
 
 

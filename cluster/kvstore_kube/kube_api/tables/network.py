@@ -2,6 +2,7 @@
 
 from datetime import datetime
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.tables.cells import (
     NONE,
@@ -92,12 +93,17 @@ def _ingress(obj: JsonObject, now: datetime) -> Cells:
     ]
 
 
+_DEFAULT_CLASS = "ingressclass.kubernetes.io/is-default-class"
+
+
 def _ingress_class(obj: JsonObject, now: datetime) -> Cells:
     reference = object_at(obj, "spec", "parameters")
     group = string_at(reference, "apiGroup")
     kind = string_at(reference, "kind") + (f".{group}" if group else "")
     shown = f"{kind}/{string_at(reference, 'name')}" if reference else NONE
-    return [name_of(obj), string_at(obj, "spec", "controller"), shown, age(obj, now)]
+    is_default = object_at(obj, "metadata", "annotations").get(_DEFAULT_CLASS) == "true"
+    name = f"{name_of(obj)} (default)" if is_default and release.since(36) else name_of(obj)
+    return [name, string_at(obj, "spec", "controller"), shown, age(obj, now)]
 
 
 def _network_policy(obj: JsonObject, now: datetime) -> Cells:

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -133,7 +134,7 @@ def _end_of(terminated: JsonObject) -> str:
 
 
 def _summarize_containers(pod: JsonObject, summary: _Summary) -> None:
-    is_any_running = False
+    is_any_running, failure = False, ""
     for status in reversed(list_at(pod, "status", "containerStatuses")):
         summary.count_restarts(status)
         state = object_at(status, "state")
@@ -143,11 +144,15 @@ def _summarize_containers(pod: JsonObject, summary: _Summary) -> None:
             summary.reason = waiting
         elif terminated is not None:
             summary.reason = _end_of(terminated)
+            if terminated.get("exitCode") and release.since(35):
+                failure = summary.reason
         elif status.get("ready") is True and state.get("running") is not None:
             is_any_running = True
             summary.ready += 1
     if summary.reason == "Completed" and is_any_running:
-        summary.reason = "Running" if is_true(pod, "Ready") else "NotReady"
+        summary.reason = "Running" if is_true(pod, "Ready") else failure or "NotReady"
+    elif summary.reason == "Completed":
+        summary.reason = failure or summary.reason
 
 
 PODS = Printer(

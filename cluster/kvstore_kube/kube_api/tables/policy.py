@@ -15,12 +15,14 @@ from kvstore_kube.kube_api.tables.cells import (
     NONE,
     UNSET,
     Cells,
+    Column,
     Printer,
     age,
     columns,
     condition,
     duration_text,
     joined,
+    labels_text,
     name_of,
     or_none,
     since,
@@ -40,6 +42,10 @@ def _config_map(obj: JsonObject, now: datetime) -> Cells:
 
 def _secret(obj: JsonObject, now: datetime) -> Cells:
     return [name_of(obj), string_at(obj, "type"), len(object_at(obj, "data")), age(obj, now)]
+
+
+def _name_and_age(obj: JsonObject, now: datetime) -> Cells:
+    return [name_of(obj), age(obj, now)]
 
 
 def _service_account(obj: JsonObject, now: datetime) -> Cells:
@@ -203,6 +209,31 @@ def _signing_status(obj: JsonObject) -> str:
     return ",".join([decision, *failed, *issued])
 
 
+def _trust_bundle(obj: JsonObject, _: datetime) -> Cells:
+    return [name_of(obj), string_at(obj, "spec", "signerName") or NONE]
+
+
+def _pod_certificate_request(obj: JsonObject, _: datetime) -> Cells:
+    about = ("podName", "serviceAccountName", "nodeName", "signerName")
+    types = [string_at(one, "type") for one in list_at(obj, "status", "conditions")]
+    return [
+        name_of(obj),
+        *(string_at(obj, "spec", name) for name in about),
+        ["Pending", *(one for one in types if one in ("Issued", "Denied", "Failed"))][-1],
+        labels_text(object_at(obj, "spec", "unverifiedUserAnnotations")),
+    ]
+
+
+def _migration(obj: JsonObject, _: datetime) -> Cells:
+    about = (string_at(obj, "spec", "resource", name) for name in ("resource", "group"))
+    states = [
+        string_at(one, "type")
+        for one in list_at(obj, "status", "conditions")
+        if one.get("status") == "True" and one.get("type") in ("Running", "Failed", "Succeeded")
+    ]
+    return [name_of(obj), ".".join(filter(None, about)), ["Unknown", *states][-1]]
+
+
 def _webhooks(obj: JsonObject, now: datetime) -> Cells:
     return [name_of(obj), len(list_at(obj, "webhooks")), age(obj, now)]
 
@@ -210,7 +241,8 @@ def _webhooks(obj: JsonObject, now: datetime) -> Cells:
 def _admission_policy(obj: JsonObject, now: datetime) -> Cells:
     kind = object_at(obj, "spec", "paramKind")
     shown = "/".join([string_at(kind, "apiVersion"), string_at(kind, "kind")]) if kind else UNSET
-    return [name_of(obj), len(list_at(obj, "spec", "validations")), shown, age(obj, now)]
+    rules = list_at(obj, "spec", "validations") or list_at(obj, "spec", "mutations")
+    return [name_of(obj), len(rules), shown, age(obj, now)]
 
 
 def _policy_binding(obj: JsonObject, now: datetime) -> Cells:
@@ -273,6 +305,7 @@ _EVENT = Printer(
     ),
     _event,
 )
+NAME_AND_AGE = Printer(columns("Name, Age"), _name_and_age)
 _WEBHOOKS = Printer(columns("Name, Webhooks int, Age"), _webhooks)
 PRINTERS = {
     ("", "Namespace"): Printer(columns("Name, Status, Age"), _namespace),
@@ -301,6 +334,25 @@ PRINTERS = {
     ("certificates.k8s.io", "CertificateSigningRequest"): Printer(
         columns("Name, Age, SignerName, Requestor, RequestedDuration, Condition"),
         _signing_request,
+    ),
+    ("certificates.k8s.io", "ClusterTrustBundle"): Printer(
+        columns("Name, SignerName"), _trust_bundle
+    ),
+    ("certificates.k8s.io", "PodCertificateRequest"): Printer(
+        columns(
+            "Name, PodName, ServiceAccountName, NodeName, SignerName, State,"
+            " UnverifiedUserAnnotations"
+        ),
+        _pod_certificate_request,
+    ),
+    ("storagemigration.k8s.io", "StorageVersionMigration"): Printer(
+        (Column("Name"), *columns("Resource, Status")), _migration
+    ),
+    (_ADMISSION, "MutatingAdmissionPolicy"): Printer(
+        columns("Name, Mutations int, ParamKind, Age"), _admission_policy
+    ),
+    (_ADMISSION, "MutatingAdmissionPolicyBinding"): Printer(
+        columns("Name, PolicyName, ParamRef, Age"), _policy_binding
     ),
     (_ADMISSION, "MutatingWebhookConfiguration"): _WEBHOOKS,
     (_ADMISSION, "ValidatingWebhookConfiguration"): _WEBHOOKS,

@@ -69,6 +69,10 @@ def _storage_class(obj: JsonObject, now: datetime) -> Cells:
     ]
 
 
+def _attributes_class(obj: JsonObject, now: datetime) -> Cells:
+    return [name_of(obj), string_at(obj, "driverName"), age(obj, now)]
+
+
 def _csi_node(obj: JsonObject, now: datetime) -> Cells:
     return [name_of(obj), len(list_at(obj, "spec", "drivers")), age(obj, now)]
 
@@ -116,6 +120,9 @@ PRINTERS = {
     (_STORAGE, "StorageClass"): Printer(
         columns("Name, Provisioner, ReclaimPolicy, VolumeBindingMode, AllowVolumeExpansion, Age"),
         _storage_class,
+    ),
+    (_STORAGE, "VolumeAttributesClass"): Printer(
+        columns("Name, DriverName, Age"), _attributes_class
     ),
     (_STORAGE, "CSINode"): Printer(columns("Name, Drivers int, Age"), _csi_node),
     (_STORAGE, "CSIDriver"): Printer(

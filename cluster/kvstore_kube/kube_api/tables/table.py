@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -12,7 +13,7 @@ from kvstore_kube.kube_api.objects import (
     string_at,
 )
 from kvstore_kube.kube_api.resource import Resource
-from kvstore_kube.kube_api.tables import network, pods, policy, storage, workloads
+from kvstore_kube.kube_api.tables import devices, network, pods, policy, storage, workloads
 from kvstore_kube.kube_api.tables.cells import (
     UNKNOWN,
     Cells,
@@ -44,11 +45,14 @@ _PRINTERS: Mapping[tuple[str, str], Printer] = {
     **network.PRINTERS,
     **storage.PRINTERS,
     **policy.PRINTERS,
+    **devices.PRINTERS,
 }
 
 
 def printer_of(resource: Resource) -> Printer:
     """Return the printer of a built-in kind."""
+    if resource.kind == "ServiceAccount" and release.since(35):
+        return policy.NAME_AND_AGE
     return _PRINTERS.get((resource.group, resource.kind), _DEFAULT_PRINTER)
 
 

@@ -2,6 +2,7 @@
 
 from datetime import datetime
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -110,10 +111,14 @@ def _job_status(obj: JsonObject) -> str:
             return kind
     if member(obj, "metadata", "deletionTimestamp") is not None:
         return "Terminating"
-    for kind in ("Suspended", "FailureTarget", "SuccessCriteriaMet"):
+    for kind in ("Suspended", "FailureTarget"):
         if is_true(obj, kind):
             return kind
-    return "Running"
+    return (
+        "SuccessCriteriaMet"
+        if is_true(obj, "SuccessCriteriaMet") and release.since(34)
+        else "Running"
+    )
 
 
 def _completions(obj: JsonObject) -> str:
@@ -166,6 +171,7 @@ def _controller_revision(obj: JsonObject, now: datetime) -> Cells:
 
 def _node(obj: JsonObject, now: datetime) -> Cells:
     info = object_at(obj, "status", "nodeInfo")
+    machine = string_at(info, "architecture") if release.since(36) else ""
     return [
         name_of(obj),
         _node_status(obj),
@@ -175,7 +181,7 @@ def _node(obj: JsonObject, now: datetime) -> Cells:
         _address(obj, "InternalIP"),
         _address(obj, "ExternalIP"),
         string_at(info, "osImage") or UNKNOWN,
-        string_at(info, "kernelVersion") or UNKNOWN,
+        (string_at(info, "kernelVersion") or UNKNOWN) + (f" ({machine})" if machine else ""),
         string_at(info, "containerRuntimeVersion") or UNKNOWN,
     ]
 

@@ -292,7 +292,7 @@ def identity_of(pod: JsonObject, container: JsonObject) -> tuple[int, ...]:
     """Return a container's UID, GID and supplementary groups; empty if it specifies none.
 
     Raises:
-        CannotStart: `runAsNonRoot` is set, but the container would run as root.
+        CannotStart: the container would run as root, despite `runAsNonRoot` or `hostUsers: false`.
     """
     general = object_at(pod, "spec", "securityContext")
     context = {**general, **object_at(container, "securityContext")}
@@ -300,6 +300,10 @@ def identity_of(pod: JsonObject, container: JsonObject) -> tuple[int, ...]:
     if context.get("runAsNonRoot") is True and not user:
         name = string_at(container, "name")
         text = f"container has runAsNonRoot and would run as root (container: {name})"
+        raise CannotStart("CreateContainerConfigError", text)
+    if member(pod, "spec", "hostUsers") is False and not user:
+        # Pod Security lets such a pod be root, because it expects a user namespace.
+        text = "hostUsers: false is not supported for a container that runs as root"
         raise CannotStart("CreateContainerConfigError", text)
     groups = [*list_at(general, "supplementalGroups"), member(general, "fsGroup")]
     more = [group for group in groups if group is not None]

@@ -26,6 +26,7 @@ _SAFE_NETWORK_SYSCTLS = frozenset(
         *("ip_local_port_range", "ip_local_reserved_ports", "ip_unprivileged_port_start"),
         *("ping_group_range", "tcp_fin_timeout", "tcp_keepalive_intvl", "tcp_keepalive_probes"),
         *("tcp_keepalive_time", "tcp_rmem", "tcp_syncookies", "tcp_wmem"),
+        *("tcp_notsent_lowat", "tcp_slow_start_after_idle"),
     )
 )
 _SAFE_IPC_SYSCTLS = frozenset({"kernel.shm_rmid_forced"})

@@ -1,0 +1,68 @@
+"""A cluster keeps its release until it is told otherwise, and is migrated when it changes."""
+
+import asyncio
+import json
+from typing import Any, cast
+
+import pytest
+
+from kvstore_kube.apiserver.config import Config
+from kvstore_kube.apiserver.storage.store import Page, Store, Stored
+from kvstore_kube.apiserver.stored_release import settle
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.release import ReleaseError
+
+MARKER, NAMESPACE = "/registry/kvstore.release", "/registry/namespaces/default"
+TEMPLATE = "/registry/podtemplates/default/a"
+
+
+class FakeStore(dict[str, bytes]):
+    async def get(self, key: str) -> Stored | None:
+        return Stored(key, self[key], 1) if key in self else None
+
+    async def list(self, start: str, end: str, **_: Any) -> Page:
+        keys = sorted(key for key in self if start <= key < end)
+        return Page(tuple(Stored(key, self[key], 1) for key in keys), 1, 0)
+
+    async def update(self, key: str, value: bytes, **_: Any) -> int:
+        self[key] = value
+        return 1
+
+    create = update
+
+    def start(self, **settings: Any) -> int:
+        return asyncio.run(settle(cast("Store", self), Config(**settings))).minor
+
+
+def test_a_new_cluster_gets_the_newest_release() -> None:
+    assert FakeStore().start() == release.MINORS[-1]
+
+
+def test_a_cluster_keeps_its_release_until_told_otherwise() -> None:
+    store = FakeStore()
+    assert [store.start(minor=minor) for minor in (34, None, 36, None)] == [34, 34, 36, 36]
+
+
+def test_a_cluster_without_a_record_is_1_33_and_an_upgrade_migrates_its_objects() -> None:
+    template = {"metadata": {"creationTimestamp": None}, "spec": {"containers": []}}
+    stored = json.dumps({"metadata": {"name": "a"}, "template": template}).encode()
+    store = FakeStore({NAMESPACE: b"k8s\0 is not JSON", TEMPLATE: stored})
+    assert (store.start(), store[TEMPLATE]) == (33, stored)
+    assert store.start(minor=37) == 37
+    assert json.loads(store[TEMPLATE])["template"]["metadata"] == {}
+    assert store[NAMESPACE] == b"k8s\0 is not JSON"
+
+
+@pytest.mark.parametrize("value", [b'{"release": "1.99"}', b"[]", b"\xff"])
+def test_an_unsupported_record_needs_an_explicit_release(value: bytes) -> None:
+    store = FakeStore({MARKER: value})
+    with pytest.raises(ReleaseError, match="--emulated-version"):
+        store.start()
+    assert (store.start(minor=35), store.start()) == (35, 35)
+
+
+def test_a_refused_start_records_nothing() -> None:
+    store = FakeStore()
+    with pytest.raises(ReleaseError, match="unrecognized feature gate"):
+        store.start(feature_gates={"Nonsense": True})
+    assert not store
