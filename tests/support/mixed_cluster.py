@@ -38,6 +38,7 @@ def _setting(directory: Path) -> Iterator[Setting]:
             base_port=base_port,
             profile={"endpoints": store.endpoints[0]},
             argument=Network.NAMESPACES,
+            options={"kube-version": "1.33"},  # that of the real components
         )
         companion.plan(place)  # generates the keys
         files = pki.Files(directory / companion.DIRECTORY)

@@ -69,7 +69,8 @@ WITHOUT_EFFECT = _names("""
     shutdown-send-retry-after shutdown-watch-termination-grace-period storage-backend
     storage-initialization-timeout storage-media-type strict-transport-security-directives
     tls-cipher-suites tls-min-version tls-sni-cert-key tracing-config-file vmodule watch-cache
-    watch-cache-sizes
+    watch-cache-sizes coordinated-leadership-lease-duration coordinated-leadership-renew-deadline
+    coordinated-leadership-retry-period min-compatibility-version tls-curve-preferences
 """)
 """Flags that are accepted but ignored."""
 
