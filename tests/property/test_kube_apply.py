@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from kvstore_kube.kube_api.apply import Manager, Writer, applied, updated
 from kvstore_kube.kube_api.apply.managers import read
+from kvstore_kube.kube_api.apply.shapes import shape_of
 from kvstore_kube.kube_api.apply.structure import field_set
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.schema import Schema, definition
@@ -54,7 +55,7 @@ WIDGET = Schema(
 )
 NAMES = st.sampled_from(["a", "b", "c"])
 SMALL = st.integers(0, 2)
-PARTS = st.lists(NAMES, unique=True, max_size=3).flatmap(
+PARTS = st.lists(NAMES, unique=True, min_size=1, max_size=3).flatmap(
     lambda names: st.tuples(
         *(
             st.fixed_dictionaries(
@@ -64,16 +65,18 @@ PARTS = st.lists(NAMES, unique=True, max_size=3).flatmap(
         )
     ).map(list)
 )
+# Nothing is empty: as in Kubernetes, nobody can own an empty list, and an object that is applied as
+# `{}` becomes null when its last field goes. tests/unit/kube_api/test_apply.py has these cases.
 SPECS = st.fixed_dictionaries(
     {},
     optional={
         "size": SMALL,
-        "labels": st.dictionaries(NAMES, NAMES, max_size=2),
+        "labels": st.dictionaries(NAMES, NAMES, min_size=1, max_size=2),
         "whole": st.dictionaries(NAMES, NAMES, max_size=2),
-        "set": st.lists(NAMES, unique=True, max_size=3),
+        "set": st.lists(NAMES, unique=True, min_size=1, max_size=3),
         "parts": PARTS,
     },
-)
+).filter(bool)
 
 
 def widget(spec: dict[str, Any]) -> dict[str, Any]:
@@ -99,7 +102,7 @@ def owned(obj: dict[str, Any], name: str, operation: str = "Apply") -> frozenset
 
 
 def spec_paths(obj: dict[str, Any]) -> frozenset[Any]:
-    return frozenset(path for path in field_set(obj, WIDGET) if path[0] == "f:spec")
+    return frozenset(path for path in field_set(obj, shape_of(WIDGET)) if path[0] == "f:spec")
 
 
 def there(obj: dict[str, Any]) -> set[Any]:

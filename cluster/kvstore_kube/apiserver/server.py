@@ -320,9 +320,10 @@ class ApiServer:
         try:
             response = await serve(routed)
         except ApiError as error:
-            if not resource.deprecation:
+            if not (resource.deprecation or routed.warnings):
                 raise
             response = error_response(request, error)
+            add_warnings(response, routed.warnings)
         if resource.deprecation and not response.prepared:
             add_warnings(response, [resource.deprecation])
         return response

@@ -6,11 +6,12 @@ Kubernetes 1.33 prints them like Go's `%#v`, and later releases as JSON.
 
 import json
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from decimal import Decimal
 from typing import Any
 
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.field_errors import Printed, as_json
+from kvstore_kube.kube_api.field_errors import FieldError, Printed, as_json
 from kvstore_kube.kube_api.objects import compact, list_at, member, quoted, string_at
 
 _REQUIREMENT = "v1.LabelSelectorRequirement"
@@ -82,6 +83,8 @@ def go_printed(value: Any) -> str:
         return f"[{' '.join(map(go_printed, value))}]"
     if isinstance(value, bool):
         return str(value).lower()
+    if isinstance(value, float):
+        return go_float(value)
     return "<nil>" if value is None else str(value)
 
 
@@ -91,6 +94,27 @@ def go_float(number: float) -> str:
     if not exact.is_finite() or exact.adjusted() in range(-4, 6):
         return f"{exact:f}"
     return f"{exact.scaleb(-exact.adjusted()):f}e{exact.adjusted():+03d}"
+
+
+def go_literal(value: Any) -> Printed:
+    """Format a JSON value: `map[string]interface {}{"a":[]interface {}{1, "b"}}`."""
+    if isinstance(value, dict):
+        parts = [f"{quoted(key)}:{go_literal(value[key])!s}" for key in sorted(value)]
+    elif isinstance(value, list):
+        parts = [go_literal(one) for one in value]
+    elif isinstance(value, str | None):
+        return Printed("interface {}(nil)" if value is None else quoted(value))
+    else:
+        return Printed(go_printed(value))
+    return Printed(f"{go_type(value)}{{{', '.join(parts)}}}")
+
+
+def with_go_value(error: FieldError) -> FieldError:
+    """Return an error about a value of a custom object, which Go holds without a static type."""
+    value = error.value
+    if isinstance(value, float) or (isinstance(value, dict | list) and not release.since(34)):
+        return replace(error, value=go_literal(value))
+    return error
 
 
 def go_type(value: Any) -> str:

@@ -57,7 +57,7 @@ def _is_date_time(text: str) -> bool:
     return bool(rest) and _is_date(day) and _is_time(rest[0])
 
 
-_is_go_duration = _matching(r"[-+]?(0|((\d++\.?+\d*+|\.\d++)(ns|us|µs|μs|ms|s|m|h))++)")
+_is_go_duration = _matching(r"[-+]?(0|((\d++\.?+\d*+|\.\d++)(ns|us|µs|μs|ms|s|m|h))+)")
 _is_unit = _matching(r"ns|us|µs|ms|s|m|hr?|d|wk?|(nano|micro|milli|sec|min|hour|day|week).*")
 
 
@@ -105,10 +105,10 @@ def _is_hostname(text: str) -> bool:
 
 _ESCAPE = f"%{_HEX}{{2}}"
 _SCHEME = "[A-Za-z][-+.A-Za-z0-9]*+:"
-_USER = rf"([-\w.:~!$&'()*+,;=]|{_ESCAPE})*+@"
-_NAME = rf"""([-\w.~!$&'()*+,;=<>"]|[^\x00-\x7f]|%25|%[89A-Fa-f]{_HEX})*+"""
-_AUTHORITY = rf"({_USER})*+(\[[^]/?]*+\]|{_NAME}(:{_NAME}(?=:))*+)(:\d*+)?"
-_PATH = rf"/([^%?]|{_ESCAPE})*+"
+_USER = rf"([-\w.:~!$&'()*,;=]|{_ESCAPE})*@"
+_NAME = rf"""([-\w.~!$&'()*,;=<>"]|[^\x00-\x7f]|%25|%[89A-Fa-f]{_HEX})*"""
+_AUTHORITY = rf"({_USER})*(\[[^]/?]*+\]|{_NAME}(:{_NAME}(?=:))*)(:\d*+)?"
+_PATH = rf"/([^%?]|{_ESCAPE})*"
 _has_uri_syntax = _matching(
     rf"\*|({_SCHEME}(//{_AUTHORITY}({_PATH})?|(?!//){_PATH}|(?!/)[^?]*+)|{_PATH})(\?.*)?"
 )
@@ -120,12 +120,12 @@ def is_request_uri(text: str) -> bool:
 
 
 _ATOM = r"""[^\x00-\x20\x7f()<>\[\]:;@\\,".]++"""
-_DOTTED = rf"{_ATOM}(\.{_ATOM})*+"
-_QUOTED = r'"([^"\\\x00-\x08\x0a-\x1f]|\\.)++"'
+_DOTTED = rf"{_ATOM}(\.{_ATOM})*"
+_QUOTED = r'"([^"\\\x00-\x08\x0a-\x1f]|\\.)+"'
 _MAILBOX = rf"[ \t]*+({_DOTTED}|{_QUOTED})@[ \t]*+({_DOTTED}|\[[0-9A-Fa-f:.]++\])"
 _COMMENT = r"\([^()]*+\)"
 _is_email = _matching(
-    rf'({_MAILBOX}|({_ATOM}|{_QUOTED}|""|{_COMMENT}|[. \t])*+<{_MAILBOX}>)([ \t]|{_COMMENT})*+'
+    rf'({_MAILBOX}|({_ATOM}|{_QUOTED}|""|{_COMMENT}|[. \t])*<{_MAILBOX}>)([ \t]|{_COMMENT})*'
 )
 
 

@@ -1,11 +1,12 @@
 """Server-side apply: recorded cases of a real API server."""
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.apply import Manager, Writer, applied, configuration, updated
+from kvstore_kube.kube_api.apply import Manager, Writer, applied, check_configuration, updated
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
@@ -57,7 +58,7 @@ def test_an_unknown_field_cannot_be_applied(config: dict[str, Any], path: str) -
         apply(config, None, "a")
     assert (refused.value.code, refused.value.message) == (
         500,
-        "failed to create typed patch object (/m; v1, Kind=ConfigMap):"
+        "failed to create typed patch object (/m; /v1, Kind=ConfigMap):"
         f" {path}: field not declared in schema",
     )
 
@@ -223,7 +224,7 @@ def test_a_repeated_element_is_refused() -> None:
     with pytest.raises(ApiError) as refused:
         apply(deployment({"name": "c"}, {"name": "c"}), None, "a", schema=DEPLOYMENT)
     assert refused.value.message == (
-        "failed to create typed patch object (/web; v1, Kind=Deployment):"
+        "failed to create typed patch object (/web; apps/v1, Kind=Deployment):"
         ' .spec.template.spec.containers: duplicate entries for key [name="c"]'
     )
     assert refused.value.code == 500
@@ -295,7 +296,7 @@ KIND = BY_PLURAL["", "v1", "configmaps"].gvk
 @pytest.mark.parametrize(
     ("config", "message"),
     [
-        ({}, "invalid object type: /, Kind=ConfigMap"),
+        ({}, "invalid object type: /, Kind="),
         (
             config_map() | {"metadata": {"name": "m", "managedFields": []}},
             "metadata.managedFields must be nil",
@@ -304,7 +305,7 @@ KIND = BY_PLURAL["", "v1", "configmaps"].gvk
 )
 def test_invalid_applies_are_refused(config: dict[str, Any], message: str) -> None:
     with pytest.raises(ApiError) as refused:
-        configuration(config, KIND, has_status=False)
+        check_configuration(config, KIND)
     assert (refused.value.code, refused.value.message) == (400, message)
 
 
@@ -323,12 +324,7 @@ def test_the_applied_name_is_kept_in_the_result() -> None:
     assert (metadata["name"], metadata["namespace"]) == ("o", "n")
 
 
-def test_a_status_is_applied_alone() -> None:
-    body = deployment() | {"status": {"replicas": 1}}
-    kind = BY_PLURAL["apps", "v1", "deployments"].gvk
-    body["metadata"] = body["metadata"] | {"labels": {"a": "b"}, "annotations": {"c": "d"}}
-    status = configuration(body, kind, status_leaves={"labels"}, has_status=True)
-    assert status.keys() == {"apiVersion", "kind", "metadata", "status"}
-    assert status["metadata"] == {"name": "web", "annotations": {"c": "d"}}
-    main = configuration(body, kind, has_status=True)
-    assert "status" not in main
+def test_an_apply_does_not_own_what_it_cannot_change() -> None:
+    writer = replace(applier("a"), ignored=frozenset({("f:spec",)}))
+    obj = applied(deployment() | {"status": {"replicas": 1}}, None, DEPLOYMENT, writer)
+    assert fields(obj) == {"a": {"f:status": {"f:replicas": {}}}}

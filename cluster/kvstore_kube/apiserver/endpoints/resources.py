@@ -15,6 +15,7 @@ from kvstore_kube.apiserver.endpoints.responses import json_response, object_res
 from kvstore_kube.apiserver.endpoints.web_sockets import NoTransport, is_web_socket, send_events
 from kvstore_kube.apiserver.registry import deleting, patching, reading, rules, versions, writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.field_managers import with_conversions
 from kvstore_kube.apiserver.registry.reading import ListMeta
 from kvstore_kube.apiserver.registry.selecting import Selection, selection
 from kvstore_kube.apiserver.registry.strategies import returns_deleted_object
@@ -58,6 +59,8 @@ class ResourceRequest:
     user: User
     headers: Mapping[str, str] = field(default_factory=dict)
     """Headers to add to the response, including error responses."""
+    warnings: list[str] = field(default_factory=list)
+    """The warnings of the request's calls, which an error response carries too."""
 
     @property
     def form(self) -> Form:
@@ -82,6 +85,7 @@ class ResourceRequest:
             options=write or WriteOptions(),
             manager=manager or agent or "unknown",
             is_patch=self.info.verb == "patch",
+            warnings=self.warnings,
         )
 
     def write_call(self) -> RegistryCall:
@@ -313,10 +317,10 @@ async def _applied(
     call: RegistryCall, patch: patching.Patch, *, is_status: bool
 ) -> writing.Written:
     target = patching.Target.of(call.resource)
-    make = await call.computed(lambda: patching.applier(call, patch, target, is_status=is_status))
+    make = patching.applier(call, patch, target)
 
     async def change(live: JsonObject) -> JsonObject:
-        return await call.computed(lambda: make(live or None))
+        return await with_conversions(call, lambda convert: make(live or None, convert))
 
     return await writing.update(
         call, change, may_create=not is_status, owns=rules.owned_already, is_status=is_status

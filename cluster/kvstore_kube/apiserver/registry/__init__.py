@@ -4,6 +4,7 @@
     reading    get and list, from the watch cache or the store; `selecting` has the selectors
     writing    create and update, retried on conflict; `status` has the rules for /status
     patching   JSON, merge and strategic merge patches, and server-side apply
+               `field_managers` converts objects for the managers of other versions
     deleting   delete and deletecollection: propagation, finalizers, grace periods
     strategy   per-kind hooks, implemented in `strategies/`
     rules      one interface to the schemas, defaults and validation in `kvstore_kube.kube_api`

@@ -6,18 +6,21 @@ from typing import Any
 
 from kvstore_kube.apiserver.registry import rules
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.status import fixed_metadata
-from kvstore_kube.apiserver.request.bodies import Parsed, Shape, checked_type, parse_yaml, typed
+from kvstore_kube.apiserver.request.bodies import Parsed, Shape, parse_yaml, typed
 from kvstore_kube.apiserver.request.negotiation import (
     APPLY_YAML,
     JSON_PATCH,
     MERGE_PATCH,
     STRATEGIC_PATCH,
 )
-from kvstore_kube.kube_api.apply import applied, configuration
+from kvstore_kube.kube_api.apply import applied, check_configuration
 from kvstore_kube.kube_api.apply.managers import APPLY
+from kvstore_kube.kube_api.apply.versions import Convert
+from kvstore_kube.kube_api.crd import CustomResource
+from kvstore_kube.kube_api.crd.shaping import custom_head_decoded
 from kvstore_kube.kube_api.decoding import check_depth, json_problem, json_type
 from kvstore_kube.kube_api.errors import (
+    ApiError,
     Undecodable,
     bad_patch,
     bad_request,
@@ -26,7 +29,7 @@ from kvstore_kube.kube_api.errors import (
 )
 from kvstore_kube.kube_api.field_errors import forbidden, required
 from kvstore_kube.kube_api.go_syntax import go_printed
-from kvstore_kube.kube_api.objects import JsonObject, compact, read_json
+from kvstore_kube.kube_api.objects import JsonObject, compact, read_json, string_at
 from kvstore_kube.kube_api.patches import json_patch, merge_patch
 from kvstore_kube.kube_api.resource import Kind, Resource
 from kvstore_kube.kube_api.schema import Schema, schema_of
@@ -93,20 +96,18 @@ class Target:
     kind: Kind
     schema: Schema
     shape: Shape
-    has_status: bool
-    """Whether `status` is a subresource."""
 
     @classmethod
     def of(cls, resource: Resource) -> "Target":
         """Return the target for the resource's own kind."""
-        return cls(resource.gvk, rules.schema(resource), rules.shape(resource), resource.has_status)
+        return cls(resource.gvk, rules.schema(resource), rules.shape(resource))
 
     @classmethod
     def built_in(cls, kind: Kind) -> "Target":
         """Return the target for a built-in subresource kind, such as Scale."""
         schema = schema_of(kind)
         assert schema is not None, f"{kind} has a schema"
-        return cls(kind, schema, rules.shape_of(kind), has_status=True)
+        return cls(kind, schema, rules.shape_of(kind))
 
 
 def patcher(call: RegistryCall, patch: Patch, target: Target) -> PatchFunction:
@@ -136,13 +137,11 @@ def patcher(call: RegistryCall, patch: Patch, target: Target) -> PatchFunction:
     return apply
 
 
-ApplyFunction = Callable[[JsonObject | None], JsonObject]
+ApplyFunction = Callable[[JsonObject | None, Convert | None], JsonObject]
 """Takes the live object, or None if there is none; returns the result with its managedFields."""
 
 
-def applier(
-    call: RegistryCall, patch: Patch, target: Target, *, is_status: bool = False
-) -> ApplyFunction:
+def applier(call: RegistryCall, patch: Patch, target: Target) -> ApplyFunction:
     """Return a function that performs a server-side apply.
 
     Raises:
@@ -152,26 +151,35 @@ def applier(
     if not options.field_manager:
         problem = required("fieldManager", "is required for apply patch")
         raise invalid_options("PatchOptions", [problem])
-    fixed = fixed_metadata(call.resource) if is_status else None
-    config = configuration(
-        patch.value, target.kind, status_leaves=fixed, has_status=target.has_status
-    )
-    checked_type(patch.value, target.kind)
-    target.shape(patch.value)  # rejects wrong types
-    writer = rules.writer(call, APPLY, target.kind)
+    check_configuration(patch.value, target.kind)
 
-    def apply(live: JsonObject | None) -> JsonObject:
-        result = applied(config, live, target.schema, writer, force=bool(options.force))
+    def apply(live: JsonObject | None, convert: Convert | None) -> JsonObject:
+        writer = rules.writer(call, APPLY, target.kind, convert)
+        result = applied(patch.value, live, target.schema, writer, force=bool(options.force))
+        result = _decoded_result(call.resource, result, target)
         repeated = patch.repeated and f"error converting YAML to JSON: {patch.repeated}"
         if repeated and options.field_validation == "Strict":
             raise bad_request(f"error strict decoding YAML: {repeated}")
         if repeated and options.field_validation == "Warn":
             call.warnings[:] = dict.fromkeys([*call.warnings, repeated])
-        result = target.shape(result)[0]
         call.check_identity(result)
         return result
 
     return apply
+
+
+def _decoded_result(resource: Resource, obj: JsonObject, target: Target) -> JsonObject:
+    """Decode the result of an apply. A custom object keeps its nulls, which validation refuses."""
+    try:
+        if isinstance(resource, CustomResource) and target.kind == resource.gvk:
+            return custom_head_decoded(obj, resource)[0]
+        return target.shape(obj)[0]
+    except Undecodable as error:
+        name = f"{string_at(obj, 'metadata', 'namespace')}/{string_at(obj, 'metadata', 'name')}"
+        kind = f"{target.kind.group}/{target.kind.version}, Kind={target.kind.kind}"
+        what = f"new object ({name}; {kind})"
+        why = f"unable to convert unstructured object to {kind}: {error.in_patch}"
+        raise ApiError(500, "", f"failed to convert {what} to proper version: {why}") from None
 
 
 def _applied(obj: JsonObject, patch: Patch, schema: Schema) -> Any:

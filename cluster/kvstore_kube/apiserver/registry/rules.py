@@ -5,6 +5,7 @@ from functools import partial
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
+from kvstore_kube.apiserver.registry.status import fixed_metadata
 from kvstore_kube.apiserver.request.bodies import Shape
 from kvstore_kube.apiserver.request.evaluation import evaluated
 from kvstore_kube.apiserver.request.offloading import LARGE_BYTES
@@ -12,6 +13,8 @@ from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api import defaults, validation
 from kvstore_kube.kube_api.apply import Manager, Writer, updated
 from kvstore_kube.kube_api.apply.managers import UPDATE
+from kvstore_kube.kube_api.apply.paths import PathSet
+from kvstore_kube.kube_api.apply.versions import Convert
 from kvstore_kube.kube_api.crd import (
     CustomResource,
     custom_decoded,
@@ -21,7 +24,7 @@ from kvstore_kube.kube_api.crd import (
 from kvstore_kube.kube_api.crd.shaping import custom_loaded, custom_pruned
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.field_errors import FieldError
-from kvstore_kube.kube_api.objects import JsonObject, object_at, same
+from kvstore_kube.kube_api.objects import JsonObject, same
 from kvstore_kube.kube_api.resource import Kind, Resource
 from kvstore_kube.kube_api.schema import Schema, schema_of
 from kvstore_kube.kube_api.tables import printer_of
@@ -32,8 +35,12 @@ from kvstore_kube.kube_api.tags.validation import with_declared
 INLINE_VALIDATION_BYTES_MAX = 4096
 """Larger custom objects are validated in a thread, because a CRD's patterns can be slow."""
 
-_OF_CERTIFICATE_REQUESTS = {"": (), "approval": ("conditions",), "status": ("certificate",)}
-"""The status fields of a CertificateSigningRequest that each subresource writes."""
+_OF_CERTIFICATE_REQUESTS = {
+    "": ("status",),
+    "approval": ("status", "certificate"),
+    "status": ("status", "conditions"),
+}
+"""What each subresource of a CertificateSigningRequest does not own, besides the spec."""
 
 Ownership = Callable[[RegistryCall, JsonObject, JsonObject | None], JsonObject]
 """Takes the call, the new object and the old one or None; returns the new one with
@@ -133,32 +140,25 @@ def printer(resource: Resource) -> Printer:
     return resource.printer if isinstance(resource, CustomResource) else printer_of(resource)
 
 
-def owned_by_update(call: RegistryCall, new: JsonObject, old: JsonObject | None) -> JsonObject:
-    """Record in managedFields the fields that a create or update has set.
-
-    An update of a custom object's scale records no manager.
-    """
-    if call.resource.is_custom and call.subresource == "scale":
-        return new
-    seen = None if old is None else _ownable(call, old)
-    writes = writer(call, UPDATE, call.resource.gvk)
-    result = updated(_ownable(call, new), seen, schema(call.resource), writes)
-    return new | {"metadata": result["metadata"]}
+def owned_by_update(
+    call: RegistryCall, new: JsonObject, old: JsonObject | None, convert: Convert | None = None
+) -> JsonObject:
+    """Record in managedFields the fields that a create or update has set."""
+    writes = writer(call, UPDATE, call.resource.gvk, convert)
+    return updated(new, old, schema(call.resource), writes)
 
 
-def _ownable(call: RegistryCall, obj: JsonObject) -> JsonObject:
-    """Return the fields that a request can own; the status is only owned through /status.
-
-    The spec of a CertificateSigningRequest is immutable and has no manager.
-    """
-    if call.resource.group == "certificates.k8s.io":
-        kept = _OF_CERTIFICATE_REQUESTS[call.subresource]
-        status = {name: one for name, one in object_at(obj, "status").items() if name in kept}
-        obj = {name: one for name, one in obj.items() if name not in ("spec", "status")}
-        return obj | {"status": status}
-    if call.resource.has_status and call.subresource != "status":
-        return {name: value for name, value in obj.items() if name != "status"}
-    return obj
+def _ignored(resource: Resource, subresource: str) -> PathSet:
+    """Return what a write to a resource or to a subresource cannot change."""
+    names: list[tuple[str, ...]] = []
+    if not resource.is_custom and resource.plural == "certificatesigningrequests":
+        names = [("spec",), _OF_CERTIFICATE_REQUESTS[subresource]]
+    elif subresource == "status":
+        fixed = [("metadata", name) for name in fixed_metadata(resource)]
+        names = [("spec",), *([("metadata",)] if resource.is_custom else fixed)]
+    elif resource.has_status:
+        names = [("status",)]
+    return frozenset(tuple(f"f:{name}" for name in path) for path in names)
 
 
 def owned_already(call: RegistryCall, new: JsonObject, old: JsonObject | None) -> JsonObject:
@@ -166,10 +166,12 @@ def owned_already(call: RegistryCall, new: JsonObject, old: JsonObject | None) -
     return new
 
 
-def writer(call: RegistryCall, operation: str, kind: Kind) -> Writer:
+def writer(call: RegistryCall, operation: str, kind: Kind, convert: Convert | None) -> Writer:
     """Return the field manager of a call, as its managedFields entry identifies it."""
-    manager = Manager(call.manager, operation, "", call.subresource).writing_in(kind.api_version)
-    return Writer(manager, kind.api_version, call.context.now())
+    manager = Manager(call.manager, operation, "", call.subresource)
+    ignored = _ignored(call.resource, call.subresource)
+    version = kind.api_version
+    return Writer(manager.writing_in(version), version, call.context.now(), ignored, convert)
 
 
 def is_same(new: JsonObject, old: JsonObject) -> bool:

@@ -7,7 +7,14 @@ from kvstore_kube.kube_api.apply import scale_managers, workload_managers
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.crd.resources import ScalePaths
 from kvstore_kube.kube_api.errors import invalid
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, with_member
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    integer_at,
+    member,
+    object_at,
+    with_member,
+    without_member,
+)
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import equality_selector, label_selector
 
@@ -57,7 +64,7 @@ def scaled(call: RegistryCall, live: JsonObject, scale: JsonObject) -> JsonObjec
         ApiError: 422, the replica count is negative.
     """
     replicas = integer_at(scale, "spec", "replicas")
-    if replicas < 0:
+    if replicas < 0 and not call.resource.is_custom:  # a custom object's validation refuses it
         why = "must be greater than or equal to 0"
         problem = field_errors.invalid("spec.replicas", replicas, why)
         raise invalid("Scale", "autoscaling", call.name, [problem])
@@ -69,6 +76,31 @@ def scaled(call: RegistryCall, live: JsonObject, scale: JsonObject) -> JsonObjec
     return changed | {"metadata": object_at(live, "metadata") | preconditions}
 
 
+def is_tracked(resource: Resource, obj: JsonObject) -> bool:
+    """Whether an update of an object's Scale records its manager.
+
+    A Scale has managers only if somebody owns the replicas. For a custom object, Kubernetes always
+    fails to update them.
+    """
+    managed = member(obj, "metadata", "managedFields")
+    return not resource.is_custom and bool(scale_managers(managed, _replicas_path(resource)))
+
+
+def disowned(resource: Resource, obj: JsonObject) -> JsonObject:
+    """Return an object whose replicas no manager owns."""
+    managed = member(obj, "metadata", "managedFields")
+    return _with_managers(obj, workload_managers(managed, [], _replicas_path(resource), ""))
+
+
+def _with_managers(obj: JsonObject, managed: list[JsonObject]) -> JsonObject:
+    path = ("metadata", "managedFields")
+    return with_member(obj, path, managed) if managed else without_member(obj, path)
+
+
+def _replicas_path(resource: Resource) -> tuple[str, ...]:
+    return tuple(f"f:{name}" for name in paths_of(resource).spec_replicas)
+
+
 def applied(call: RegistryCall, live: JsonObject, apply: ApplyFunction) -> JsonObject:
     """Return the object after a server-side apply to its scale, with managedFields.
 
@@ -76,12 +108,12 @@ def applied(call: RegistryCall, live: JsonObject, apply: ApplyFunction) -> JsonO
         ApiError: 409, a conflict with another manager; 422, the replica count is negative.
     """
     resource = call.resource
-    replicas = tuple(f"f:{name}" for name in paths_of(resource).spec_replicas)
+    replicas = _replicas_path(resource)
     managed = object_at(live, "metadata").get("managedFields")
     scale = scale_of(resource, live)
     scale["metadata"]["managedFields"] = scale_managers(managed, replicas)
-    result = apply(scale)
+    result = apply(scale, None)
     changed = scaled(call, live, result)
     owners = object_at(result, "metadata").get("managedFields")
     left = workload_managers(managed, owners, replicas, resource.api_version)
-    return changed | {"metadata": changed["metadata"] | {"managedFields": left}}
+    return _with_managers(changed, left)

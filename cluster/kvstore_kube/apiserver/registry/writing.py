@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from kvstore_kube.apiserver.admission_interface import Operation
-from kvstore_kube.apiserver.registry import rules, versions
+from kvstore_kube.apiserver.registry import field_managers, rules, versions
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.concurrency import retrying, uninterrupted
 from kvstore_kube.apiserver.registry.scaling import scale_of, scaled
@@ -233,8 +233,8 @@ async def _updated(
             new["status"] = old["status"]
     new["metadata"].pop("resourceVersion", None)
     _keep_generation(new, old)
-    owned = owns or rules.owned_by_update
-    new = await call.computed(lambda: owned(call, copied(rules.defaulted(resource, new)), old))
+    new = await call.computed(lambda: copied(rules.defaulted(resource, new)))
+    new = owns(call, new, old) if owns else await field_managers.owned_by_update(call, new, old)
     await strategy.prepare_update(call, new, old)
     is_scale = call.subresource == "scale"  # admission then sees the Scale
     seen = [scale_of(resource, one) if is_scale else one for one in (new, old)]

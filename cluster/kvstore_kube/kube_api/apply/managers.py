@@ -1,6 +1,6 @@
 """The entries of `metadata.managedFields`."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -62,6 +62,8 @@ def read(entries: object) -> Managers:
         operation, api_version = string_at(entry, "operation"), string_at(entry, "apiVersion")
         if operation not in (APPLY, UPDATE):
             raise ManagedFieldsError(f"operation {operation!r}")
+        if not api_version or entry.get("fieldsType") != "FieldsV1":
+            raise ManagedFieldsError("no apiVersion, or an unknown fieldsType")
         manager = Manager(
             string_at(entry, "manager"),
             operation,
@@ -87,7 +89,7 @@ def written(managers: Mapping[Manager, Owned]) -> list[JsonObject]:
     """Encode `managedFields` in Kubernetes' order: appliers first, then by time and name."""
     in_order = sorted(
         managers.items(),
-        key=lambda one: (one[0].operation, one[1].time, one[0].name, one[0]),
+        key=lambda one: (one[0].operation, one[1].time, one[0].name, one[1].api_version, one[0]),
     )
     return [_entry(manager, owned) for manager, owned in in_order if owned.paths]
 
@@ -114,18 +116,14 @@ def capped(managers: Managers) -> Managers:
         return managers
     kept = dict(managers)
     updaters.sort(key=lambda one: (one[1].time, one[0]))
-    for manager, owned in updaters[: surplus + 1]:
-        del kept[manager]
-        ancient = replace(manager, name=ANCIENT, subresource="")
-        before = kept.get(ancient, Owned(frozenset()))
-        time = max(before.time, owned.time)
-        kept[ancient] = Owned(before.paths | owned.paths, time, owned.api_version)
+    oldest: dict[str, Manager] = {}
+    for manager, owned in updaters:
+        first = oldest.setdefault(owned.api_version, manager)
+        if first == manager or not surplus:
+            continue
+        ancient = Manager(ANCIENT, UPDATE, owned.api_version)
+        before = kept.pop(ancient if ancient in kept else first)
+        kept.pop(manager, None)
+        kept[ancient] = replace(owned, paths=before.paths | owned.paths)
+        surplus -= 1
     return kept
-
-
-def union(owned: Iterable[Owned]) -> set[tuple[str, ...]]:
-    """Return all fields that have an owner."""
-    found: set[tuple[str, ...]] = set()
-    for one in owned:
-        found |= one.paths
-    return found

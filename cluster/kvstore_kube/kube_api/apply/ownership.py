@@ -6,32 +6,31 @@ with a different value, and shares fields with equal values. Fields that it omit
 another manager owns them.
 """
 
-import json
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.apply import managers as entries
 from kvstore_kube.kube_api.apply import paths
-from kvstore_kube.kube_api.apply.managers import APPLY, UPDATE, Manager, Managers, Owned, union
+from kvstore_kube.kube_api.apply.last_applied import KUBECTL, applied_by_client, with_last_applied
+from kvstore_kube.kube_api.apply.managers import UPDATE, Manager, Managers, Owned
 from kvstore_kube.kube_api.apply.paths import Path, PathSet
+from kvstore_kube.kube_api.apply.shapes import Shape, StructureError, check, shape_of
 from kvstore_kube.kube_api.apply.structure import (
     Difference,
-    StructureError,
-    check_declared,
     difference,
     field_set,
     merged,
-    removed,
+    reconciled,
 )
+from kvstore_kube.kube_api.apply.versions import Convert, Typed, without_abandoned
 from kvstore_kube.kube_api.errors import ApiError, Cause, apply_conflict, bad_request
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, object_at, same, string_at
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import Schema
 
 BEFORE_FIRST_APPLY = "before-first-apply"
-LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-_KUBECTL = "kubectl"
 _UNTRACKED_METADATA = (
     "name",
     "namespace",
@@ -42,42 +41,71 @@ _UNTRACKED_METADATA = (
     "selfLink",
     "deletionTimestamp",
     "deletionGracePeriodSeconds",
-    "managedFields",
 )
 _UNTRACKED: PathSet = frozenset(
-    {("f:apiVersion",), ("f:kind",), *(("f:metadata", f"f:{n}") for n in _UNTRACKED_METADATA)}
+    {
+        *(("f:apiVersion",), ("f:kind",), ("f:metadata",)),
+        *(("f:metadata", f"f:{name}") for name in _UNTRACKED_METADATA),
+    }
 )
-_METADATA: Path = ("f:metadata",)
 
 
 @dataclass(frozen=True, slots=True)
 class Writer:
-    """The manager that writes, and the time of the write."""
+    """The manager that writes, and the circumstances of the write."""
 
     manager: Manager
     api_version: str
     now: str
+    ignored: PathSet = frozenset()
+    """What the write cannot change and so does not own, such as the status."""
+    convert: Convert | None = None
+    """Converts objects for the managers of other versions; None if these have the same fields."""
+
+    def ownable(self, found: set[Path] | PathSet) -> set[Path]:
+        """Return those of some paths that this write can own."""
+        return paths.without(found - _UNTRACKED, self.ignored)
+
+    def typed(self, obj: JsonObject, shape: Shape) -> Typed:
+        """Return an object of the writer's version, without its managedFields."""
+        return Typed(_with_entries(obj, None), shape, self.api_version, self.convert)
 
 
 def updated(new: JsonObject, live: JsonObject | None, schema: Schema, writer: Writer) -> JsonObject:
     """Return `new`, the result of an update, with its managedFields.
 
     `live` is the stored object, or None for a create. An existing object without managers stays
-    untracked until its first apply. A client may also set or clear managedFields itself.
+    untracked until its first apply. A client may also set or clear managedFields itself, except
+    through a subresource. If an object does not fit the schema of a manager's version, they stay as
+    they were; before 1.37 they are dropped.
     """
-    sent = object_at(new, "metadata").get("managedFields")
-    if live is not None and entries.is_reset(sent):
-        return _with_managers(new, {})
-    managers = readable(sent) or readable(_stored(live))
+    sent = None if writer.manager.subresource else _stored(new)
+    managers = {} if entries.is_reset(sent) else readable(sent) or readable(_stored(live))
     if live is not None and not managers:
-        return _with_managers(new, {})
-    before = _empty_like(new, schema) if live is None else live
-    changes = _tracked(difference(_bare(before), _bare(new), schema))
-    left = _after_changes(managers, changes, except_for=None)
-    if changes.taken:
+        return _with_entries(new, None)
+    try:
+        managers = _after_update(new, live, managers, schema, writer)
+    except StructureError:
+        return _with_entries(new, _stored(live) if release.since(37) else None)
+    return _with_entries(new, entries.written(entries.capped(managers)))
+
+
+def _after_update(
+    new: JsonObject, live: JsonObject | None, managers: Managers, schema: Schema, writer: Writer
+) -> Managers:
+    shape = shape_of(schema)
+    after = writer.typed(new, shape)
+    before = writer.typed(_empty_like(new, schema) if live is None else live, shape)
+    if not schema.name:  # built-in objects were decoded, which checks their types
+        check(after.value, shape, allows_duplicates=True)
+        check(before.value, shape, allows_duplicates=True)
+    managers = _current(managers, before, is_custom=not schema.name)
+    changes = _changes(before, after, managers, writer)
+    left = {manager: _remainder(owned, changes) for manager, owned in managers.items()}
+    if taken := changes[writer.api_version].taken:
         own = left.get(writer.manager, Owned(frozenset())).paths
-        left[writer.manager] = Owned(own | changes.taken, writer.now, writer.api_version)
-    return _with_managers(new, entries.capped(_not_empty(left)))
+        left[writer.manager] = Owned(own | taken, writer.now, writer.api_version)
+    return {manager: owned for manager, owned in left.items() if owned.paths}
 
 
 def applied(
@@ -88,87 +116,78 @@ def applied(
     *,
     force: bool = False,
 ) -> JsonObject:
-    """Apply `config`, a result of `configuration`, to `live`, which is None for a create.
+    """Apply `config`, which has passed `check_configuration`, to `live`; None is for a create.
 
     Raises:
-        ApiError: 409 on a conflict with other managers; 500 if a list has duplicate keys.
+        ApiError: 409 on a conflict with other managers; 500 if an object does not fit its schema.
     """
-    manager, now = writer.manager, writer.now
-    kind = Kind(*_split(writer.api_version), string_at(config, "kind"))
-    base = {} if live is None else live
+    try:
+        result = _applied(config, live, schema, writer, force=force)
+    except StructureError as error:
+        raise ApiError(500, "", str(error)) from None
+    return with_last_applied(result, config) if writer.manager.name == KUBECTL else result
+
+
+def _applied(
+    config: JsonObject, live: JsonObject | None, schema: Schema, writer: Writer, *, force: bool
+) -> JsonObject:
+    shape, manager = shape_of(schema), writer.manager
+    _check_typed(config, shape, "patch")
+    before = writer.typed(live or {}, shape)
+    if live is not None and not schema.name:
+        _check_typed(before.value, shape, "live")
     managers = readable(_stored(live))
     if live is not None and not managers:
-        managers = _before_first_apply(live, schema, writer)
-    before = _typed_set(config, schema, kind)
+        first = Manager(BEFORE_FIRST_APPLY, UPDATE, writer.api_version, manager.subresource)
+        managers = _after_update(live, None, {}, schema, replace(writer, manager=first))
+    managers = _current(managers, before, is_custom=not schema.name)
     last = managers.get(manager, Owned(frozenset()))
-    managers[manager] = Owned(before, last.time, writer.api_version)
-    result = merged(_bare(base), _bare(config), schema)
-    gone = _abandoned(last.paths, managers.values())
-    result = removed(result, gone, schema)
-    changes = _tracked(difference(_bare(base), result, schema))
-    conflicts = _conflicts(managers, changes, manager)
-    if conflicts and not force and not _are_from_client_side(conflicts, live, schema, manager):
-        raise apply_conflict(_causes(conflicts))
-    left = _after_changes(managers, changes, except_for=manager)
-    if changes.taken or changes.removed:
-        left[manager] = replace(left[manager], time=now)
-    obj = _with_identity(result, config, base)
-    obj = _with_managers(obj, entries.capped(_not_empty(left)))
-    return _with_last_applied(obj, live, config, manager)
+    own = frozenset(writer.ownable(field_set(config, shape)))
+    managers[manager] = Owned(own, last.time, writer.api_version)
+    after = before.holding(merged(before.value, config, shape))
+    try:
+        after = without_abandoned(after, last, managers)
+    except StructureError as error:
+        raise StructureError(f"failed to prune fields: {error}") from None
+    others = {other: owned for other, owned in managers.items() if other != manager}
+    changes = _changes(before, after, others, writer) if others else {}
+    if not force:
+        _refuse_conflicts(others, changes, before, manager)
+    left = {other: _remainder(owned, changes) for other, owned in others.items()}
+    time = last.time if same(before.value, after.value) else writer.now
+    left[manager] = Owned(own, time, writer.api_version)
+    return _with_entries(after.value, entries.written(left))
 
 
-def configuration(
-    config: Mapping[str, Any],
-    kind: Kind,
-    *,
-    status_leaves: Collection[str] | None = None,
-    has_status: bool,
-) -> JsonObject:
-    """Extract the part of a request body to apply: the status, or everything else.
-
-    For an apply to the status subresource, `status_leaves` names the metadata fields to ignore;
-    otherwise it is None. The checks run in the same order as in Kubernetes.
+def check_configuration(config: Mapping[str, Any], kind: Kind) -> None:
+    """Check the type and the metadata of an apply's body.
 
     Raises:
         ApiError: 400.
     """
-    api_version, kind_name = string_at(config, "apiVersion"), string_at(config, "kind")
-    if not api_version or not kind_name:
-        shown = f"{api_version or '/'}, Kind={kind_name or kind.kind}"
-        raise bad_request(f"invalid object type: {shown}")
+    api_version, name = string_at(config, "apiVersion"), string_at(config, "kind")
+    if (api_version, name) != (kind.api_version, kind.kind):
+        raise bad_request(f"invalid object type: {_type_text(config)}")
     if object_at(config, "metadata").get("managedFields") is not None:
         raise bad_request("metadata.managedFields must be nil")
-    if status_leaves is not None:
-        metadata = {
-            field: one
-            for field, one in object_at(config, "metadata").items()
-            if field not in status_leaves
-        }
-        head = {"apiVersion": api_version, "kind": kind_name, "metadata": metadata}
-        return head | ({"status": config["status"]} if "status" in config else {})
-    return {field: one for field, one in config.items() if field != "status" or not has_status}
 
 
-def _split(api_version: str) -> tuple[str, str]:
-    group, _, version = api_version.rpartition("/")
-    return group, version
+def _type_text(obj: Mapping[str, Any]) -> str:
+    group, _, version = string_at(obj, "apiVersion").rpartition("/")
+    return f"{group}/{version}, Kind={string_at(obj, 'kind')}"
 
 
-def _typed_set(config: JsonObject, schema: Schema, kind: Kind) -> PathSet:
+def _check_typed(obj: JsonObject, shape: Shape, role: str) -> None:
     try:
-        check_declared(config, schema)
-        found = field_set(config, schema)
+        check(obj, shape, allows_duplicates=role == "live")
     except StructureError as error:
-        metadata = object_at(config, "metadata")
-        where = f"{string_at(metadata, 'namespace')}/{string_at(metadata, 'name')}"
-        raise ApiError(
-            500, "", f"failed to create typed patch object ({where}; {kind}): {error}"
-        ) from None
-    return paths.without(found - {_METADATA}, _UNTRACKED)
+        name = f"{string_at(obj, 'metadata', 'namespace')}/{string_at(obj, 'metadata', 'name')}"
+        what = f"typed {role} object ({name}; {_type_text(obj)})"
+        raise StructureError(f"failed to create {what}: {error}") from None
 
 
-def _stored(live: JsonObject | None) -> JsonValue:
-    return None if live is None else object_at(live, "metadata").get("managedFields")
+def _stored(obj: JsonObject | None) -> JsonValue:
+    return object_at(obj, "metadata").get("managedFields")
 
 
 def readable(sent: JsonValue) -> Managers:
@@ -179,15 +198,67 @@ def readable(sent: JsonValue) -> Managers:
         return {}
 
 
-def _bare(obj: JsonObject) -> JsonObject:
-    """Return an object without the fields that never have an owner."""
+def _with_entries(obj: JsonObject, managed: JsonValue) -> JsonObject:
     metadata = {
-        name: one
-        for name, one in object_at(obj, "metadata").items()
-        if name not in _UNTRACKED_METADATA
+        name: one for name, one in object_at(obj, "metadata").items() if name != "managedFields"
     }
-    bare = {name: one for name, one in obj.items() if name not in ("apiVersion", "kind")}
-    return bare | {"metadata": metadata}
+    return obj | {"metadata": metadata | ({"managedFields": managed} if managed else {})}
+
+
+def _current(managers: Managers, live: Typed, *, is_custom: bool) -> Managers:
+    """Drop the managers of versions that are gone, and follow the changes of a CRD's schema."""
+    versions = dict.fromkeys(owned.api_version for owned in managers.values())
+    typed = {version: live.to(version) for version in versions}
+    return {
+        manager: replace(owned, paths=reconciled(owned.paths, there.shape)) if is_custom else owned
+        for manager, owned in managers.items()
+        if (there := typed[owned.api_version]) is not None
+    }
+
+
+def _changes(old: Typed, new: Typed, managers: Managers, writer: Writer) -> dict[str, Difference]:
+    """Compare two objects in the writer's version, and in that of each manager.
+
+    Kubernetes forgets to leave out the ignored fields in other versions, except for the status
+    subresource since 1.35. An applied status can therefore conflict although it has no effect.
+    """
+    changes = {}
+    for version in dict.fromkeys(
+        [writer.api_version, *(one.api_version for one in managers.values())]
+    ):
+        before = old.existing(version, "failed to convert old object")
+        after = new.existing(version, "failed to convert new object")
+        found = difference(before.value, after.value, after.shape)
+        if version == writer.api_version or (writer.manager.subresource and release.since(35)):
+            found = Difference(writer.ownable(found.taken), writer.ownable(found.removed))
+        changes[version] = found
+    return changes
+
+
+def _remainder(owned: Owned, changes: Mapping[str, Difference]) -> Owned:
+    """Return what a manager still owns after somebody else's changes."""
+    found = changes[owned.api_version]
+    return replace(owned, paths=owned.paths - found.taken - found.removed)
+
+
+def _refuse_conflicts(
+    others: Managers, changes: Mapping[str, Difference], live: Typed, applier: Manager
+) -> None:
+    conflicts = [
+        (manager, path)
+        for manager, owned in sorted(others.items())
+        for path in paths.in_order(owned.paths & changes[owned.api_version].taken)
+    ]
+    if conflicts and applier.name == KUBECTL:
+        allowed = applied_by_client(live.value, live.shape)
+        conflicts = [one for one in conflicts if one[1] not in allowed]
+    if conflicts:
+        raise apply_conflict(
+            [
+                Cause("FieldManagerConflict", f"conflict with {manager}", paths.text(path))
+                for manager, path in conflicts
+            ]
+        )
 
 
 def _empty_like(new: JsonObject, schema: Schema) -> JsonObject:
@@ -214,124 +285,3 @@ def _is_always_there(value: JsonValue, schema: Schema) -> bool:
     is_struct = isinstance(value, dict) and "properties" in schema.raw
     is_null_or_zero = go.is_always_printed and (isinstance(value, dict | list) or not value)
     return is_struct or is_null_or_zero or value is None
-
-
-def _tracked(changes: Difference) -> Difference:
-    return Difference(
-        *(
-            set(paths.without(frozenset(found - {_METADATA}), _UNTRACKED))
-            for found in (changes.added, changes.modified, changes.removed)
-        )
-    )
-
-
-def _after_changes(
-    managers: Managers, changes: Difference, *, except_for: Manager | None
-) -> Managers:
-    """Return the managers without the fields that another manager changed or removed."""
-    gone = frozenset(changes.removed)
-    taken = changes.taken
-    left = {}
-    for manager, owned in managers.items():
-        kept = paths.without(owned.paths, gone) if gone else owned.paths
-        if manager != except_for:
-            kept = frozenset(kept - taken)
-        left[manager] = owned if kept == owned.paths else replace(owned, paths=kept)
-    return left
-
-
-def _not_empty(managers: Managers) -> Managers:
-    return {manager: owned for manager, owned in managers.items() if owned.paths}
-
-
-def _with_managers(obj: JsonObject, managers: Managers) -> JsonObject:
-    metadata = {
-        name: one for name, one in object_at(obj, "metadata").items() if name != "managedFields"
-    }
-    if managers:
-        metadata["managedFields"] = entries.written(managers)
-    return obj | {"metadata": metadata}
-
-
-def _before_first_apply(live: JsonObject, schema: Schema, writer: Writer) -> Managers:
-    """Assign all existing fields of an untracked object to `before-first-apply`."""
-    changes = _tracked(difference(_empty_like(live, schema), _bare(live), schema))
-    if not changes.added:
-        return {}
-    before = Manager(BEFORE_FIRST_APPLY, UPDATE, writer.api_version)
-    return {before: Owned(frozenset(changes.added), writer.now, writer.api_version)}
-
-
-def _abandoned(last: PathSet, owned: Iterable[Owned]) -> set[Path]:
-    """Return the fields that a manager no longer applies and that no other manager owns."""
-    kept = paths.with_all_parents(union(owned)) | {_METADATA}
-    return {path for path in paths.with_named_parents(last) if path not in kept}
-
-
-def _conflicts(
-    managers: Managers, changes: Difference, applier: Manager
-) -> list[tuple[Manager, Path]]:
-    return [
-        (manager, path)
-        for manager, owned in sorted(managers.items())
-        if manager != applier
-        for path in sorted(owned.paths & changes.taken)
-    ]
-
-
-def _causes(conflicts: list[tuple[Manager, Path]]) -> list[Cause]:
-    return [
-        Cause("FieldManagerConflict", f"conflict with {manager}", paths.text(path))
-        for manager, path in conflicts
-    ]
-
-
-def _are_from_client_side(
-    conflicts: list[tuple[Manager, Path]],
-    live: JsonObject | None,
-    schema: Schema,
-    manager: Manager,
-) -> bool:
-    """Whether kubectl conflicts only on fields that it set earlier by client-side apply."""
-    if manager.name != _KUBECTL or live is None:
-        return False
-    text = object_at(live, "metadata", "annotations").get(LAST_APPLIED)
-    try:
-        before = json.loads(text) if isinstance(text, str) else None
-        allowed = field_set(before, schema) if isinstance(before, dict) else frozenset()
-    except (ValueError, RecursionError):
-        return False
-    return all(path in allowed for _, path in conflicts)
-
-
-def _with_identity(result: JsonObject, config: JsonObject, live: JsonObject) -> JsonObject:
-    """Restore apiVersion, kind and the untracked metadata on a merge result."""
-    metadata = {
-        name: one
-        for name, one in {
-            **object_at(config, "metadata"),
-            **object_at(live, "metadata"),
-        }.items()
-        if name in _UNTRACKED_METADATA
-    }
-    for name in ("uid", "resourceVersion"):
-        if wanted := string_at(config, "metadata", name):
-            metadata[name] = wanted
-    for name in ("name", "namespace"):  # the caller rejects a mismatch with the URL
-        if name in object_at(config, "metadata"):
-            metadata[name] = string_at(config, "metadata", name)
-    head = {"apiVersion": config["apiVersion"], "kind": config["kind"]}
-    return head | result | {"metadata": metadata | object_at(result, "metadata")}
-
-
-def _with_last_applied(
-    obj: JsonObject, live: JsonObject | None, config: JsonObject, manager: Manager
-) -> JsonObject:
-    """Update kubectl's last-applied-configuration annotation, if the object has one."""
-    annotations = object_at(live or {}, "metadata", "annotations")
-    if manager.name != _KUBECTL or manager.operation != APPLY or LAST_APPLIED not in annotations:
-        return obj
-    text = json.dumps(config, separators=(",", ":"), ensure_ascii=False) + "\n"
-    metadata = object_at(obj, "metadata")
-    kept = object_at(metadata, "annotations") | {LAST_APPLIED: text}
-    return obj | {"metadata": metadata | {"annotations": kept}}

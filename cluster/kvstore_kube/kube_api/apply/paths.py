@@ -6,30 +6,33 @@ identified by its keys, and `v:VALUE` an item of a set-typed list.
 
 import json
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from typing import Any
 
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue
+from kvstore_kube.kube_api.decoding import DEPTH_MAX
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact
 
 Path = tuple[str, ...]
 PathSet = frozenset[Path]
 
 _SELF = "."
-_LEVELS_MAX = 200
+_encode = json.JSONEncoder(separators=(",", ":"), sort_keys=True, ensure_ascii=False).encode
+_ESCAPES = {ord(one): f"\\u{ord(one):04x}" for one in "<>&\u2028\u2029"}
 
 
-def field(name: str) -> str:
-    """Return the path element for a named field."""
-    return f"f:{name}"
+def go_json(item: JsonValue) -> str:
+    """Encode a value as Go does: with sorted keys, and escapes for what is special in HTML."""
+    return _encode(item).translate(_ESCAPES)
 
 
 def key(values: Mapping[str, JsonValue]) -> str:
     """Return the path element for an item of an associative list."""
-    return f"k:{json.dumps(dict(sorted(values.items())), separators=(',', ':'))}"
+    return f"k:{go_json(values)}"
 
 
 def value(item: JsonValue) -> str:
     """Return the path element for an item of a set-typed list."""
-    return f"v:{json.dumps(item, separators=(',', ':'))}"
+    return f"v:{go_json(item)}"
 
 
 def fields_v1(paths: Iterable[Path]) -> JsonObject:
@@ -62,17 +65,35 @@ def paths_of(fields: object) -> PathSet:
 
 
 def _collect(node: object, path: Path, found: set[Path]) -> None:
-    if not isinstance(node, dict) or len(path) > _LEVELS_MAX:
+    if not isinstance(node, dict) or len(path) > DEPTH_MAX:
         raise ValueError("not a FieldsV1 object")
     if not node and path:
         found.add(path)
     for name, child in node.items():
         if name == _SELF:
             found.add(path)
-        elif name[:2] in ("f:", "k:", "v:", "i:"):
+        elif name[:2] in ("f:", "i:"):
             _collect(child, (*path, name), found)
-        else:
+        elif name[:2] in ("k:", "v:"):
+            is_short = len(name) <= _CACHED_CHARS_MAX
+            _collect(child, (*path, (_cached if is_short else _canonical)(name)), found)
+        elif name[1:2] != ":":  # other kinds of elements are for later versions
             raise ValueError(f"invalid path element: {name!r}")
+
+
+def _canonical(element: str) -> str:
+    """Return an element in one spelling, whoever wrote it."""
+    try:
+        item = json.loads(element[2:])
+        if element[0] == "v" or isinstance(item, dict):
+            return element[:2] + go_json(item)
+    except RecursionError:
+        pass  # refused below
+    raise ValueError(f"invalid path element: {element!r}")
+
+
+_CACHED_CHARS_MAX = 200
+_cached = lru_cache(maxsize=4096)(_canonical)
 
 
 def text(path: Path) -> str:
@@ -88,29 +109,17 @@ def _element_text(element: str) -> str:
         keys: dict[str, Any] = json.loads(rest)
         pairs = (f"{name}={json.dumps(one, ensure_ascii=False)}" for name, one in keys.items())
         return f"[{','.join(pairs)}]"
-    return f"[={rest}]" if kind == "v:" else f"[{rest}]"
+    return f"[={compact(json.loads(rest))}]" if kind == "v:" else f"[{rest}]"
 
 
-def with_named_parents(paths: Iterable[Path]) -> set[Path]:
-    """Return `paths` plus those of their ancestors that are named fields."""
-    found: set[Path] = set()
-    for path in paths:
-        found.add(path)
-        for length in range(1, len(path)):
-            if path[length - 1].startswith("f:"):
-                found.add(path[:length])
-    return found
+def in_order(paths: Iterable[Path]) -> list[Path]:
+    """Sort paths as messages list them: a node's own members before those of its children."""
+    return sorted(paths, key=lambda path: [*((1, one) for one in path[:-1]), (0, path[-1])])
 
 
-def with_all_parents(paths: Iterable[Path]) -> set[Path]:
-    """Return `paths` plus all their ancestors."""
-    return {path[:length] for path in paths for length in range(1, len(path) + 1)}
-
-
-def without(paths: PathSet, removed: PathSet) -> PathSet:
+def without(paths: Iterable[Path], removed: PathSet) -> set[Path]:
     """Return `paths` without those that are in `removed`, or below one of them."""
-    return frozenset(
-        path
-        for path in paths
-        if not any(path[:length] in removed for length in range(1, len(path) + 1))
-    )
+    kept = set(paths)
+    for length in {len(one) for one in removed}:
+        kept = {path for path in kept if path[:length] not in removed}
+    return kept

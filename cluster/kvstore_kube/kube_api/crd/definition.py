@@ -15,6 +15,7 @@ from kvstore_kube.kube_api.crd.nodes import subschemas
 from kvstore_kube.kube_api.crd.schema_checks import schema_errors, selectable_field_errors
 from kvstore_kube.kube_api.crd.status import APPROVAL, approval, is_established
 from kvstore_kube.kube_api.field_errors import FieldError, invalid, not_supported, required
+from kvstore_kube.kube_api.go_syntax import go_list
 from kvstore_kube.kube_api.metadata import IMMUTABLE
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
 from kvstore_kube.kube_api.string_formats import is_known_format
@@ -97,10 +98,10 @@ def _stored_version_errors(definition: JsonObject) -> Iterator[FieldError]:
     versions = list_at(definition, "spec", "versions")
     declared = {string_at(one, "name"): one.get("storage") for one in versions}
     if not stored and not any(one.get("storage") for one in versions):
-        yield invalid(path, None, "must have at least one stored version")
+        yield invalid(path, go_list(None), "must have at least one stored version")
     for name, is_storage in declared.items():
         if is_storage and stored and name not in stored:
-            yield invalid(path, stored, f"must have the storage version {name}")
+            yield invalid(path, go_list(stored), f"must have the storage version {name}")
     for index, name in enumerate(stored):
         if name not in declared:
             why = (

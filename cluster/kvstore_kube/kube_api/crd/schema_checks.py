@@ -30,6 +30,7 @@ from kvstore_kube.kube_api.field_errors import (
     required,
     too_many,
 )
+from kvstore_kube.kube_api.go_syntax import go_list, with_go_value
 from kvstore_kube.kube_api.objects import JsonValue, list_at, object_at, string_at
 
 SELECTABLE_FIELDS_MAX = 8
@@ -56,7 +57,8 @@ def schema_errors(schema: Raw, path: str, *, has_status: bool) -> list[FieldErro
     unusable = next(filter(None, map(_unusable, subschemas(schema))), "")
     basic = [] if unusable else structural_errors(schema, path)
     if not unusable and not basic:
-        basic = list(_default_errors(Node({**schema, EMBEDDED: True}), path, None))
+        root = Node({**schema, EMBEDDED: True})
+        basic = [with_go_value(one) for one in _default_errors(root, path, None)]
     errors += basic
     errors += _keyword_errors(schema, path, "", is_root=True)
     if unusable:
@@ -183,12 +185,14 @@ def _keyed_list_errors(schema: Raw, path: str) -> Iterator[FieldError]:
         for index, key in enumerate(keys):
             if key not in properties:
                 problem = "entries must all be names of item properties"
-                yield invalid(f"{path}.{_KEYS}", keys, problem)
+                yield invalid(f"{path}.{_KEYS}", go_list(keys), problem)
             elif properties[key].get("type") in ("array", "object"):
                 problem = f"must be a scalar type if parent array's {why}"
                 yield invalid(f"{path}.items.properties[{key}].type", kind, problem)
             if keys.index(key) < index:
-                yield invalid(f"{path}.{_KEYS}", keys, "must not contain duplicate entries")
+                yield invalid(
+                    f"{path}.{_KEYS}", go_list(keys), "must not contain duplicate entries"
+                )
 
 
 def _presence_errors(schema: Raw, path: str) -> Iterator[FieldError]:
@@ -251,7 +255,7 @@ def _metadata_default_errors(
     for step in reversed(steps):
         value = [value] if step is None else {step: value}
     errors = _object_errors({"apiVersion": "v1", "kind": "Any"} | value, _BARE_RESOURCE, "")
-    why = f"must result in valid metadata: {aggregate(errors)}"
+    why = f"must result in valid metadata: {aggregate(map(with_go_value, errors))}"
     return [invalid(path, default, why)] if errors else []
 
 

@@ -8,6 +8,7 @@ from kvstore_kube.kube_api.crd.nodes import Node, inner_path
 from kvstore_kube.kube_api.crd.resources import CustomResource
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.errors import Undecodable
+from kvstore_kube.kube_api.go_syntax import with_go_value
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, copied
 from kvstore_kube.kube_api.schema import OBJECT_META, definition
 
@@ -32,7 +33,7 @@ def custom_decoded(
     unknown.sort()
     obj, problem = with_decoded_metadata(obj, node, "", unknown)
     if problem is not None:
-        raise Undecodable(kind.kind, kind.version, str(problem), in_patch=str(problem))
+        raise Undecodable(kind.kind, kind.version, str(with_go_value(problem)))
     return obj, strange + unknown
 
 

@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.crd.embedded import embedded_errors
 from kvstore_kube.kube_api.crd.former import ABSENT, former_member
 from kvstore_kube.kube_api.crd.nodes import Node
@@ -12,7 +11,7 @@ from kvstore_kube.kube_api.crd.resources import CustomResource, ScalePaths
 from kvstore_kube.kube_api.crd.rules import RuleRun
 from kvstore_kube.kube_api.crd.values import value_errors
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, duplicate, invalid
-from kvstore_kube.kube_api.go_syntax import go_printed, go_type
+from kvstore_kube.kube_api.go_syntax import go_printed, go_type, with_go_value
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, list_at, quoted
 
 _BLOCKING = {
@@ -53,7 +52,7 @@ def custom_errors(
     repeated = list(_list_errors(obj, root, ""))
     if repeated and not any(_list_errors(old, root, "")):
         errors += repeated
-    return errors + _rules_errors(obj, resource, before, errors)
+    return [*map(with_go_value, errors), *_rules_errors(obj, resource, before, errors)]
 
 
 def _rules_errors(
@@ -67,7 +66,7 @@ def _rules_errors(
             "some validation rules were not checked because the object was invalid; correct the"
             " existing errors to complete validation"
         )
-        return [invalid("<nil>", None if release.since(34) else "null", why)]
+        return [invalid("<nil>", None, why)]
     run = RuleRun()
     run.validate(obj, old, tree)
     return run.errors

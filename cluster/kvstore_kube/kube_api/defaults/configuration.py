@@ -15,12 +15,17 @@ def _custom_resource_definition(obj: JsonObject) -> None:
     names = struct(spec, "names")
     kind = str(names.get("kind") or "")
     default(names, singular=kind.lower(), listKind=f"{kind}List" if kind else None)
-    default(struct(spec, "conversion"), strategy="None")
+    conversion = spec.setdefault("conversion", {"strategy": "None"})
+    if "webhook" in conversion and not any(conversion["webhook"].values()):
+        del conversion["webhook"]
+    service = conversion.get("webhook", {}).get("clientConfig", {}).get("service")
+    if service is not None:
+        service.setdefault("port", 443)
     for version in each(spec, "versions"):
         default(version, served=False, storage=False)
     stored = [version.get("name") for version in each(spec, "versions") if version["storage"]]
     unknown = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
-    default(obj, status=unknown | {"storedVersions": stored})
+    default(obj, status=unknown | {"storedVersions": stored[:1]})
 
 
 def _flow_schema(obj: JsonObject) -> None:

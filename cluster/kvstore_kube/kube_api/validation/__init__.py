@@ -10,6 +10,7 @@ depend on cluster state, such as whether a port is free, belong to the API serve
     network, ingresses, addresses           NetworkPolicies, EndpointSlices; Ingresses; Service IPs
     storage, configuration                  storage.k8s.io; Leases and RuntimeClasses
     webhooks, admission, api_server         webhooks; admission policies; APIServices, flow control
+    definitions                             CustomResourceDefinitions, with `kube_api.crd`
     devices, migrations                     resource.k8s.io; StorageVersionMigrations
     warnings                                what is valid but deprecated or doubtful
     fields, formats, ip_addresses, checks   shared helpers
@@ -27,7 +28,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from kvstore_kube.kube_api.crd import definition_errors, definition_status_errors
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.objects import JsonObject
@@ -39,6 +39,7 @@ from kvstore_kube.kube_api.validation import (
     autoscalers,
     configuration,
     core,
+    definitions,
     devices,
     ingresses,
     job_status,
@@ -67,6 +68,7 @@ _MODULES = (
     autoscalers,
     configuration,
     core,
+    definitions,
     devices,
     ingresses,
     job_status,
@@ -86,7 +88,6 @@ def _merged(table: str) -> dict[tuple[str, str], Any]:
     return {key: one for module in _MODULES for key, one in getattr(module, table, {}).items()}
 
 
-_DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
 _CHECKS: Mapping[tuple[str, str], Check] = {
     ("", "Pod"): pods.pod_errors,
     ("", "PodTemplate"): pods.pod_template_errors,
@@ -96,14 +97,8 @@ _UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
     ("", "Pod"): pod_updates.pod_update_errors,
     **_merged("UPDATE_CHECKS"),
 }
-_WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = {
-    _DEFINITION: definition_errors,
-    **_merged("WRITE_CHECKS"),
-}
-_STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
-    _DEFINITION: definition_status_errors,
-    **_merged("STATUS_CHECKS"),
-}
+_WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("WRITE_CHECKS")
+_STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("STATUS_CHECKS")
 _PART_CHECKS: Mapping[str, UpdateCheck] = {
     "ephemeralcontainers": pod_updates.ephemeral_errors,
     "resize": pod_updates.resize_errors,

@@ -54,7 +54,7 @@ def _webhook(webhook: Field) -> None:
     elif client["url"].is_set:
         check_url(client["url"])
     else:
-        _service(client["service"])
+        check_service(client["service"])
     check_match_conditions(webhook["matchConditions"], Expressions(has_params=False))
 
 
@@ -113,7 +113,8 @@ def _syntax_error(text: str, parts: dict[str, str]) -> str:
     return next((one for one in problems if isinstance(one, str)), "")
 
 
-def _service(service: Field) -> None:
+def check_service(service: Field) -> None:
+    """Check the reference to a webhook's Service."""
     # Kubernetes reports a missing name under `namespace`, and the reverse.
     for reported, read in (("name", "namespace"), ("namespace", "name")):
         if not service[read]:

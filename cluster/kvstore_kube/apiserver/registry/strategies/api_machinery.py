@@ -118,15 +118,11 @@ class CustomStrategy(Strategy):
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Warn of finalizers without a domain."""
-        _warn(call, finalizer_warnings(obj, None))
+        call.warnings += finalizer_warnings(obj, None)
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Warn of new finalizers without a domain."""
-        _warn(call, finalizer_warnings(new, old))
-
-
-def _warn(call: RegistryCall, warnings: list[str]) -> None:
-    call.warnings[:] = dict.fromkeys([*call.warnings, *warnings])  # a write may be retried
+        call.warnings += finalizer_warnings(new, old)
 
 
 class DefinitionStrategy(Strategy):
@@ -134,13 +130,13 @@ class DefinitionStrategy(Strategy):
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Warn of what the schemas say in vain."""
-        _warn(call, definition_warnings(obj, None))
+        call.warnings += definition_warnings(obj, None)
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Add the storage version to the status, in the write that makes it so."""
         if not call.subresource:
             new["status"] = object_at(new, "status") | {"storedVersions": stored_versions(new)}
-            _warn(call, definition_warnings(new, old))
+            call.warnings += definition_warnings(new, old)
 
     def begin_deletion(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add the cleanup finalizer and the Terminating condition."""

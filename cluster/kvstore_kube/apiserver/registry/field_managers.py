@@ -1,0 +1,83 @@
+"""Runs the field manager on objects that have managers in other versions of their resource.
+
+`kube_api.apply` is pure, but a conversion may need a webhook. So a computation that meets such a
+conversion is abandoned, and run again once the webhook has responded.
+"""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from kvstore_kube.apiserver.registry import rules, scaling
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.conversion import conversion_of
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.apply.shapes import StructureError
+from kvstore_kube.kube_api.apply.versions import Convert
+from kvstore_kube.kube_api.crd import CustomResource
+from kvstore_kube.kube_api.errors import ApiError
+from kvstore_kube.kube_api.objects import JsonObject, compact
+from kvstore_kube.kube_api.schema import Schema
+
+T = TypeVar("T")
+
+
+class _NeedsWebhook(Exception):
+    """Carries an object and the apiVersion to convert it to."""
+
+
+async def with_conversions(call: RegistryCall, compute: Callable[[Convert], T]) -> T:
+    """Return the result of `compute`, which may convert the resource's objects."""
+    known: dict[tuple[str, str], JsonObject | ApiError] = {}
+
+    def convert(obj: JsonObject, api_version: str) -> tuple[JsonObject, Schema] | None:
+        resource = call.resource
+        if not isinstance(resource, CustomResource):
+            return _built_in(call, obj, api_version)
+        version = resource.versions.get(api_version)
+        if version is None:
+            raise StructureError(
+                f"request to convert CR to an invalid group/version: {api_version}"
+            )
+        if not resource.conversion:
+            return obj | {"apiVersion": api_version}, version.schema
+        found = known.get((compact(obj), api_version))
+        if found is None:
+            raise _NeedsWebhook(obj, api_version)
+        if isinstance(found, ApiError):
+            raise StructureError(found.message.removeprefix("Internal error occurred: "))
+        return found, version.schema
+
+    while True:
+        try:
+            return await call.computed(lambda: compute(convert))
+        except _NeedsWebhook as need:
+            obj, api_version = need.args
+        assert isinstance(call.resource, CustomResource)
+        key = compact(obj), api_version
+        try:
+            (known[key],) = await call.context.converter.objects(call.resource, [obj], api_version)
+        except ApiError as error:
+            known[key] = error
+
+
+def _built_in(
+    call: RegistryCall, obj: JsonObject, api_version: str
+) -> tuple[JsonObject, Schema] | None:
+    versions = {one.api_version: one for one in call.context.resources.versions(call.resource)}
+    if api_version not in versions:
+        return None
+    conversion = conversion_of(versions.get(obj["apiVersion"], call.resource))
+    stored = obj if conversion is None else conversion.to_stored(obj)
+    after = versions[api_version]
+    return rules.served_form(after, stored), rules.schema(after)
+
+
+async def owned_by_update(call: RegistryCall, new: JsonObject, old: JsonObject) -> JsonObject:
+    """Like `rules.owned_by_update`, comparing in the version of each manager."""
+    if call.subresource == "scale" and not scaling.is_tracked(call.resource, old):
+        is_kept = release.since(37) or not call.resource.is_custom
+        return new if is_kept else scaling.disowned(call.resource, new)
+
+    return await with_conversions(
+        call, lambda convert: rules.owned_by_update(call, new, old, convert)
+    )
