@@ -3,8 +3,10 @@
 import asyncio
 from typing import Any
 
+import pytest
+
 from kvstore_kube.apiserver.crd_controller import CustomResources
-from kvstore_kube.kube_api.crd import established
+from kvstore_kube.kube_api.crd import custom_resources, established
 from tests.support.kube_rights import Rights
 
 PREFIX = "apiextensions.k8s.io/customresourcedefinitions"
@@ -36,3 +38,38 @@ def test_changing_one_crd_does_not_rebuild_the_schemas_of_others() -> None:
     again, changed = served_after("second", deprecated=True)
     assert again is first
     assert changed.deprecation
+
+
+def test_watches_end_when_the_spec_of_their_crd_changes() -> None:
+    rights = Rights()
+    context = rights.context()
+    custom = CustomResources(context)
+
+    def have_ended_after(changed: dict[str, Any]) -> list[bool]:
+        prefixes = (f"{context.root}x.example/{plural}/" for plural in ("first", "first2"))
+        watchers = [context.cache.watch(prefix, after=None) for prefix in prefixes]
+        rights.put(f"{PREFIX}/first", changed)
+        asyncio.run(custom.refresh())
+        return [one is not None and one.has_ended for one in watchers]
+
+    first = definition("first")
+    assert have_ended_after(first) == [False, False]
+    first["metadata"]["labels"] = {"a": "b"}
+    assert have_ended_after(first) == [False, False]
+    assert have_ended_after(definition("first", deprecated=True)) == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("group", "plural", "version"),
+    [
+        ("networking.k8s.io", "networkpolicies", "v1"),
+        ("apiextensions.k8s.io", "customresourcedefinitions", "v2"),  # it would share their keys
+    ],
+)
+def test_a_crd_does_not_hide_a_built_in_kind(group: str, plural: str, version: str) -> None:
+    resources = Rights().context().resources
+    before = list(resources)
+    made = definition(plural, name=version)
+    made["spec"]["group"] = group
+    resources.set_custom(custom_resources(made))
+    assert list(resources) == before

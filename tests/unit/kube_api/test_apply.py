@@ -6,11 +6,13 @@ from typing import Any
 
 import pytest
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.apply import Manager, Writer, applied, check_configuration, updated
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.errors import ApiError
+from kvstore_kube.kube_api.release import Release
 from kvstore_kube.kube_api.schema import Schema, definition
 
 CONFIG_MAP = definition("io.k8s.api.core.v1.ConfigMap")
@@ -328,3 +330,94 @@ def test_an_apply_does_not_own_what_it_cannot_change() -> None:
     writer = replace(applier("a"), ignored=frozenset({("f:spec",)}))
     obj = applied(deployment() | {"status": {"replicas": 1}}, None, DEPLOYMENT, writer)
     assert fields(obj) == {"a": {"f:status": {"f:replicas": {}}}}
+
+
+def test_kubectl_does_not_take_a_field_that_changed_since_its_client_side_apply() -> None:
+    before = config_map(x="1", y="1")
+    annotations = {"kubectl.kubernetes.io/last-applied-configuration": json.dumps(before)}
+    live = before | {"metadata": {"name": "m", "annotations": annotations}}
+    live = updated(live, None, CONFIG_MAP, updater("kubectl-client-side-apply"))
+    live = updated(live | {"data": {"x": "2", "y": "1"}}, live, CONFIG_MAP, updater("other"))
+    with pytest.raises(ApiError) as refused:
+        apply(config_map(x="1", y="3"), live, "kubectl")
+    assert refused.value.message.endswith('1 conflict: conflict with "other" using v1: .data.x')
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        ({"replicas": "1"}, ".spec.replicas: expected numeric (int or float), got string"),
+        ({"paused": 1}, ".spec.paused: expected boolean, got &{1}"),
+        ({"strategy": []}, ".spec.strategy: expected map, got &{[]}"),
+        ({"strategy": {"type": 1}}, "expected string, got &value.valueUnstructured{Value:1}"),
+    ],
+)
+def test_a_value_of_the_wrong_type_cannot_be_applied(spec: dict[str, Any], message: str) -> None:
+    with pytest.raises(ApiError) as refused:
+        apply(deployment(**spec), None, "a", schema=DEPLOYMENT)
+    assert refused.value.code == 500
+    assert refused.value.message.endswith(message)
+
+
+def test_keys_are_spelled_as_in_go_and_read_in_any_spelling() -> None:
+    obj = apply(config_map() | {"metadata": {"name": "m", "finalizers": ["<é"]}}, None, "a")
+    finalizers = fields(obj)["a"]["f:metadata"]["f:finalizers"]
+    assert list(finalizers) == ['v:"\\u003cé"']
+    finalizers['v:"<\\u00e9"'] = finalizers.popitem()[1]
+    assert "finalizers" not in apply(config_map(), obj, "a")["metadata"]
+
+
+def test_nobody_owns_an_empty_list_and_an_emptied_map_becomes_null() -> None:
+    obj = apply(config_map(x="1") | {"metadata": {"name": "m", "finalizers": []}}, None, "a")
+    assert fields(obj) == {"a": {"f:data": {"f:x": {}}}}
+    assert apply(config_map() | {"data": {}}, obj, "a")["data"] is None
+
+
+def gadget(version: str, **spec: Any) -> dict[str, Any]:
+    return {"apiVersion": version, "kind": "Gadget", "metadata": {"name": "g"}, "spec": spec}
+
+
+def gadget_schema(*names: str, **more: Any) -> Schema:
+    spec = {"type": "object", "properties": {name: {} for name in names}, **more}
+    return Schema({"properties": {"kind": {}, "apiVersion": {}, "metadata": {}, "spec": spec}})
+
+
+def test_a_manager_of_another_version_is_compared_in_that_version() -> None:
+    schemas = {"v1": gadget_schema("size"), "v2": gadget_schema("count")}
+
+    def convert(obj: dict[str, Any], version: str) -> tuple[dict[str, Any], Schema]:
+        (value,) = obj["spec"].values()
+        spec = {"size" if version == "v1" else "count": value}
+        return obj | gadget(version, **spec), schemas[version]
+
+    live = apply(gadget("v1", size=1), None, "a", schema=schemas["v1"])
+    writer = replace(applier("b", version="v2"), convert=convert)
+    with pytest.raises(ApiError, match=r'conflict with "a": \.spec\.size'):
+        applied(
+            gadget("v2", count=2),
+            live | {"apiVersion": "v2", "spec": {"count": 1}},
+            schemas["v2"],
+            writer,
+        )
+
+
+@pytest.mark.parametrize(("minor", "is_kept"), [(36, False), (37, True)])
+def test_a_field_that_the_version_of_a_manager_lacks_blocks_an_apply(
+    minor: int, is_kept: bool
+) -> None:
+    old, new = gadget_schema("a"), gadget_schema("a", "b")
+    live = apply(gadget("v1", a=1), None, "a", schema=old)
+    live |= {"apiVersion": "v2", "spec": {"a": 1, "b": 1}}
+    writer = replace(applier("a", version="v2"), convert=lambda obj, _: (obj, old))
+    with pytest.raises(ApiError, match=r"^\.spec\.b: field not declared in schema"):
+        applied(gadget("v2", a=1), live, new, writer)
+    with release.serve(Release(minor)):
+        obj = updated(live, live, new, replace(writer, manager=updater("b").manager))
+    assert ("managedFields" in obj["metadata"]) == is_kept
+
+
+def test_the_owner_of_a_part_owns_the_whole_once_it_is_atomic() -> None:
+    live = apply(gadget("v1", a=1), None, "a", schema=gadget_schema("a", "b"))
+    atomic = gadget_schema("a", "b", **{"x-kubernetes-map-type": "atomic"})
+    with pytest.raises(ApiError, match=r'conflict with "a": \.spec$'):
+        apply(gadget("v1", b=1), live, "b", schema=atomic)
