@@ -116,7 +116,9 @@ def _check_enum(value: JsonValue, node: Node, path: str, errors: Errors) -> None
     allowed = node.raw.get("enum")
     if not allowed or (type(value) is str and value in allowed):
         return
-    if value is None or not any(same(value, one) for one in allowed):
+    # Kubernetes converts a number to the type of each allowed value, which may truncate it.
+    forms = [value, int(value)] if type(value) is float and math.isfinite(value) else [value]
+    if value is None or not any(same(form, one) for one in allowed for form in forms):
         shown = [one if isinstance(one, str) else compact(one) for one in allowed]
         errors.append(not_supported(path, value, shown))
 
