@@ -10,7 +10,7 @@ import re
 import time
 from typing import Any
 
-from tests.conformance.kube_differential.steps import Outcome, Step, edited
+from tests.conformance.kube_differential.steps import INSTALLED_GROUP, Outcome, Step, edited
 from tests.support.real_kube_apiserver import unverified
 
 BLOCKED = -1
@@ -142,11 +142,23 @@ def _normalized(obj: Any, step: Step) -> Any:
         )
         if "/services" in step.path and isinstance(one.get("spec"), dict):
             _mask_allocations(one["spec"], json.dumps([step.body, step.edits]))
+            if metadata["name"] == "kubernetes":
+                one["spec"]["ports"][0]["targetPort"] = "ALLOCATED"
     if obj.get("kind") == "SelfSubjectRulesReview":  # in the order of a Go map
         for rules in ("resourceRules", "nonResourceRules"):
             (obj["status"].get(rules) or []).sort(key=lambda rule: sorted(rule.items()))
     obj.pop("serverAddressByClientCIDRs", None)
+    _sort_custom_resources(obj)
     return obj
+
+
+def _sort_custom_resources(discovery: dict[str, Any]) -> None:
+    """Sort the CRDs of a group, which kube-apiserver lists in the order of a Go map."""
+    if discovery.get("groupVersion", "").startswith(INSTALLED_GROUP):
+        discovery["resources"].sort(key=lambda one: one["name"].partition("/")[0])
+    for group in discovery["items"] if discovery.get("kind") == "APIGroupDiscoveryList" else ():
+        for version in group["versions"] if INSTALLED_GROUP in group["metadata"].values() else ():
+            version["resources"].sort(key=lambda one: one["resource"])
 
 
 def _mask_allocations(spec: dict[str, Any], requested: str) -> None:

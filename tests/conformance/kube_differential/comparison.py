@@ -26,7 +26,7 @@ AGREEMENT_MIN = 0.999
 _ABSENT = "(absent)"
 _INDEX = re.compile(r"\[[^\]]*\]")
 _POD_SPEC = re.compile(r"^(spec\.jobTemplate\.)?(spec\.)?template\.(?=spec)")
-_LIST_KEYS = ("name", "resource", "manager", "type", "version")
+_LIST_KEYS = ("name", "resource", "manager", "subresource", "type", "version")
 
 
 @dataclass(frozen=True, slots=True)

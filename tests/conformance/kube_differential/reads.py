@@ -6,8 +6,15 @@ from typing import Any
 from tests.conformance.kube_differential.client import Client
 from tests.conformance.kube_differential.inputs import objects
 from tests.conformance.kube_differential.resources import Resource
-from tests.conformance.kube_differential.steps import ADMIN, FEW, JSON, NAMESPACE, Step
-from tests.conformance.kube_differential.writes import INSTALLED_GROUP, MERGE, is_installed
+from tests.conformance.kube_differential.steps import (
+    ADMIN,
+    FEW,
+    INSTALLED_GROUP,
+    JSON,
+    NAMESPACE,
+    Step,
+)
+from tests.conformance.kube_differential.writes import MERGE, is_installed
 
 _RBAC = "/apis/rbac.authorization.k8s.io/v1"
 _CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

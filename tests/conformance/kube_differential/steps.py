@@ -19,6 +19,8 @@ ADMIN = "secret"
 FEW = "few"
 """The name and the token of the user with few rights."""
 NAMESPACE = "fidelity"
+INSTALLED_GROUP = "installed.example.com"
+"""The group of the CRDs whose objects are tested."""
 SETUP = "setup"
 """The section that creates what all later sections need."""
 

@@ -14,13 +14,12 @@ from tests.conformance.kube_differential.inputs import objects
 from tests.conformance.kube_differential.mutations import Mutation, Mutator
 from tests.conformance.kube_differential.resources import Resource
 from tests.conformance.kube_differential.sites import Schemas
-from tests.conformance.kube_differential.steps import NAMESPACE, Edit, Step, edited
+from tests.conformance.kube_differential.steps import INSTALLED_GROUP, NAMESPACE, Edit, Step, edited
 
 APPLY = "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
 JSON_PATCH = "application/json-patch+json"
-INSTALLED_GROUP = "installed.example.com"
 _DRY = "?dryRun=All"
 _SETTLED = {
     "CustomResourceDefinition": "Established=True",
