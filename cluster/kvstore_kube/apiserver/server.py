@@ -46,7 +46,7 @@ from kvstore_kube.apiserver.listener import Listener
 from kvstore_kube.apiserver.proxy import connect as proxied
 from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_client_cas
 from kvstore_kube.apiserver.proxy.upgrades import wants_upgrade
-from kvstore_kube.apiserver.request import deadline
+from kvstore_kube.apiserver.request import deadline, offloading
 from kvstore_kube.apiserver.request.bodies import BODY_BYTES_MAX
 from kvstore_kube.apiserver.request.info import RequestInfo, check_route, read
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER, User
@@ -131,6 +131,7 @@ class ApiServer:
             issuer=config.issuers[0],
             accepts_anonymous=config.accepts_anonymous and not config.allows_all,
         )
+        self._bulk = asyncio.Lock()
         self._impersonation = Impersonation(self._rbac)
         self._reviews = Reviews(self._authenticator, self._rbac, is_open=config.is_open)
         self._component_statuses = ComponentStatuses(
@@ -286,7 +287,8 @@ class ApiServer:
             for one in () if info.is_resource else self.filters:
                 if (response := await one.serve(exchange)) is not None:
                     return response
-            return await self._serve(exchange.http, info, user, flow)
+            async with offloading.scope(self._bulk):
+                return await self._serve(exchange.http, info, user, flow)
 
     async def _serve(
         self, request: web.BaseRequest, info: RequestInfo, user: User, flow: Mapping[str, str]

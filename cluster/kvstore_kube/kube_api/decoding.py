@@ -25,6 +25,8 @@ from kvstore_kube.kube_api.schema import Form, Schema
 DEPTH_MAX = 500
 RECURSION_LIMIT = 10 * DEPTH_MAX
 """What `sys.setrecursionlimit` needs for objects of that depth."""
+_TOTAL_DEPTH_MAX = 10_000_000
+"""The limit on the sum of all values' depths, which is what their field paths take in memory."""
 _DUPLICATES_MAX = 100
 """How deeply an object may be nested; the recursive functions of this package rely on it."""
 
@@ -97,7 +99,11 @@ def check_depth(value: JsonValue, kind: str) -> None:
         ApiError: 400.
     """
     level: list[Any] = [value]
-    for _ in range(DEPTH_MAX):
+    total = 0
+    for depth in range(1, DEPTH_MAX + 1):
+        total += depth * sum(len(one) for one in level if isinstance(one, dict | list))
+        if total > _TOTAL_DEPTH_MAX:
+            break
         inner: list[Any] = []
         for one in level:
             if isinstance(one, dict):

@@ -1,5 +1,5 @@
 """Authentication.
 
-`authenticator` identifies a request's user by client certificate or bearer token, and handles
-impersonation. `token_file` reads the static token file.
+`authenticator` identifies a request's user by client certificate or bearer token. `token_file`
+reads the static token file. `impersonation` decides whom the request then acts as.
 """

@@ -125,7 +125,7 @@ class ResourceRequest:
             await self.body(),
             content_type(self.http.headers.get("Content-Type", "")),
         )
-        call.size_bytes = bodies.expanded_size(body, media_type)
+        call.size_bytes = await bodies.weigh(body, media_type)
         return body, media_type
 
     async def object(self, call: RegistryCall, *, kind: Kind | None = None) -> JsonObject:
@@ -354,7 +354,7 @@ async def deletion(request: ResourceRequest) -> DeleteOptions:
     value: JsonObject = {}
     if body.strip():
         media_type = content_type(request.http.headers.get("Content-Type", ""))
-        size_bytes = bodies.expanded_size(body, media_type)
+        size_bytes = await bodies.weigh(body, media_type)
         parsed = await computed(size_bytes, lambda: bodies.parse(body, media_type, DELETE_OPTIONS))
         value = parsed.value
         if value.get("kind") not in (None, "", "DeleteOptions"):

@@ -2,6 +2,7 @@
 
 connect         the handlers of the proxied subresources, behind CONNECT admission
 proxying        the `proxy` subresource of nodes, pods and services
+destinations    the addresses that `proxying` may connect to
 link_rewriting  rewrites the links in proxied HTML
 node_streams    exec, attach and port-forward
 node_logs       container logs

@@ -2,7 +2,7 @@
 
     call       `RegistryCall`: the resource, object name, user and options of one operation
     reading    get and list, from the watch cache or the store; `selecting` has the selectors
-    writing    create and update, retried on conflict; `status` has the rules for /status
+    writing    create and update; `concurrency` retries them, `status` has the rules for /status
     patching   JSON, merge and strategic merge patches, and server-side apply
                `field_managers` converts objects for the managers of other versions
     deleting   delete and deletecollection: propagation, finalizers, grace periods

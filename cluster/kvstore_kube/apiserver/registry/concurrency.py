@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack
 from typing import Any, Protocol, TypeVar
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.request.offloading import weigh
 from kvstore_kube.apiserver.storage.store import Modified, Stored
 
 logger = logging.getLogger(__name__)
@@ -44,7 +45,8 @@ async def retrying(call: RegistryCall, attempt: Attempt[Result_co]) -> Result_co
     lock = None
     async with AsyncExitStack() as held:
         while current is not None:
-            call.size_bytes = max(call.size_bytes, len(current.value))
+            if lock is None:  # never wait for a turn while holding the lock: that could deadlock
+                call.size_bytes = max(call.size_bytes, await weigh(current.value))
             try:
                 if (result := await attempt(current, is_fresh=is_fresh)) is not None:
                     return result

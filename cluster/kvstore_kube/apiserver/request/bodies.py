@@ -1,11 +1,15 @@
 """Decodes a JSON, YAML or protobuf request body, and checks it against the kind's schema."""
 
 import math
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+import msgspec
+
 from kvstore_kube.apiserver.lazy_import import LazyModule
+from kvstore_kube.apiserver.request import offloading
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML, JSON, JSON_PATCH, PROTOBUF, YAML
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.decoding import DEPTH_MAX, check_depth, field_problems, parse_json
@@ -32,16 +36,20 @@ __all__ = [
     "BODY_BYTES_MAX",
     "Parsed",
     "checked_type",
-    "expanded_size",
     "parse",
     "parse_yaml",
     "report",
     "too_large",
     "typed",
+    "weigh",
 ]
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 WARNINGS_MAX = 20
+_YAML_COST = 10
+"""How much longer YAML takes to parse than JSON."""
+_ALIAS = re.compile(rb"\*[\w-]")
+_COPY = re.compile(rb'"copy"|\\u00[67]')  # its letters may be escaped
 
 
 _RENEWED = {("policy/v1beta1", "Eviction"): "policy/v1"}
@@ -63,11 +71,21 @@ class Parsed:
     """The error for duplicate YAML keys, worded as in Go; empty if there are none."""
 
 
-def expanded_size(body: bytes, media_type: str) -> int:
-    """Estimate the size of what a body stands for: aliases and copies make a small one large."""
-    has_anchors = media_type in (YAML, APPLY_YAML) and b"&" in body and b"*" in body
-    has_copies = media_type == JSON_PATCH and b'"from"' in body
-    return BODY_BYTES_MAX if has_anchors or has_copies else len(body)
+async def weigh(body: bytes, media_type: str) -> int:
+    """Like `offloading.weigh`. YAML is slow to parse, and aliases and copies expand a body."""
+    if media_type in (YAML, APPLY_YAML) and not _is_json(body):
+        may_expand = b"&" in body and _ALIAS.search(body) is not None
+        return max(await offloading.weigh(body, may_expand=may_expand), _YAML_COST * len(body))
+    may_expand = media_type == JSON_PATCH and _COPY.search(body) is not None
+    return await offloading.weigh(body, may_expand=may_expand)
+
+
+def _is_json(body: bytes) -> bool:
+    try:
+        msgspec.json.decode(body, type=msgspec.Raw)  # validates, but builds nothing
+    except (msgspec.DecodeError, RecursionError):
+        return False
+    return True
 
 
 def parse(body: bytes, media_type: str, kind: Kind) -> Parsed:
