@@ -21,7 +21,7 @@ from kvstore_kube.informer.leader_election import Candidate, LeadershipLost, lea
 from kvstore_kube.informer.process_identity import has_ended, own_identity
 from kvstore_kube.informer.recorder import Recorder
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.objects import string_at
+from kvstore_kube.kube_api.objects import JsonObject, string_at
 
 logger = logging.getLogger(__name__)
 
@@ -85,15 +85,18 @@ async def _run(name: str, where: Connection, work: Work, fields: dict[str, str],
             working.add_done_callback(lambda _: recording.cancel())
 
 
-async def _in_servers_release(api: HttpApi, work: Callable[[], Awaitable[None]]) -> None:
-    """Run `work` as the API server's release, or the nearest supported one."""
+async def _server_version(api: HttpApi) -> JsonObject:
     while True:
         try:
-            version = await api.version()
-            break
+            return await api.version()
         except (ApiError, Unreachable) as error:
             logger.warning("the API server's version is not known yet", extra={"error": str(error)})
             await asyncio.sleep(_RETRY_S)
+
+
+async def _in_servers_release(api: HttpApi, work: Callable[[], Awaitable[None]]) -> None:
+    """Run `work` as the API server's release, or the nearest supported one."""
+    version = await _server_version(api)
     text = string_at(version, "emulationMinor") or string_at(version, "minor")
     minor = int(text.rstrip("+") or release.DEFAULT.minor)
     with release.serve(release.Release(min(release.MINORS, key=lambda one: abs(one - minor)))):

@@ -30,7 +30,7 @@ def configured(chosen: Release, wanted: Mapping[str, bool]) -> Release:
     changes, refused = set(), []
     for path in paths:
         key = _deciding(path, wanted)
-        if key is None or wanted[key] == _is_stable(path):
+        if not key or wanted[key] == _is_stable(path):
             continue
         if not wanted[key] or _can_serve(path, chosen.minor):
             changes.add((path, wanted[key]))
@@ -52,7 +52,7 @@ def warnings(chosen: Release, wanted: Mapping[str, bool]) -> Iterator[str]:
     missing = [
         path
         for path in (_paths(chosen.minor) if wanted else ())
-        if wanted.get(_deciding(path, wanted) or "")
+        if wanted.get(_deciding(path, wanted))
         and not (_is_stable(path) or (path, True) in chosen.apis)
     ]
     if missing:
@@ -76,9 +76,9 @@ def _stage(path: str) -> str:
     return next((stage for stage in ("alpha", "beta") if stage in path.split("/")[1]), "ga")
 
 
-def _deciding(path: str, wanted: Mapping[str, bool]) -> str | None:
+def _deciding(path: str, wanted: Mapping[str, bool]) -> str:
     keys = (path, path.rpartition("/")[0], f"api/{_stage(path)}", "api/all")
-    return next((key for key in keys if key in wanted), None)
+    return next((key for key in keys if key in wanted), "")
 
 
 def _check_key(key: str, paths: list[str], chosen: Release, *, is_on: bool) -> None:

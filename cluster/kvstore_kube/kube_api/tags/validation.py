@@ -196,12 +196,14 @@ def _list(rules: Sequence[Rule], path: str, value: Any) -> _Findings:
             if (identity := _identity(rules, item)) in seen:
                 yield keyed[0], duplicate(where, item)
             seen.add(identity)
-    choices = [(rule, *rule.argument.split(":")) for rule in rules if rule.name == "item"]
-    if len(choices) > 1 and all(any(one.get(k) == v for one in value) for _, k, v in choices):
+    choices = [rule for rule in rules if rule.name == "item"]
+    pairs = [rule.argument.split(":") for rule in choices]
+    given = [pair for pair in pairs if any(item.get(pair[0]) == pair[1] for item in value)]
+    if len(given) > 1:
         name = path.rpartition(".")[2].title()
-        shown = [f'{name}[{{"{key}": "{wanted}"}}]' for _, key, wanted in choices]
+        shown = [f'{name}[{{"{key}": "{wanted}"}}]' for key, wanted in given]
         why = f"must specify at most one of: {', '.join(f'`{one}`' for one in shown)}"
-        yield choices[0][0], invalid(path, f"{{{', '.join(shown)}}}", why)
+        yield choices[0], invalid(path, f"{{{', '.join(shown)}}}", why)
 
 
 def _paired(
