@@ -50,7 +50,7 @@ def example(name: str, *changes: Changes, with_status: bool = False) -> JsonObje
         *parents, last = (int(step) if step.isdecimal() else step for step in path.split("."))
         owner: Any = obj
         for step in parents:
-            owner = owner[step] if isinstance(owner, list) else owner.setdefault(step, {})
+            owner = owner[int(step)] if isinstance(owner, list) else owner.setdefault(step, {})
         owner[last] = copy.deepcopy(value)
         if value is None:
             del owner[last]

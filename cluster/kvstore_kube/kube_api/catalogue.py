@@ -279,7 +279,8 @@ _GROUPS = [
                 sub="approval status",
                 select="spec.signerName",
             )
-            | _CLUSTER,
+            | _CLUSTER
+            | _PATH_NAMED,
             # Its name has the signer's name as a prefix, which its validation checks.
             _row("ClusterTrustBundle", select="spec.signerName") | _CLUSTER | _STRICT | _PATH_NAMED,
             _row(

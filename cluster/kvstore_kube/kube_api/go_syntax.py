@@ -67,8 +67,12 @@ def go_struct(kind: str, **fields: Any) -> Printed:
     """Format a struct of an internal type, whose fields have their Go names even in JSON."""
     if release.since(34):
         return _in_order(fields)
-    shown = ", ".join(f"{name}:{compact(value)}" for name, value in fields.items())
+    shown = ", ".join(f"{name}:{_go_value(value)}" for name, value in fields.items())
     return Printed(f"{kind}{{{shown}}}")
+
+
+def _go_value(value: Any) -> str:
+    return str(go_list(value)) if isinstance(value, list) else compact(value)
 
 
 def _in_order(value: Any) -> Printed:
@@ -125,8 +129,8 @@ def go_type(value: Any) -> str:
 def go_selector(selector: Any) -> Printed:
     """Format a LabelSelector."""
     if release.since(34):
-        labels = dict(sorted((member(selector, "matchLabels") or {}).items()))
-        parts = {"matchLabels": labels, "matchExpressions": member(selector, "matchExpressions")}
+        pairs = dict(sorted((member(selector, "matchLabels") or {}).items()))
+        parts = {"matchLabels": pairs, "matchExpressions": member(selector, "matchExpressions")}
         return _in_order(selector and {name: part for name, part in parts.items() if part})
     requirements = member(selector, "matchExpressions")
     shown = f"[]{_REQUIREMENT}(nil)"

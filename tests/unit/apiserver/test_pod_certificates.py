@@ -41,8 +41,8 @@ def call(plural: str, user: User = LOOPBACK_USER) -> RegistryCall:
 def certificate(
     start: int = NOW, end: int = NOW + HOUR, key: Ed25519PrivateKey = KEY, *, is_ca: bool = False
 ) -> str:
-    times = (datetime.fromtimestamp(one, UTC) for one in (start, end))
-    builder = x509.CertificateBuilder(NAME, NAME, key.public_key(), 1, *times)
+    first, last = (datetime.fromtimestamp(one, UTC) for one in (start, end))
+    builder = x509.CertificateBuilder(NAME, NAME, key.public_key(), 1, first, last)
     builder = builder.add_extension(x509.BasicConstraints(is_ca, None), critical=True)
     return builder.sign(KEY, None).public_bytes(Encoding.PEM).decode()
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api import release, validation
-from kvstore_kube.kube_api.catalogue import is_served
+from kvstore_kube.kube_api.catalogue import served
 from tests.support.kube_examples import errors_of, example, examples, resource_of
 
 TEMPLATE = "spec.template.spec"
@@ -15,7 +15,8 @@ SUSPENDED = {"status.conditions": [{"type": "Suspended", "status": "True"}]}
 @pytest.mark.parametrize("minor", [33, 37])
 def test_every_example_is_accepted_with_its_status(minor: int) -> None:
     with release.serve(release.Release(minor)):
-        for name in filter(lambda name: is_served(resource_of(name)), examples()):
+        kinds = {one.gvk for one in served()}
+        for name in (one for one in examples() if resource_of(one).gvk in kinds):
             for operation in ("create", "update", "status", "progress"):
                 assert errors_of(name, operation, {}) == [], (name, operation)
 

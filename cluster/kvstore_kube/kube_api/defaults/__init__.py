@@ -58,6 +58,7 @@ _STATUS: Mapping[tuple[str, str], JsonObject] = {
     ("storagemigration.k8s.io", "StorageVersionMigration"): {},
     ("flowcontrol.apiserver.k8s.io", "FlowSchema"): {},
     ("flowcontrol.apiserver.k8s.io", "PriorityLevelConfiguration"): {},
+    ("networking.k8s.io", "ServiceCIDR"): {},
     ("policy", "PodDisruptionBudget"): {
         "disruptionsAllowed": 0,
         "currentHealthy": 0,

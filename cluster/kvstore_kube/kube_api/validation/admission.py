@@ -28,6 +28,8 @@ _RESERVED = frozenset(
         "while",
     }
 )
+_PATH_STEPS = re.compile(r"""(?:\.[^\s.,\[\]$@{}]*|\[[^\]]*\]|"[^"]*"|'[^']*'|[-+\w @$])*+""")
+_UNCLOSED = {"[": "unterminated array"} | dict.fromkeys("\"'", "unterminated quoted string")
 _PATCHES: dict[str, Use] = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 _MUTATED_OPERATIONS = tuple(one for one in OPERATIONS if one != "DELETE")
 
@@ -137,10 +139,22 @@ def _validation(validation: Field, expressions: Expressions) -> None:
     validation["reason"].one_of_if_set(("Forbidden", "Invalid", "RequestEntityTooLarge"))
 
 
+def _path_error(text: str) -> str:
+    """Return why a JSONPath cannot be split into its steps, or an empty string."""
+    steps = _PATH_STEPS.match(text)
+    assert steps is not None, "it may be empty"
+    stray = text[steps.end() :][:1]
+    if stray in ("", "}"):
+        return ""
+    return _UNCLOSED.get(stray, f"unrecognized character in action: U+{ord(stray):04X} '{stray}'")
+
+
 def _validating_policy_status(new: Field, _: Field) -> None:
     for warning in new["status"]["typeChecking"]["expressionWarnings"]:
         warning["warning"].require()
-        _is_given(warning["fieldRef"])
+        reference = warning["fieldRef"].holding(warning["fieldRef"].text.strip())
+        if reference.require() and (problem := _path_error(reference.text)):
+            reference.invalid(f"invalid JSONPath: {problem}")
     check_conditions(new["status"]["conditions"])
 
 

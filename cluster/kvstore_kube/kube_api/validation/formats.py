@@ -41,7 +41,7 @@ def check_domain_path(field: Field) -> None:
 
 def check_driver_name(field: Field) -> None:
     """Check the name of a CSI or DRA driver, which may have upper case."""
-    if field.require():
+    if field.require() or not release.since(35):
         field.bytes_max(_DRIVER_BYTES_MAX)
         field.follows(lambda name: names.dns_subdomain(name.lower()))
 

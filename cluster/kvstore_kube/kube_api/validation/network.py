@@ -94,8 +94,13 @@ def _block(block: Field, stored: Container[str]) -> None:
     for exception in block["except"]:
         check_legacy_network(exception, stored)
         part = parse_network(exception.text)
-        if part and (part.network_address not in whole or part.prefixlen <= whole.prefixlen):
+        if part and (part.network_address not in whole or _bits(exception) <= _bits(block["cidr"])):
             exception.invalid("must be a strict subset of `cidr`")
+
+
+def _bits(network: Field) -> int:
+    """Return the prefix length as it is written, even that of an IPv4-mapped network."""
+    return int(network.text.partition("/")[2][-3:])
 
 
 def _endpoint_slice(new: Field, old: Field) -> None:

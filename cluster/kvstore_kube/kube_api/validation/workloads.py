@@ -1,6 +1,7 @@
 """Validates the kinds of the `apps` group."""
 
 from kvstore_kube.kube_api import names, release
+from kvstore_kube.kube_api.field_errors import Printed
 from kvstore_kube.kube_api.go_syntax import go_map, go_selector, go_struct
 from kvstore_kube.kube_api.objects import JsonObject, same
 from kvstore_kube.kube_api.validation.checks import selects
@@ -85,7 +86,7 @@ def _deployment(new: Field, old: Field) -> None:
     _same_selector(new, old)
 
 
-def _shown_strategy(strategy: Field, go_type: str) -> object:
+def _shown_strategy(strategy: Field, go_type: str) -> Printed:
     return go_struct(
         f"apps.{go_type}", Type=strategy["type"].text, RollingUpdate=strategy["rollingUpdate"].value
     )
