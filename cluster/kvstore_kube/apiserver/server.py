@@ -50,6 +50,7 @@ from kvstore_kube.apiserver.request import deadline, offloading
 from kvstore_kube.apiserver.request.bodies import BODY_BYTES_MAX
 from kvstore_kube.apiserver.request.info import RequestInfo, check_route, read
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER, User
+from kvstore_kube.apiserver.service_repair import ServiceRepair
 from kvstore_kube.apiserver.serviceaccount.keys import verification_keys
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
 from kvstore_kube.apiserver.storage import compactor
@@ -189,6 +190,7 @@ class ApiServer:
             compacting_store = tasks.create_task(
                 compactor.run(self.context.store, every_s=self.config.compact_every_s)
             )
+            repairing = tasks.create_task(ServiceRepair(self.context).run())
             runner = web.ServerRunner(self._server(), shutdown_timeout=SHUTDOWN_S)
             await runner.setup()
             self.listener = Listener(runner, self.config.host, self.port, _ssl_context(self.config))
@@ -215,6 +217,7 @@ class ApiServer:
                 following_custom.cancel()
                 aggregating.cancel()
                 compacting_store.cancel()
+                repairing.cancel()
                 completing.cancel()
 
     def _server(self) -> web.Server:

@@ -9,7 +9,7 @@ PLUGINS = _names("""
     NamespaceLifecycle LimitRanger ServiceAccount TaintNodesByCondition PodSecurity Priority
     DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection
     PersistentVolumeClaimResize RuntimeClass DefaultIngressClass MutatingAdmissionWebhook
-    ValidatingAdmissionPolicy ValidatingAdmissionWebhook ResourceQuota
+    ValidatingAdmissionPolicy ValidatingAdmissionWebhook ResourceQuota PodTopologyLabels
 """)
 """Plugins that are on by default, and can be disabled."""
 
@@ -22,7 +22,7 @@ NEVER_ON = _names("""
     AlwaysAdmit AlwaysDeny AlwaysPullImages ClusterTrustBundleAttest DenyServiceExternalIPs
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
     MutatingAdmissionPolicy NamespaceAutoProvision NamespaceExists NodeRestriction
-    PodNodeSelector PodTolerationRestriction PodTopologyLabels
+    PodNodeSelector PodTolerationRestriction
     NodeDeclaredFeatureValidator PodGroupProtection PodGroupWorkloadExists PodResizeValidator
 """)
 

@@ -1,9 +1,11 @@
 """Keeps the AppArmor profile field and the deprecated annotation of each container in sync."""
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 
 ANNOTATION = "container.apparmor.security.beta.kubernetes.io/"
 """The annotation key prefix; the container's name follows."""
+DEPRECATED = 'deprecated since v1.30; use the "appArmorProfile" field instead'
 _WORDS = {"unconfined": "Unconfined", "runtime/default": "RuntimeDefault"}
 _ANNOTATED = {profile: word for word, profile in _WORDS.items()}
 _LOCAL = "localhost/"
@@ -13,7 +15,8 @@ _PROFILE_MAX = 4095
 def sync_profiles(pod: JsonObject) -> list[str]:
     """Fill in each container's missing field or annotation, in place, and return warnings.
 
-    The pod-level profile applies to every container that has none of its own.
+    The pod-level profile applies to every container that has none of its own. Since 1.34, no
+    annotation is added.
     """
     if string_at(pod, "spec", "os", "name") == "windows":
         return []
@@ -26,19 +29,16 @@ def sync_profiles(pod: JsonObject) -> list[str]:
             annotation = object_at(pod, "metadata", "annotations").get(key)
             own = member(object_at(container, "securityContext"), "appArmorProfile")
             if annotation is None:
-                if word := _word(own if own is not None else whole):
+                if not release.since(34) and (word := _word(own if own is not None else whole)):
                     metadata = pod.setdefault("metadata", {})
                     metadata["annotations"] = {**object_at(metadata, "annotations"), key: word}
             elif own is None:
-                profile = _profile(str(annotation))
+                profile = profile_of(str(annotation))
                 if profile is not None and profile != whole:
                     context = object_at(container, "securityContext")
                     container["securityContext"] = {**context, "appArmorProfile": profile}
                 if profile is None or profile != whole:
-                    warnings.append(
-                        f"metadata.annotations[{key}]: deprecated since v1.30; "
-                        'use the "appArmorProfile" field instead'
-                    )
+                    warnings.append(f"metadata.annotations[{key}]: {DEPRECATED}")
     return warnings
 
 
@@ -52,7 +52,7 @@ def _word(profile: object) -> str:
     return _ANNOTATED.get(kind, "")
 
 
-def _profile(annotation: str) -> JsonObject | None:
+def profile_of(annotation: str) -> JsonObject | None:
     """Convert an annotation value to a profile field; None if it is invalid."""
     if annotation in _WORDS:
         return {"type": _WORDS[annotation]}

@@ -179,7 +179,7 @@ _CORE = _group(
             sub="proxy status",
             select="spec.clusterIP spec.type",
             key_prefix="services/specs",
-            name_rule=names.dns_1035_label,
+            name_rule=names.service_name,
         )
         | _UPSERT,
     ],

@@ -4,11 +4,15 @@ import ipaddress
 import re
 from collections.abc import Callable, Sequence
 
+from kvstore_kube.kube_api import release
+
 NameRule = Callable[[str], list[str]]
 
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _LABEL_1035 = r"[a-z]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
+_SEARCH_LABEL = r"_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
+_SEARCH_DOMAIN = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
 _QUALIFIED = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _LABEL_VALUE = rf"({_QUALIFIED})?"
 _CONFIG_KEY = r"[-._a-zA-Z0-9]+"
@@ -23,12 +27,11 @@ def _regex_text(what: str, pattern: str, *examples: str) -> str:
     return f"{what} (e.g. {shown}regex used for validation is '{pattern}')"
 
 
-_SUBDOMAIN_TEXT = _regex_text(
+_SUBDOMAIN_SHAPE = (
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.',"
-    " and must start and end with an alphanumeric character",
-    _SUBDOMAIN,
-    "example.com",
+    " and must start and end with an alphanumeric character"
 )
+_SUBDOMAIN_TEXT = _regex_text(_SUBDOMAIN_SHAPE, _SUBDOMAIN, "example.com")
 _LABEL_TEXT = _regex_text(
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-',"
     " and must start and end with an alphanumeric character",
@@ -65,10 +68,16 @@ _CONFIG_KEY_TEXT = _regex_text(
 )
 
 
-def _checked(name: str, pattern: str, text: str, chars_max: int) -> list[str]:
+def _label_unit() -> str:
+    return "bytes" if release.since(35) else "characters"
+
+
+def _checked(
+    name: str, pattern: str, text: str, chars_max: int, unit: str = "characters"
+) -> list[str]:
     problems = []
     if len(name.encode()) > chars_max:
-        problems.append(f"must be no more than {chars_max} characters")
+        problems.append(f"must be no more than {chars_max} {unit}")
     if re.fullmatch(pattern, name) is None:
         problems.append(text)
     return problems
@@ -81,7 +90,23 @@ def dns_subdomain(name: str) -> list[str]:
 
 def dns_label(name: str) -> list[str]:
     """Validate an RFC 1123 label, the format of namespace, container and volume names."""
-    return _checked(name, _LABEL, _LABEL_TEXT, LABEL_CHARS_MAX)
+    problems = _checked(name, _LABEL, _LABEL_TEXT, LABEL_CHARS_MAX)
+    if "." in name and re.fullmatch(_SUBDOMAIN, name):
+        problems[-1] = "must not contain dots"
+    return problems
+
+
+def search_domain(name: str) -> list[str]:
+    """Validate a DNS search domain, which may have underscores."""
+    what = _SUBDOMAIN_SHAPE.replace("'-' or", "'_', '-' or")
+    text = _regex_text(what, _SEARCH_DOMAIN if release.since(34) else _SUBDOMAIN, "example.com")
+    return _checked(name, _SEARCH_DOMAIN, text, SUBDOMAIN_CHARS_MAX)
+
+
+def service_name(name: str) -> list[str]:
+    """Validate the name of a Service, which could not begin with a digit before 1.36."""
+    is_relaxed = release.enabled("RelaxedServiceNameValidation")
+    return dns_label(name) if is_relaxed else dns_1035_label(name)
 
 
 def dns_1035_label(name: str) -> list[str]:
@@ -118,9 +143,8 @@ def qualified_name(name: str) -> list[str]:
     """Validate `prefix/name`: label and annotation keys, finalizers and extended resources."""
     prefix, slash, local = name.rpartition("/")
     if "/" in prefix:
-        shape = _regex_text(
-            f"a qualified name {_QUALIFIED_SHAPE}", _QUALIFIED, *_QUALIFIED_EXAMPLES
-        )
+        what = "a valid label key" if release.since(35) else "a qualified name"
+        shape = _regex_text(f"{what} {_QUALIFIED_SHAPE}", _QUALIFIED, *_QUALIFIED_EXAMPLES)
         return [
             f"{shape} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
         ]
@@ -128,11 +152,12 @@ def qualified_name(name: str) -> list[str]:
     if slash and not prefix:
         problems.append("prefix part must be non-empty")
     elif slash:
-        problems += [f"prefix part {problem}" for problem in dns_subdomain(prefix)]
+        found = _checked(prefix, _SUBDOMAIN, _SUBDOMAIN_TEXT, SUBDOMAIN_CHARS_MAX, _label_unit())
+        problems += [f"prefix part {problem}" for problem in found]
     if not local:
         problems.append("name part must be non-empty")
     elif len(local) > LABEL_CHARS_MAX:
-        problems.append(f"name part must be no more than {LABEL_CHARS_MAX} characters")
+        problems.append(f"name part must be no more than {LABEL_CHARS_MAX} {_label_unit()}")
     if re.fullmatch(_QUALIFIED, local) is None:
         problems.append(
             _regex_text(f"name part {_QUALIFIED_SHAPE}", _QUALIFIED, *_QUALIFIED_EXAMPLES)
@@ -142,7 +167,7 @@ def qualified_name(name: str) -> list[str]:
 
 def label_value(value: str) -> list[str]:
     """Validate a label value."""
-    return _checked(value, _LABEL_VALUE, _LABEL_VALUE_TEXT, LABEL_CHARS_MAX)
+    return _checked(value, _LABEL_VALUE, _LABEL_VALUE_TEXT, LABEL_CHARS_MAX, _label_unit())
 
 
 def config_key(key: str) -> list[str]:

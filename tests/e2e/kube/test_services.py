@@ -70,3 +70,38 @@ def test_only_load_balancers_choose_whether_they_have_node_ports(
     response = kube.request("POST", path, body)
     assert response.code == 422
     assert "may only be used when `type` is 'LoadBalancer'" in response.json["message"]
+
+
+def test_a_dry_run_gets_placeholders_and_allocates_nothing(
+    kube: KubeClient, namespace: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/services"
+    spec = kube.create(path, service("web", "NodePort"), dryRun="All")["spec"]
+    assert (spec["clusterIPs"], spec["ports"][0]["nodePort"]) == (["10.96.0.0"], 32769)
+
+
+def test_a_service_that_the_store_refuses_keeps_no_allocation(
+    kube: KubeClient, namespace: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/services"
+    body = service("web", "NodePort", {"port": 80, "nodePort": 30077}, clusterIP="10.96.0.77")
+    large = body | {"spec": body["spec"] | {"loadBalancerIP": "a" * 2_000_000}}
+    assert kube.request("POST", path, large).code in (413, 500)
+    kube.create(path, body)
+    label = {"metadata": {"labels": {"a": "b"}}}
+    kube.patch("/apis/networking.k8s.io/v1/ipaddresses/10.96.0.77", label)
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        ({"ipFamilies": ["IPv6"]}, 'spec.ipFamilies[0]: Invalid value: "IPv6": not configured'),
+        ({"ipFamilyPolicy": "RequireDualStack"}, "not configured for dual-stack services"),
+        ({"clusterIP": "10.96.0.0"}, "does not match the current range"),
+    ],
+)
+def test_addresses_that_the_cluster_does_not_have_are_refused(
+    kube: KubeClient, namespace: str, spec: dict[str, Any], message: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/services"
+    assert message in kube.request("POST", path, service("a", "ClusterIP", **spec)).json["message"]

@@ -109,7 +109,8 @@ def test_metadata_is_written_through_the_status_of_built_in_kinds(
 ) -> None:
     """Cloud providers set finalizers this way. Deployment labels and pod owners are preserved."""
     path = f"/api/v1/namespaces/{namespace}"
-    kube.create(f"{path}/services", {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}})
+    service = {"type": "LoadBalancer", "ports": [{"port": 80}]}
+    kube.create(f"{path}/services", {"metadata": {"name": "s"}, "spec": service})
     metadata = {"finalizers": ["service.kubernetes.io/load-balancer-cleanup"], "labels": {"a": "b"}}
     balancer = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}
     changed = kube.patch(f"{path}/services/s/status", {"metadata": metadata} | balancer)

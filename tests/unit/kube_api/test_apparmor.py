@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.apparmor import ANNOTATION, sync_profiles
 
 UNCONFINED = {"appArmorProfile": {"type": "Unconfined"}}
@@ -39,8 +40,16 @@ def test_a_missing_field_or_annotation_is_filled_in(
     given: tuple[str, Any, Any], becomes: tuple[str, Any, Any], warnings: int
 ) -> None:
     pod = _pod(*given)
-    assert sync_profiles(pod) == [DEPRECATED] * warnings
+    with release.serve(release.Release(33)):
+        assert sync_profiles(pod) == [DEPRECATED] * warnings
     assert pod == _pod(*becomes)
+
+
+def test_no_annotation_is_added_since_1_34() -> None:
+    pod = _pod("", None, UNCONFINED)
+    with release.serve(release.Release(34)):
+        sync_profiles(pod)
+    assert pod == _pod("", None, UNCONFINED)
 
 
 def test_windows_pods_are_left_unchanged() -> None:

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api import validation
+from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.field_errors import aggregate
 from kvstore_kube.kube_api.resource import Kind
 
@@ -14,9 +15,8 @@ DEBUGGER = {"name": "debugger", "image": "tools:1"}
 
 
 def wrong(subresource: str, old: dict[str, Any], new: dict[str, Any]) -> str:
-    common = {"restartPolicy": "Always", "dnsPolicy": "ClusterFirst"}
-    before, after = ({"spec": {"containers": [MAIN]} | common | spec} for spec in (old, new))
-    return aggregate(validation.update_errors(POD, after, before, subresource=subresource))
+    before, after = (defaulted(POD, {"spec": {"containers": [MAIN]} | spec}) for spec in (old, new))
+    return aggregate(validation.update_errors(POD, after, before, subresource=subresource)).strip()
 
 
 def ephemeral(*containers: dict[str, Any]) -> dict[str, Any]:
@@ -34,10 +34,18 @@ def resized(cpu: str, **change: Any) -> dict[str, Any]:
     [
         (resized("2"), "[]"),
         (resized("2", image="app:2"), "spec: Forbidden: only cpu and memory resources are mutable"),
-        ({"containers": [{}]}, "spec: Forbidden: only cpu and memory resources are mutable"),
         (
-            resized("2", resources={"requests": {"example.com/gpu": "1"}}),
+            resized("1", name="other"),
+            "spec.containers[0].name: Forbidden: containers may not be renamed or reordered on"
+            " resize",
+        ),
+        (
+            resized("2", resources={"requests": {"cpu": "1", "ephemeral-storage": "1"}}),
             "spec: Forbidden: only cpu and memory resources are mutable",
+        ),
+        (
+            resized("2", resources={"requests": {"memory": "1"}}),
+            "spec.containers[0].resources.requests: Forbidden: resource requests cannot be removed",
         ),
         (
             resized("2", resources={"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}),

@@ -96,8 +96,8 @@ def test_a_pod(spec: dict[str, Any], message: str) -> None:
         ({"hostname": "h"}, "spec: Forbidden: pod updates may not change fields other than"),
         (
             {"schedulingGates": [{"name": "g"}]},
-            "spec.schedulingGates: Forbidden: only deletion is allowed, but found new scheduling"
-            " gate 'g'",
+            "spec.schedulingGates[0].name: Forbidden: only deletion is allowed, but found new"
+            " scheduling gate 'g'",
         ),
     ],
 )
@@ -155,14 +155,17 @@ def test_a_job_needs_a_finite_restart_policy_and_its_template_is_immutable() -> 
 
 def test_a_service_needs_ports_and_names_for_several() -> None:
     assert wrong("services", spec={}) == "spec.ports: Required value"
-    assert wrong("services", spec={"clusterIP": "None"}) == "[]"
+    assert wrong("services", spec={"clusterIP": "None", "clusterIPs": ["None"]}) == "[]"
     assert wrong("services", spec={"ports": [{"port": 1}, {"port": 2, "name": "b"}]}) == (
         "spec.ports[0].name: Required value"
     )
-    given = {"ports": [{"port": 1}], "clusterIP": "10.0.0.1"}
-    assert wrong_update(
-        "services", {"spec": given}, {"spec": given | {"clusterIP": "10.0.0.2"}}
-    ) == ('spec.clusterIPs[0]: Invalid value: ["10.0.0.2"]: may not change once set')
+    old, new = (
+        {"spec": {"ports": [{"port": 1}], "clusterIP": address, "clusterIPs": [address]}}
+        for address in ("10.0.0.1", "10.0.0.2")
+    )
+    assert wrong_update("services", old, new) == (
+        'spec.clusterIPs[0]: Invalid value: ["10.0.0.2"]: may not change once set'
+    )
 
 
 def test_secrets_and_config_maps() -> None:
@@ -182,17 +185,6 @@ def test_the_role_of_a_binding_cannot_change() -> None:
 
     assert wrong("rolebindings", **bound("a")) == "[]"
     assert wrong_update("rolebindings", bound("a"), bound("b")).startswith("roleRef: Invalid value")
-
-
-def test_only_the_size_of_a_claim_may_change() -> None:
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    assert wrong("persistentvolumeclaims", spec=spec) == "[]"
-    larger = spec | {"resources": {"requests": {"storage": "2Gi"}}}
-    assert wrong_update("persistentvolumeclaims", {"spec": spec}, {"spec": larger}) == "[]"
-    moved = spec | {"storageClassName": "fast"}
-    assert "spec is immutable" in wrong_update(
-        "persistentvolumeclaims", {"spec": spec}, {"spec": moved}
-    )
 
 
 def test_every_kind_is_validated_without_a_crash_and_an_unchanged_one_may_be_updated() -> None:

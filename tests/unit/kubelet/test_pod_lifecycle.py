@@ -15,7 +15,7 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     grace_s,
     next_step,
 )
-from kvstore_kube.kubelet.pods.pod_status import Report, quality_of_service, status
+from kvstore_kube.kubelet.pods.pod_status import Report, status
 from kvstore_kube.kubelet.runtime.interface import ContainerId, Phase, Run
 
 NOW = 1_700_000_000.0
@@ -254,4 +254,29 @@ def test_quality_of_service_follows_requests_and_limits(
 ) -> None:
     one = pod()
     one["spec"]["containers"][0]["resources"] = resources
-    assert quality_of_service(one) == expected
+    assert reported(seen(one))["qosClass"] == expected
+
+
+def reported(observation: Observation) -> JsonObject:
+    return status(observation, next_step(observation, NOW), Report("1.1.1.1", "2.2.2.2"), NOW)
+
+
+def test_restart_rules_and_the_policy_of_a_container_precede_that_of_its_pod() -> None:
+    one = pod()
+    rule = {"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}
+    one["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+    assert starts(seen(one, ended("main", 42))) == [Start("main", 1)]
+    assert phase(seen(one, ended("main", 1))) == "Failed"
+
+
+def test_a_container_that_ended_for_good_is_never_reported_as_alive() -> None:
+    one = pod(init("a"), policy="Never")
+    one["status"] = reported(seen(one, ended("a"), running("main")))
+    after_loss = reported(seen(one, running("main")))
+    assert after_loss["initContainerStatuses"] == one["status"]["initContainerStatuses"]
+
+
+def test_a_container_that_was_stopped_for_a_new_image_is_not_reported_as_terminated() -> None:
+    stopped = seen(pod(policy="Never"), replace(ended("main", 143), image="older"))
+    assert starts(stopped) == [Start("main", 1)]
+    assert "waiting" in reported(stopped)["containerStatuses"][0]["state"]

@@ -16,10 +16,15 @@ from kvstore_kube.apiserver.admission.nodes_and_volumes import (
 )
 from kvstore_kube.apiserver.admission.owner_references import OwnerReferences
 from kvstore_kube.apiserver.admission.pod_security import PodSecurity
-from kvstore_kube.apiserver.admission.pods import DefaultTolerationSeconds, Priority, ServiceAccount
+from kvstore_kube.apiserver.admission.pods import (
+    DefaultTolerationSeconds,
+    PodTopologyLabels,
+    Priority,
+)
 from kvstore_kube.apiserver.admission.policies import AdmissionPolicies
 from kvstore_kube.apiserver.admission.rbac_escalation import RbacEscalation
 from kvstore_kube.apiserver.admission.runtime_classes import RuntimeClass
+from kvstore_kube.apiserver.admission.service_accounts import ServiceAccount
 from kvstore_kube.apiserver.admission.webhooks import MutatingWebhooks, ValidatingWebhooks
 from kvstore_kube.apiserver.admission_interface import Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
@@ -52,6 +57,7 @@ def plugins(
         (ALWAYS_ENABLED, CertificateRequests(rbac)),
         (ALWAYS_ENABLED, RbacEscalation(context, rbac)),
         ("DefaultIngressClass", DefaultIngressClass(context)),
+        ("PodTopologyLabels", PodTopologyLabels(context)),
         ("MutatingAdmissionWebhook", MutatingWebhooks(context, rbac)),
         ("ValidatingAdmissionPolicy", AdmissionPolicies(context, rbac)),
         ("ValidatingAdmissionWebhook", ValidatingWebhooks(context, rbac)),

@@ -6,6 +6,7 @@ from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.quantity import Quantity, parse_quantity
+from kvstore_kube.kube_api.volume_claims import class_of
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
 _CLASSES = BY_PLURAL["storage.k8s.io", "v1", "storageclasses"]
@@ -70,7 +71,7 @@ class PersistentVolumeClaimResize(Plugin):
             raise forbidden(resource.plural, "", attributes.name, why)
 
     def _can_grow(self, claim: JsonObject) -> bool:
-        name = string_at(claim, "spec", "storageClassName")
+        name = class_of(claim)
         entry = self._context.find(_CLASSES, "", name) if name else None
         return entry is not None and member(entry.decoded(), "allowVolumeExpansion") is True
 

@@ -1,19 +1,16 @@
-"""Plugins that set a new pod's service account, token volume, tolerations and priority."""
+"""Plugins that set a pod's tolerations, priority and topology labels."""
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.storage.codec import decode
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 
-TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105  a directory
-TOKEN_LIFETIME_S = 3607
-ACCESS = "kube-api-access-"
 TOLERATION_S = 300
-MIRROR = "kubernetes.io/config.mirror"
-_ACCOUNTS = BY_PLURAL["", "v1", "serviceaccounts"]
-_NAMESPACE = "metadata.namespace"
+_TOPOLOGY = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone")
+_NODES = BY_PLURAL["", "v1", "nodes"]
 _CLASSES = BY_PLURAL["scheduling.k8s.io", "v1", "priorityclasses"]
 
 
@@ -29,9 +26,13 @@ class PodPlugin(Plugin):
 
     def is_pod_create(self, attributes: Attributes) -> bool:
         """Whether the request creates a pod."""
+        return self.is_pod_write(attributes) and attributes.operation is Operation.CREATE
+
+    def is_pod_write(self, attributes: Attributes, subresource: str = "") -> bool:
+        """Whether the request creates or updates a pod, or one of its subresources."""
         resource = attributes.resource
         place = resource.group, resource.plural, attributes.subresource
-        return place == ("", "pods", "") and attributes.operation is Operation.CREATE
+        return place == ("", "pods", subresource) and attributes.obj is not None
 
     async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Mutate the pod in place."""
@@ -46,78 +47,14 @@ class PodPlugin(Plugin):
         return None if stored is None else decode(stored.value)
 
 
-class ServiceAccount(PodPlugin):
-    """Assigns each pod a service account and mounts that account's token."""
-
-    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
-        """Set the account, and mount its token unless the pod or the account forbids it."""
-        if MIRROR in object_at(pod, "metadata", "annotations"):
-            return
-        name = spec.get("serviceAccountName") or "default"
-        spec["serviceAccountName"] = spec["serviceAccount"] = name
-        namespace = attributes.namespace
-        account = await self.find(self.context.key(_ACCOUNTS, namespace, name))
-        if account is None:
-            why = (
-                f"error looking up service account {namespace}/{name}: serviceaccount"
-                f' "{name}" not found'
-            )
-            raise forbidden("pods", "", attributes.name, why)
-        wanted = spec.get("automountServiceAccountToken")
-        if wanted is None:
-            wanted = account.get("automountServiceAccountToken")
-        if wanted is not False:
-            self._mount(spec)
-        if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
-            spec["imagePullSecrets"] = account["imagePullSecrets"]
-
-    def _mount(self, spec: JsonObject) -> None:
-        containers = [*list_at(spec, "initContainers"), *list_at(spec, "containers")]
-        without = [
-            container
-            for container in containers
-            if all(m.get("mountPath") != TOKEN_PATH for m in list_at(container, "volumeMounts"))
-        ]
-        if not without:
-            return
-        volume = next(filter(_is_access, _names(spec, "volumes")), "")
-        if not volume:
-            volume = self.context.generated_name(ACCESS)
-            spec["volumes"] = [*list_at(spec, "volumes"), _token_volume(volume)]
-        mount = {"name": volume, "readOnly": True, "mountPath": TOKEN_PATH}
-        for container in without:
-            container["volumeMounts"] = [*list_at(container, "volumeMounts"), dict(mount)]
-
-
-def _names(spec: JsonObject, part: str) -> list[str]:
-    return [string_at(one, "name") for one in list_at(spec, part)]
-
-
-def _is_access(volume: str) -> bool:
-    """Whether this is the token volume, which a pod copied from another pod already has."""
-    return volume.startswith(ACCESS)
-
-
-def _token_volume(name: str) -> JsonObject:
-    namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": _NAMESPACE}}
-    sources = [
-        {"serviceAccountToken": {"expirationSeconds": TOKEN_LIFETIME_S, "path": "token"}},
-        {
-            "configMap": {
-                "name": "kube-root-ca.crt",
-                "items": [{"key": "ca.crt", "path": "ca.crt"}],
-            }
-        },
-        {"downwardAPI": {"items": [namespace]}},
-    ]
-    return {"name": name, "projected": {"sources": sources, "defaultMode": 0o644}}
-
-
 class DefaultTolerationSeconds(PodPlugin):
     """Lets pods tolerate a not-ready or unreachable node for five minutes by default."""
 
-    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
-        """Add the tolerations that are missing."""
+    async def mutate(self, attributes: Attributes) -> None:
+        """Add the tolerations that are missing, also after an update has replaced the list."""
+        if not self.is_pod_write(attributes):
+            return
+        spec = object_at(attributes.obj, "spec")
         tolerations = list_at(spec, "tolerations")
         for key in ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"):
             if not any(_tolerates(one, key) for one in tolerations):
@@ -137,6 +74,13 @@ def _tolerates(toleration: JsonObject, key: str) -> bool:
 class Priority(PodPlugin):
     """Resolves a pod's PriorityClass to a numeric priority."""
 
+    async def mutate(self, attributes: Attributes) -> None:
+        """Set the priority of a new pod; an update that omits it keeps it."""
+        await super().mutate(attributes)
+        for name in ("priority", "preemptionPolicy") if self.is_pod_write(attributes) else ():
+            if (former := member(attributes.old, "spec", name)) is not None:
+                object_at(attributes.obj, "spec").setdefault(name, former)
+
     async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Set the priority of the named class, or of the default class, or 0."""
         name = string_at(spec, "priorityClassName")
@@ -144,17 +88,17 @@ class Priority(PodPlugin):
         if found is None and name:
             why = f"no PriorityClass with name {name} was found"
             raise forbidden("pods", "", attributes.name, why)
-        value = 0 if found is None else member(found, "value") or 0
-        given = spec.get("priority")
-        if given is not None and given != value:
-            why = (
-                f"the integer value of priority ({given}) must not be provided in pod spec;"
-                f" priority admission controller computed {value} from the given PriorityClass name"
-            )
-            raise forbidden("pods", "", attributes.name, why)
-        spec["priority"] = value
         policy = string_at(found, "preemptionPolicy") or "PreemptLowerPriority"
-        spec.setdefault("preemptionPolicy", policy)
+        for field, what, value in (
+            ("priority", "integer value of priority", member(found, "value") or 0),
+            ("preemptionPolicy", "string value of PreemptionPolicy", policy),
+        ):
+            if spec.setdefault(field, value) != value:
+                why = (
+                    f"the {what} ({spec[field]}) must not be provided in pod spec; priority"
+                    f" admission controller computed {value} from the given PriorityClass name"
+                )
+                raise forbidden("pods", "", attributes.name, why)
         if found is not None and not name:
             spec["priorityClassName"] = string_at(found, "metadata", "name")
 
@@ -166,3 +110,21 @@ class Priority(PodPlugin):
         )
         defaults = [one for one in classes if one.get("globalDefault") is True]
         return min(defaults, key=lambda one: one.get("value", 0), default=None)
+
+
+class PodTopologyLabels(PodPlugin):
+    """Copies a node's zone and region to the pods that are assigned to it."""
+
+    async def mutate(self, attributes: Attributes) -> None:
+        """Label a Binding, whose labels go to its pod, or a new pod that names its node."""
+        obj, node = attributes.obj, ""
+        if self.is_pod_create(attributes):
+            node = string_at(obj, "spec", "nodeName")
+        elif self.is_pod_write(attributes, "binding") and member(obj, "target", "kind") == "Node":
+            node = string_at(obj, "target", "name")
+        if not node or obj is None or not release.enabled("PodTopologyLabelsAdmission"):
+            return
+        entry = self.context.find(_NODES, "", node)
+        labels = {} if entry is None else entry.labels
+        if copied := {key: labels[key] for key in _TOPOLOGY if key in labels}:
+            obj["metadata"]["labels"] = object_at(obj, "metadata", "labels") | copied

@@ -21,6 +21,7 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML
 from kvstore_kube.apiserver.storage.codec import object_of
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.errors import bad_request, method_not_allowed, resource_not_found
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Kind
@@ -75,8 +76,11 @@ async def _patch_status(request: ResourceRequest) -> web.StreamResponse:
 
 def _with_part(live: JsonObject, sent: JsonObject, subresource: str) -> JsonObject:
     """Return the stored object with the subresource's fields and the preconditions of `sent`."""
+    if subresource == "finalize":  # it may change the metadata too
+        return sent
     spec = object_at(live, "spec")
     spec = spec | _PARTS[subresource](spec, object_at(sent, "spec"))
+    spec = {name: value for name, value in spec.items() if value is not None}
     metadata = object_at(live, "metadata")
     if version := string_at(sent, "metadata", "resourceVersion"):
         metadata = metadata | {"resourceVersion": version}
@@ -85,27 +89,32 @@ def _with_part(live: JsonObject, sent: JsonObject, subresource: str) -> JsonObje
     return live | {"metadata": metadata, "spec": spec}
 
 
-def _list(name: str) -> Callable[[JsonObject, JsonObject], JsonObject]:
-    """Return a function that takes one list from the sent spec; a missing list is empty."""
-    return lambda spec, sent: {name: list_at(sent, name)} if name in spec or name in sent else {}
-
-
 def _sizes(spec: JsonObject, sent: JsonObject) -> JsonObject:
-    """Return the stored containers with the resources that were sent."""
-    resized: JsonObject = {}
+    """Return the stored containers with the resources that were sent, and the pod's own sizes."""
+    resized = {
+        name: sent.get(name)
+        for name, gate in (
+            ("resources", "InPlacePodLevelResourcesVerticalScaling"),
+            ("volumes", "InPlacePodVerticalScalingMemoryBackedVolumes"),
+        )
+        if release.enabled(gate)
+    }
     for name in ("containers", "initContainers"):
-        sizes = {
-            string_at(one, "name"): {k: one[k] for k in ("resources", "resizePolicy") if k in one}
-            for one in list_at(sent, name)
-        }
-        if name in spec:
-            resized[name] = [one | sizes.get(one["name"], {}) for one in spec[name]]
+        stored, given = list_at(spec, name), list_at(sent, name)
+        if [one.get("name") for one in stored] != [one.get("name") for one in given]:
+            resized[name] = sent.get(name)  # for validation to refuse
+        elif stored:
+            resized[name] = [
+                {k: v for k, v in old.items() if k not in _SIZES}
+                | {k: new[k] for k in _SIZES if k in new}
+                for old, new in zip(stored, given, strict=True)
+            ]
     return resized
 
 
+_SIZES = ("resources", "resizePolicy")
 _PARTS: Mapping[str, Callable[[JsonObject, JsonObject], JsonObject]] = {
-    "finalize": _list("finalizers"),
-    "ephemeralcontainers": _list("ephemeralContainers"),
+    "ephemeralcontainers": lambda _, sent: {"ephemeralContainers": sent.get("ephemeralContainers")},
     "resize": _sizes,
 }
 """Functions that take the stored and the sent spec, and return the fields to replace."""
@@ -192,6 +201,8 @@ async def _admitted(call: RegistryCall, wanted: JsonObject) -> JsonObject:
 
 async def bind(request: ResourceRequest) -> web.StreamResponse:
     """Assign a pod to a node: `pods/NAME/binding`, or `bindings` with the name in the body."""
+    if request.info.verb != "create":
+        raise method_not_allowed()
     call = request.write_call()
     wanted = await request.object(call, kind=BINDING)
     name = string_at(wanted, "metadata", "name")

@@ -2,10 +2,13 @@
 
 from kvstore_kube.apiserver.registry import writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.kube_api import field_errors
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.errors import conflict, invalid
+from kvstore_kube.kube_api.errors import ApiError, conflict
+from kvstore_kube.kube_api.field_errors import FieldError, aggregate
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.validation.fields import Field
+from kvstore_kube.kube_api.validation.pods import metadata_errors
 
 PODS = BY_PLURAL["", "v1", "pods"]
 
@@ -14,26 +17,19 @@ async def bind(call: RegistryCall, name: str, wanted: JsonObject) -> None:
     """Assign a pod to the target node of the Binding `wanted`.
 
     Raises:
-        ApiError: 404, 409, 422.
+        ApiError: 404, 409; 500, the Binding is invalid.
     """
     call.resource, call.name, call.subresource = PODS, name, "binding"
-    node = string_at(wanted, "target", "name")
-    kind = string_at(wanted, "target", "kind")
-    problems = []
-    if kind not in ("", "Node"):
-        problems.append(field_errors.not_supported("target.kind", kind, ["Node", ""]))
-    if not node:
-        problems.append(field_errors.required("target.name"))
-    if problems:
-        raise invalid("Binding", "", name, problems)
-    uid = string_at(wanted, "metadata", "uid")
-    annotations = object_at(wanted, "metadata", "annotations")
+    node, metadata = string_at(wanted, "target", "name"), object_at(wanted, "metadata")
+    if errors := _errors(wanted):  # Kubernetes does not make them a 422
+        raise ApiError(500, "", aggregate(errors))
 
     async def change(live: JsonObject) -> JsonObject:
-        _check(call, live, uid)
-        metadata = live["metadata"]
-        if annotations:
-            metadata["annotations"] = object_at(metadata, "annotations") | annotations
+        _check(call, live, metadata)
+        has_labels = release.enabled("PodTopologyLabelsAdmission")
+        for part in ("annotations", "labels") if has_labels else ("annotations",):
+            if metadata.get(part):
+                live["metadata"][part] = object_at(live, "metadata", part) | metadata[part]
         live["spec"]["nodeName"] = node
         _set_scheduled(live, call.context.now())
         return live
@@ -41,12 +37,27 @@ async def bind(call: RegistryCall, name: str, wanted: JsonObject) -> None:
     await writing.modify(call, change)
 
 
-def _check(call: RegistryCall, live: JsonObject, uid: str) -> None:
-    stored_uid = string_at(live, "metadata", "uid")
-    if uid and uid != stored_uid:
-        raise call.conflict(
-            f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
-        )
+def _errors(wanted: JsonObject) -> list[FieldError]:
+    binding = Field(wanted)
+    kind, name = binding["target"]["kind"], binding["target"]["name"]
+    if kind.text not in ("", "Node"):
+        kind.unsupported(("Node", "<empty>"))
+    if name.require() and not binding.errors and release.since(37):
+        name.follows(names.dns_subdomain)
+    if release.since(35):
+        binding.add(metadata_errors(object_at(wanted, "metadata"), "metadata"))
+    return binding.errors
+
+
+def _check(call: RegistryCall, live: JsonObject, preconditions: JsonObject) -> None:
+    for field, what in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
+        wanted, stored = string_at(preconditions, field), string_at(live, "metadata", field)
+        if wanted and wanted != stored:
+            raise call.conflict(
+                f"StorageError: invalid object, Code: 4, Key: {call.key}, ResourceVersion: 0,"
+                f" AdditionalErrorMsg: Precondition failed: {what} in precondition: {wanted},"
+                f" {what} in object meta: {stored}"
+            )
     if member(live, "metadata", "deletionTimestamp") is not None:
         raise _refused(call, f"pod {call.name} is being deleted, cannot be assigned to a host")
     if node := string_at(live, "spec", "nodeName"):
@@ -61,6 +72,13 @@ def _refused(call: RegistryCall, why: str) -> Exception:
 
 def _set_scheduled(pod: JsonObject, now: str) -> None:
     status = pod.setdefault("status", {})
-    others = [c for c in list_at(status, "conditions") if c.get("type") != "PodScheduled"]
+    if release.enabled("ClearingNominatedNodeNameAfterBinding"):
+        status.pop("nominatedNodeName", None)
+    conditions = status.setdefault("conditions", [])
     scheduled = {"type": "PodScheduled", "status": "True", "lastProbeTime": None}
-    status["conditions"] = [*others, scheduled | {"lastTransitionTime": now}]
+    for index, condition in enumerate(conditions):
+        if condition.get("type") == "PodScheduled":
+            since = condition.get("lastTransitionTime") if condition["status"] == "True" else now
+            conditions[index] = scheduled | {"lastTransitionTime": since}
+            return
+    conditions.append(scheduled | {"lastTransitionTime": now})

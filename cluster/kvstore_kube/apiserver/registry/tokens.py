@@ -3,10 +3,9 @@
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.serviceaccount.tokens import Account
 from kvstore_kube.apiserver.storage.codec import decode
-from kvstore_kube.kube_api import field_errors
+from kvstore_kube.kube_api import field_errors, release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import (
-    ApiError,
     bad_request,
     conflict,
     internal,
@@ -19,6 +18,7 @@ from kvstore_kube.kube_api.times import timestamp
 LIFETIME_S_DEFAULT = 3600
 LIFETIME_S_MIN = 600
 LIFETIME_S_MAX = 1 << 32
+_GROUP = "authentication.k8s.io"
 _BOUND = {
     ("v1", "Pod"): BY_PLURAL["", "v1", "pods"],
     ("v1", "Secret"): BY_PLURAL["", "v1", "secrets"],
@@ -33,22 +33,21 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
         ApiError: 404, 409, 422.
     """
     context = call.context
-    if context.signer is None:
-        raise internal("no service account signing key is configured")
     spec = object_at(wanted, "spec")
     lifetime_s = integer_at(spec, "expirationSeconds", default=LIFETIME_S_DEFAULT)
-    _check(lifetime_s)
     stored = await context.store.get(call.key)
     if stored is None:
         raise call.not_found()
-    account = decode(stored.value)
+    uid = string_at(decode(stored.value), "metadata", "uid")
+    _check_account(call, object_at(wanted, "metadata"), uid)
+    _check(lifetime_s)
+    if context.signer is None:
+        raise internal("no service account signing key is configured")
     audiences = [str(one) for one in list_at(spec, "audiences")] or [context.signer.audience]
     reference = object_at(spec, "boundObjectRef")
     bound = await _bound(call, reference) if reference else {}
     token, end = context.signer.sign(
-        Account(
-            call.namespace, call.name, string_at(account, "metadata", "uid"), context.uid(), bound
-        ),
+        Account(call.namespace, call.name, uid, context.uid(), bound),
         audiences=audiences,
         lifetime_s=lifetime_s,
     )
@@ -56,7 +55,8 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
     return {
         "kind": "TokenRequest",
         "apiVersion": "authentication.k8s.io/v1",
-        "metadata": {"name": call.name, "namespace": call.namespace, "creationTimestamp": now},
+        "metadata": {"name": call.name, "namespace": call.namespace, "creationTimestamp": now}
+        | ({"uid": uid} if release.since(34) else {}),
         "spec": {
             "audiences": audiences,
             "expirationSeconds": lifetime_s,
@@ -64,6 +64,21 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
         },
         "status": {"token": token, "expirationTimestamp": timestamp(end)},
     }
+
+
+def _check_account(call: RegistryCall, metadata: JsonObject, uid: str) -> None:
+    """Check that the request's metadata, as far as it has any, is that of the account."""
+    if (name := string_at(metadata, "name")) not in ("", call.name):
+        why = "must match the service account name if specified"
+        problem = field_errors.invalid("metadata.name", name, why)
+        raise invalid("TokenRequest", _GROUP, call.name, [problem])
+    wanted = string_at(metadata, "uid")
+    if wanted not in ("", uid) and release.enabled("TokenRequestServiceAccountUIDValidation"):
+        why = (
+            f"the UID in the token request ({wanted}) does not match the UID of the service account"
+            f" ({uid})"
+        )
+        raise conflict("TokenRequest", _GROUP, call.name, why)
 
 
 def _check(lifetime_s: int) -> None:
@@ -78,7 +93,7 @@ def _check(lifetime_s: int) -> None:
         )
     else:
         return
-    raise invalid("TokenRequest", "authentication.k8s.io", "", [problem])
+    raise invalid("TokenRequest", _GROUP, "", [problem])
 
 
 async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[str, str]]:
@@ -86,7 +101,10 @@ async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[st
     kind = (string_at(reference, "apiVersion"), string_at(reference, "kind"))
     resource = _BOUND.get(kind)
     if resource is None:
-        raise bad_request(f'cannot bind token for serviceaccount "{call.name}" to {kind[1]}')
+        raise bad_request(
+            f"cannot bind token to object of type {'' if '/' in kind[0] else '/'}{kind[0]},"
+            f" Kind={kind[1]}"
+        )
     name, uid = string_at(reference, "name"), string_at(reference, "uid")
     stored = await call.context.store.get(call.context.key(resource, call.namespace, name))
     if stored is None:
@@ -94,7 +112,13 @@ async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[st
     obj = decode(stored.value)
     found = string_at(obj, "metadata", "uid")
     if uid and uid != found:
-        raise _other_uid(resource.plural, name, uid, found)
+        raise conflict(
+            kind[1],
+            "",
+            name,
+            f"the UID in the bound object reference ({uid}) does not match the UID in record. The"
+            " object might have been deleted and then recreated",
+        )
     bound = {kind[1].lower(): {"name": name, "uid": found}}
     if kind[1] == "Pod":
         if string_at(obj, "spec", "serviceAccountName") != call.name:
@@ -110,10 +134,3 @@ async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[st
 def _node_uid(call: RegistryCall, name: str) -> str:
     entry = call.context.cache.get(call.context.key(_BOUND["v1", "Node"], "", name))
     return "" if entry is None else string_at(entry.decoded(), "metadata", "uid")
-
-
-def _other_uid(plural: str, name: str, uid: str, found: str) -> ApiError:
-    why = f"the UID in the bound object reference ({uid}) does not match the UID in record. "
-    return conflict(
-        plural, "", name, f"{why}The object might have been deleted and then recreated ({found})"
-    )

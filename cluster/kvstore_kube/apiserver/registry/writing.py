@@ -16,7 +16,7 @@ from kvstore_kube.apiserver.storage.codec import (
     stored_bytes,
     with_revision,
 )
-from kvstore_kube.apiserver.storage.store import Exists, Modified, Stored
+from kvstore_kube.apiserver.storage.store import Exists, Modified, RpcError, Stored, is_too_large
 from kvstore_kube.kube_api.errors import ApiError, already_exists, invalid
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, printed
 from kvstore_kube.kube_api.metadata import (
@@ -153,6 +153,10 @@ async def _store_new(call: RegistryCall, obj: JsonObject) -> Written:
     except Exists:
         await strategy.release(call, obj, None)
         raise _taken(call, await context.store.get(call.key)) from None
+    except RpcError as failure:
+        if is_too_large(failure):  # after other failures, it may have been written
+            await strategy.release(call, obj, None)
+        raise
     await context.created(call.attributes(Operation.CREATE, obj))
     return Written(with_revision(kept, revision), is_created=True)
 
@@ -305,6 +309,10 @@ async def _replace(
     except Modified as newer:
         kept = None if newer.current is None else decode(newer.current.value)
         await strategy.release(call, new, kept or old)
+        raise
+    except RpcError as failure:
+        if is_too_large(failure):
+            await strategy.release(call, new, old)
         raise
     await strategy.release(call, old, new)
     return Written(with_revision(new, revision))

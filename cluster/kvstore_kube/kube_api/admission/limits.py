@@ -7,7 +7,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
-from kvstore_kube.kube_api.quantity import Quantity, parse_quantity
+from kvstore_kube.kube_api.pod_resources import ZERO, aggregated
+from kvstore_kube.kube_api.pod_resources import amounts as amounts_of
+from kvstore_kube.kube_api.quantity import parse_quantity
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 Amounts = Mapping[str, Any]
@@ -79,37 +81,17 @@ def claim_violations(claim: JsonObject, limit_ranges: Iterable[JsonObject]) -> l
 def pod_resources(spec: JsonObject) -> JsonObject:
     """Return a pod's effective requests and limits.
 
-    Each is the sum over its containers and sidecars, or the peak of an init container if that is
-    higher, plus the pod overhead.
+    Each is the pod's own, or else the most that its containers need at one time, plus the overhead.
     """
     return {field: _pod_amounts(spec, field) for field in ("requests", "limits")}
 
 
 def _pod_amounts(spec: JsonObject, field: str) -> JsonObject:
-    total: dict[str, Quantity] = {}
-    peak: dict[str, Quantity] = {}
-    for container in list_at(spec, "containers"):
-        _add(total, object_at(container, "resources", field))
-    sidecars: dict[str, Quantity] = {}
-    for container in list_at(spec, "initContainers"):
-        amounts = object_at(container, "resources", field)
-        if string_at(container, "restartPolicy") == "Always":
-            _add(sidecars, amounts)
-            continue
-        for name, amount in amounts.items():
-            needed = parse_quantity(str(amount)) + sidecars.get(name, Quantity.of(0))
-            peak[name] = max(peak.get(name, needed), needed)
-    for name, quantity in sidecars.items():
-        total[name] = total.get(name, Quantity.of(0)) + quantity
-    for name, quantity in peak.items():
-        total[name] = max(total.get(name, quantity), quantity)
-    _add(total, object_at(spec, "overhead"))
+    total = aggregated(spec, field) | amounts_of(spec, field)
+    for name, amount in object_at(spec, "overhead").items():
+        if field == "requests" or name in total:  # no limit stays no limit
+            total[name] = total.get(name, ZERO) + parse_quantity(str(amount))
     return {name: str(quantity) for name, quantity in total.items()}
-
-
-def _add(total: dict[str, Quantity], amounts: Amounts) -> None:
-    for name, amount in amounts.items():
-        total[name] = total.get(name, Quantity.of(0)) + parse_quantity(str(amount))
 
 
 def _violations(limit: JsonObject, kind: str, resources: JsonObject) -> list[str]:

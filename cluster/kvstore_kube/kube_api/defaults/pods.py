@@ -1,31 +1,117 @@
 """Defaults for pods and pod templates."""
 
-from kvstore_kube.kube_api.defaults.setting import default, each, struct
-from kvstore_kube.kube_api.objects import JsonObject
+import re
+from functools import lru_cache
 
-_CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.defaults.setting import default, each, round_up, struct
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import (
+    CONTAINER_LISTS,
+    HUGE_PAGES,
+    aggregated,
+    amounts,
+    can_overcommit,
+    containers_of,
+    has_pod_level,
+    is_pod_level,
+)
+
 _MODE = 0o644
+_PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
+_OBSOLETE_ANNOTATIONS = tuple(
+    f"pod.{stage}.kubernetes.io/{name}"
+    for stage in ("alpha", "beta")
+    for name in ("init-containers", "init-container-statuses")
+)
+_HOST_PART = "[a-zA-Z0-9](?:[-a-zA-Z0-9]*[a-zA-Z0-9])?"
+_PATH_PART = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_IMAGE = re.compile(
+    rf"(?P<name>(?:(?:{_HOST_PART}(?:\.{_HOST_PART})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?/)?"
+    rf"{_PATH_PART}(?:/{_PATH_PART})*)(?::(?P<tag>\w[-.\w]{{0,127}}))?"
+    r"(?P<digest>@sha(?:256:[0-9a-f]{64}|384:[0-9a-f]{96}|512:[0-9a-f]{128}))?",
+    re.ASCII,
+)
+_IMAGE_NAME_CHARS_MAX = 255
+_IMAGE_CHARS_MAX = 1024
 
 
 def set_pod(pod: JsonObject) -> None:
-    """Set the defaults of a pod; missing requests are set to the limits."""
-    spec = struct(pod, "spec")
-    set_pod_spec(spec)
+    """Set the defaults of a pod, of which some do not apply to templates."""
+    set_template(pod)
+    spec = pod["spec"]
     default(spec, enableServiceLinks=True)
-    for name in ("containers", "initContainers"):
-        for container in each(spec, name):
-            _set_requests(struct(container, "resources"))
+    if spec["terminationGracePeriodSeconds"] < 0:
+        spec["terminationGracePeriodSeconds"] = 1
+    for container in (*each(spec, "containers"), *each(spec, "initContainers")):
+        _set_pod_container(container, is_on_host=bool(spec.get("hostNetwork")))
+    if "resources" in spec and not release.enabled("PodLevelResourcesFixDefaulting"):
+        set_pod_level_resources(spec)
+    if release.enabled("H2CContainerProbe"):
+        for container, _ in containers_of(spec):
+            for action in _http_actions(container):
+                default(action, protocol="HTTP1")
+    if status := pod.get("status"):
+        _set_addresses(status)
 
 
-def _set_requests(resources: JsonObject) -> None:
-    limits = resources.get("limits")
-    if limits:
+def _set_pod_container(container: JsonObject, *, is_on_host: bool) -> None:
+    resources = container["resources"]
+    if limits := resources.get("limits"):
         resources["requests"] = limits | (resources.get("requests") or {})
+    for port in each(container, "ports") if is_on_host else ():
+        if port.get("containerPort"):
+            default(port, hostPort=port["containerPort"])
+
+
+def _set_addresses(status: JsonObject) -> None:
+    """Make `podIP` and `podIPs` agree; the first decides, since older clients set only it."""
+    first = next((string_at(one, "ip") for one in list_at(status, "podIPs")), "")
+    if status.get("podIP") and status["podIP"] != first:
+        status["podIPs"] = [{"ip": status["podIP"]}]
+    elif first:
+        status["podIP"] = first
+
+
+def set_pod_level_resources(spec: JsonObject) -> None:
+    """Derive the missing requests and limits of a pod that has some from its containers'.
+
+    With PodLevelResourcesFixDefaulting, this happens after admission, and limits are derived too.
+    """
+    if not has_pod_level(spec) or not release.enabled("PodLevelResources"):
+        return
+    is_fixed = release.enabled("PodLevelResourcesFixDefaulting")
+    limits, requests = amounts(spec, "limits"), amounts(spec, "requests")
+    total_limits = aggregated(spec, "limits")
+    for name, total in total_limits.items():
+        if name.startswith(HUGE_PAGES) and (name not in requests or not release.since(34)):
+            limits.setdefault(name, total)
+    if limits or is_fixed:
+        totals = aggregated(spec, "requests")
+        derived = limits | {name: one for name, one in totals.items() if can_overcommit(name)}
+        requests = {name: one for name, one in derived.items() if is_pod_level(name)} | requests
+    for name in filter(is_pod_level, requests if is_fixed else ()):
+        is_limited = all(name in amounts(one, "limits") for one, _ in containers_of(spec))
+        if is_limited and name in total_limits:
+            limits.setdefault(name, max(total_limits[name], requests[name]))
+    for part, found in (("limits", limits), ("requests", requests)):
+        if found:
+            spec["resources"][part] = {name: str(one) for name, one in found.items()}
 
 
 def set_pod_template(obj: JsonObject) -> None:
     """Set the defaults of the template in a PodTemplate."""
-    set_pod_spec(struct(struct(obj, "template"), "spec"))
+    set_template(struct(obj, "template"))
+
+
+def set_template(template: JsonObject) -> None:
+    """Set the defaults of a pod template, and drop the obsolete init container annotations."""
+    set_pod_spec(struct(template, "spec"))
+    if annotations := object_at(template, "metadata", "annotations"):
+        for key in _OBSOLETE_ANNOTATIONS:
+            annotations.pop(key, None)
+        if not annotations:
+            del template["metadata"]["annotations"]
 
 
 def set_pod_spec(spec: JsonObject) -> None:
@@ -38,96 +124,89 @@ def set_pod_spec(spec: JsonObject) -> None:
         securityContext={},
         schedulerName="default-scheduler",
     )
-    if spec["terminationGracePeriodSeconds"] < 0:
-        spec["terminationGracePeriodSeconds"] = 1
     account = spec.get("serviceAccountName") or spec.get("serviceAccount")
     if account:
         spec["serviceAccountName"] = spec["serviceAccount"] = account
-    for name in _CONTAINER_LISTS:
+    for name in CONTAINER_LISTS:
         for container in each(spec, name):
-            _set_container(container, is_on_host=spec.get("hostNetwork") is True)
+            _set_container(container)
     for volume in each(spec, "volumes"):
-        set_volume(volume)
+        _set_volume(volume)
+    round_up(spec, "overhead")
+    round_up(spec.get("resources"), "limits", "requests")
 
 
-def _set_container(container: JsonObject, *, is_on_host: bool) -> None:
+def _set_container(container: JsonObject) -> None:
     default(
         container,
         terminationMessagePath="/dev/termination-log",
         terminationMessagePolicy="File",
-        imagePullPolicy=_pull_policy(str(container.get("image") or "")),
+        imagePullPolicy=_pull_policy(string_at(container, "image")),
         resources={},
     )
-    for port in each(container, "ports"):
-        default(port, protocol="TCP")
-        if is_on_host and not port.get("hostPort"):
-            port["hostPort"] = port.get("containerPort")
+    round_up(container["resources"], "limits", "requests")
     for variable in each(container, "env"):
-        _set_field_reference(struct_or_none(variable, "valueFrom"))
-    for name in ("livenessProbe", "readinessProbe", "startupProbe"):
-        _set_probe(struct_or_none(container, name))
-    for hook in ("postStart", "preStop"):
-        _set_http(struct_or_none(struct_or_none(container, "lifecycle"), hook))
+        if source := variable.get("valueFrom"):
+            _set_reference(source)
+    for name in _PROBES:
+        if (probe := container.get(name)) is not None:
+            default(
+                probe, timeoutSeconds=1, periodSeconds=10, successThreshold=1, failureThreshold=3
+            )
+    for action in _http_actions(container):
+        default(action, path="/", scheme="HTTP")
+
+
+def _http_actions(container: JsonObject) -> list[JsonObject]:
+    hooks = container.get("lifecycle") or {}
+    handlers = (*map(container.get, _PROBES), hooks.get("postStart"), hooks.get("preStop"))
+    return [one["httpGet"] for one in handlers if one and one.get("httpGet") is not None]
 
 
 def _pull_policy(image: str) -> str:
-    """Return Always for an untagged or `latest` image, otherwise IfNotPresent."""
-    if "@" in image or not image:
-        return "IfNotPresent"
-    _, colon, tag = image.rpartition("/")[2].partition(":")
-    return "Always" if not colon or tag == "latest" else "IfNotPresent"
+    """Return Always for a well-formed image that is `latest`, by its tag or by default."""
+    return "Always" if len(image) <= _IMAGE_CHARS_MAX and _is_latest(image) else "IfNotPresent"
 
 
-def struct_or_none(obj: JsonObject | None, name: str) -> JsonObject | None:
-    """Return the struct `name`, or None if it is missing."""
-    found = obj.get(name) if obj is not None else None
-    return found if isinstance(found, dict) else None
+@lru_cache(maxsize=1024)
+def _is_latest(image: str) -> bool:
+    found = _IMAGE.fullmatch(image)
+    if found is None or len(found["name"]) > _IMAGE_NAME_CHARS_MAX:
+        return False
+    is_identifier = re.fullmatch("[0-9a-f]{64}", image) is not None
+    return found["tag"] == "latest" or not (found["tag"] or found["digest"] or is_identifier)
 
 
-def _set_field_reference(source: JsonObject | None) -> None:
-    reference = struct_or_none(source, "fieldRef")
-    if reference is not None:
-        default(reference, apiVersion="v1")
+def _set_reference(source: JsonObject) -> None:
+    if source.get("fieldRef") is not None:
+        default(source["fieldRef"], apiVersion="v1")
 
 
-def _set_probe(probe: JsonObject | None) -> None:
-    if probe is None:
-        return
-    default(probe, timeoutSeconds=1, periodSeconds=10, successThreshold=1, failureThreshold=3)
-    _set_http(probe)
-    grpc = struct_or_none(probe, "grpc")
-    if grpc is not None:
-        default(grpc, service="")
+def set_volume_source(volume: JsonObject) -> None:
+    """Set the defaults of the storage driver of a pod's volume, or of a PersistentVolume's spec."""
+    if volume.get("hostPath") is not None:
+        default(volume["hostPath"], type="")
 
 
-def _set_http(handler: JsonObject | None) -> None:
-    http = struct_or_none(handler, "httpGet")
-    if http is not None:
-        default(http, path="/", scheme="HTTP")
+def set_claim_spec(spec: JsonObject) -> None:
+    """Set the defaults of a PersistentVolumeClaimSpec."""
+    default(spec, volumeMode="Filesystem")
+    round_up(spec.get("resources"), "limits", "requests")
 
 
-_MODED = ("secret", "configMap", "downwardAPI", "projected")
-
-
-def set_volume(volume: JsonObject) -> None:
-    """Set the defaults of a volume; one without a source becomes an emptyDir."""
-    if set(volume) <= {"name"}:
+def _set_volume(volume: JsonObject) -> None:
+    if volume.keys() <= {"name"}:
         volume["emptyDir"] = {}
-    for name in _MODED:
-        source = struct_or_none(volume, name)
-        if source is not None:
-            default(source, defaultMode=_MODE)
-    path = struct_or_none(volume, "hostPath")
-    if path is not None:
-        default(path, type="")
-    for item in each(struct_or_none(volume, "downwardAPI") or {}, "items"):
-        _set_field_reference(item)
-    for projection in each(struct_or_none(volume, "projected") or {}, "sources"):
-        token = struct_or_none(projection, "serviceAccountToken")
-        if token is not None:
-            default(token, expirationSeconds=3600)
-        for item in each(struct_or_none(projection, "downwardAPI") or {}, "items"):
-            _set_field_reference(item)
-    template = struct_or_none(struct_or_none(volume, "ephemeral"), "volumeClaimTemplate")
-    if template is not None:
-        default(struct(template, "spec"), volumeMode="Filesystem")
+    set_volume_source(volume)
+    for name in ("secret", "configMap", "downwardAPI", "projected"):
+        if volume.get(name) is not None:
+            default(volume[name], defaultMode=_MODE)
+    for source in (volume, *list_at(volume, "projected", "sources")):
+        if source.get("serviceAccountToken") is not None:
+            default(source["serviceAccountToken"], expirationSeconds=3600)
+        for item in list_at(source, "downwardAPI", "items"):
+            _set_reference(item)
+    if (image := volume.get("image")) is not None and release.enabled("ImageVolume"):
+        default(image, pullPolicy=_pull_policy(string_at(image, "reference")))
+    if (template := object_at(volume, "ephemeral").get("volumeClaimTemplate")) is not None:
+        set_claim_spec(struct(template, "spec"))

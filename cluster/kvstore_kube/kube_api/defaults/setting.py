@@ -3,8 +3,10 @@
 from collections.abc import Callable, Iterator
 
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue
+from kvstore_kube.kube_api.quantity import NANO, Quantity, parse_quantity
 
 Setter = Callable[[JsonObject], None]
+_MILLI = NANO // 1000
 
 
 def default(obj: JsonObject, **values: JsonValue) -> None:
@@ -25,3 +27,13 @@ def struct(obj: JsonObject, name: str) -> JsonObject:
 def each(obj: JsonObject, name: str) -> Iterator[JsonObject]:
     """Return the structs in the list `name`, which may be missing."""
     yield from (one for one in obj.get(name) or () if isinstance(one, dict))
+
+
+def round_up(obj: JsonObject | None, *fields: str) -> None:
+    """Round the amounts in lists of resources away from zero, to thousandths."""
+    for resources in (obj.get(name) for name in fields) if obj else ():
+        for name, text in (resources or {}).items():
+            amount = parse_quantity(str(text))
+            if amount.nano % _MILLI:
+                steps = -(-abs(amount.nano) // _MILLI) * (1 if amount.nano > 0 else -1)
+                resources[name] = str(Quantity(steps * _MILLI, amount.family))

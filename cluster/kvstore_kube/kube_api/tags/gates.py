@@ -8,6 +8,7 @@ from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import Schema, schema_of
 from kvstore_kube.kube_api.tags.outline import Outline, Outliner
+from kvstore_kube.kube_api.tags.pod_gates import drop_disabled_features
 
 _CORRECTIONS = {
     "apps.v1.DeploymentStatus.terminatingReplicas": "DeploymentReplicaSetTerminatingReplicas",
@@ -17,6 +18,7 @@ _CORRECTIONS = {
     "batch.v1.JobSpec.podReplacementPolicy": "JobPodReplacementPolicy",
     "batch.v1.JobSpec.scheduling": "",  # validation forbids it
     "core.v1.ContainerStatus.allocatedResources": "InPlacePodVerticalScaling",
+    "core.v1.ContainerStatus.stopSignal": "",
     "core.v1.Lifecycle.stopSignal": "ContainerStopSignals",
     "core.v1.NodeStatus.runtimeHandlers": "",  # either of its gates suffices, and one is locked on
     "core.v1.PodSpec.hostUsers": "UserNamespacesSupport",
@@ -30,6 +32,7 @@ _CORRECTIONS = {
 
 def drop_disabled(kind: Kind, new: JsonObject, old: JsonObject | None) -> None:
     """Remove fields from `new` in place."""
+    drop_disabled_features(kind, new, old)
     schema = schema_of(kind)
     outline = None if schema is None else _outliner(release.current()).of(schema)
     if outline is None or not (found := list(_uses(outline, new))):

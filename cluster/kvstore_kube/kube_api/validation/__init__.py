@@ -3,7 +3,7 @@
 Objects have already been decoded and defaulted. Metadata is validated in `metadata`. Checks that
 depend on cluster state, such as whether a port is free, belong to the API server.
 
-    pods, pod_updates, placement, volumes   pods and pod templates
+    pods                                    pods and pod templates
     core                                    the other kinds of the core group
     workloads, jobs, job_status             the apps and batch groups
     autoscalers, policy, rbac               autoscalers; disruption budgets, priorities; roles
@@ -12,6 +12,8 @@ depend on cluster state, such as whether a port is free, belong to the API serve
     webhooks, admission, api_server         webhooks; admission policies; APIServices, flow control
     definitions                             CustomResourceDefinitions, with `kube_api.crd`
     devices, migrations                     resource.k8s.io; StorageVersionMigrations
+    placement, resources, claims, signers   core types that several kinds embed
+    volume_sources, rules                   storage drivers; the helpers of those types
     warnings                                what is valid but deprecated or doubtful
     fields, formats, ip_addresses, checks   shared helpers
     embedded, admission_expressions         core types and CEL inside other groups' kinds
@@ -46,8 +48,6 @@ from kvstore_kube.kube_api.validation import (
     jobs,
     migrations,
     network,
-    pod_updates,
-    pods,
     policy,
     rbac,
     storage,
@@ -55,6 +55,7 @@ from kvstore_kube.kube_api.validation import (
     webhooks,
     workloads,
 )
+from kvstore_kube.kube_api.validation.core import warnings as core_warnings
 from kvstore_kube.kube_api.validation.fields import Field
 
 Check = Callable[[JsonObject], list[FieldError]]
@@ -88,22 +89,11 @@ def _merged(table: str) -> dict[tuple[str, str], Any]:
     return {key: one for module in _MODULES for key, one in getattr(module, table, {}).items()}
 
 
-_CHECKS: Mapping[tuple[str, str], Check] = {
-    ("", "Pod"): pods.pod_errors,
-    ("", "PodTemplate"): pods.pod_template_errors,
-    **_merged("CHECKS"),
-}
-_UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
-    ("", "Pod"): pod_updates.pod_update_errors,
-    **_merged("UPDATE_CHECKS"),
-}
+_CHECKS: Mapping[tuple[str, str], Check] = _merged("CHECKS")
+_UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("UPDATE_CHECKS")
 _WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("WRITE_CHECKS")
 _STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("STATUS_CHECKS")
-_PART_CHECKS: Mapping[str, UpdateCheck] = {
-    "ephemeralcontainers": pod_updates.ephemeral_errors,
-    "resize": pod_updates.resize_errors,
-}
-"""The update checks of subresources that change fields which the main resource cannot."""
+_WARNINGS = {**warnings.WARNINGS, **core_warnings.WARNINGS}
 
 
 def create_errors(kind: Kind, obj: JsonObject) -> list[FieldError]:
@@ -122,8 +112,8 @@ def update_errors(
     A stored object may predate today's rules, so an error that it already has is not reported.
     """
     key = kind.group, kind.kind
-    if subresource in _PART_CHECKS:
-        return _PART_CHECKS[subresource](new, old)
+    if subresource in core.PART_CHECKS:
+        return core.PART_CHECKS[subresource](new, old)
     if subresource == "status" and key in _STATUS_CHECKS:
         return _STATUS_CHECKS[key](new, old)
     if key in _WRITE_CHECKS:
@@ -142,7 +132,7 @@ def write_warnings(
     kind: Kind, new: JsonObject, old: JsonObject | None, *, subresource: str = ""
 ) -> list[str]:
     """Return the warnings for a valid create, where `old` is None, or a valid update."""
-    warn = warnings.WARNINGS.get((kind.group, kind.kind, subresource))
+    warn = _WARNINGS.get((kind.group, kind.kind, subresource))
     return [] if warn is None else list(warn(Field(new), Field(old)))
 
 

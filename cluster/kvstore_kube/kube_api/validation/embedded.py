@@ -1,9 +1,10 @@
 """Checks of the core group's types where kinds of other groups embed them."""
 
-from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.validation import pods
+from kvstore_kube.kube_api.validation.claims import claim_spec_errors
 from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.placement import toleration_errors
+from kvstore_kube.kube_api.validation.resources import container_name_errors, requirement_errors
 
 
 def check_pod_template(template: Field, old: Field) -> None:
@@ -18,14 +19,7 @@ def check_pod_metadata(template: Field) -> None:
 
 def check_claim_spec(spec: Field) -> None:
     """Check the spec in a template of PersistentVolumeClaims."""
-    spec["accessModes"].require("at least 1 access mode is required")
-    spec["resources"]["requests"]["storage"].at(f"{spec.path}.resources[storage]").require()
-
-
-def check_inline_volume(spec: Field) -> None:
-    """Check the spec of a PersistentVolume that a VolumeAttachment has inline."""
-    spec["accessModes"].require()
-    spec["csi"].require_set("has to be specified in the context of inline volumes")
+    spec.add(claim_spec_errors(spec.value or {}, spec.path))
 
 
 def check_tolerations(tolerations: Field) -> None:
@@ -41,11 +35,9 @@ def check_node_selector(selector: Field) -> None:
 
 def check_container_resource_name(name: Field) -> None:
     """Check the name of a resource that a container can request."""
-    name.follows(names.qualified_name)
+    name.add(container_name_errors(name.path, name.text))
 
 
 def check_limits(limits: Field) -> None:
     """Check amounts as the limits of a container, whose `resources` have the path of `limits`."""
-    for name, amount in limits.at(f"{limits.path}.limits").entries():
-        check_container_resource_name(name)
-        amount.non_negative_quantity()
+    limits.add(requirement_errors({"limits": limits.value}, limits.path))

@@ -50,6 +50,17 @@ def parse_network(text: str) -> Network | None:
     return ip_network(f"{address}/{bits}", strict=False)
 
 
+def family_of(text: str) -> str:
+    """Return `IPv4` or `IPv6`; empty if the address is malformed."""
+    address = parse_address(text)
+    return "" if address is None else f"IPv{address.version}"
+
+
+def is_one_per_family(addresses: list[str]) -> bool:
+    """Whether there is at most one address, or one of each IP family."""
+    return len(addresses) <= 1 or sorted(map(family_of, addresses)) == ["IPv4", "IPv6"]
+
+
 def _address_problems(text: str, *, is_strict: bool) -> list[str]:
     address = parse_address(text)
     if address is None:

@@ -1,165 +1,246 @@
 """Validates scheduling constraints: affinity, topology spread, tolerations and taints."""
 
+import re
 from collections.abc import Iterable
 
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
+    Problem,
     duplicate,
     forbidden,
     invalid,
     not_supported,
     required,
 )
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    integer_at,
-    list_at,
-    member,
-    object_at,
-    string_at,
-)
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.validation.checks import choice_errors, selector_errors
+from kvstore_kube.kube_api.validation.rules import (
+    Errors,
+    among,
+    each,
+    formatted,
+    in_range,
+    listed,
+    needed,
+)
 
+HARD = "requiredDuringSchedulingIgnoredDuringExecution"
+SOFT = "preferredDuringSchedulingIgnoredDuringExecution"
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-_HARD = "requiredDuringSchedulingIgnoredDuringExecution"
-_SOFT = "preferredDuringSchedulingIgnoredDuringExecution"
-_WEIGHT_MAX = 100
 _EMPTY = "can not be empty"
+_POSITIVE = "must be greater than zero"
+_BAD_OPERATOR = "not a valid selector operator"
+_NO_SELECTOR = "must not be specified when labelSelector is not set"
+_IN_SELECTOR = "exists in both matchLabelKeys and labelSelector"
+_INT64_DIGITS_MAX = 19
 
 
-def affinity_errors(affinity: JsonObject, path: str) -> list[FieldError]:
+@listed
+def affinity_errors(affinity: JsonObject, path: str) -> Errors:
     """Validate an Affinity."""
-    errors = _node_errors(object_at(affinity, "nodeAffinity"), f"{path}.nodeAffinity")
+    nodes, where = object_at(affinity, "nodeAffinity"), f"{path}.nodeAffinity"
+    if nodes.get(HARD) is not None:
+        yield from node_selector_errors(nodes[HARD], f"{where}.{HARD}")
+    for weighted, place in each(nodes, where, SOFT):
+        yield from _weight(weighted, place)
+        yield from _node_term(object_at(weighted, "preference"), f"{place}.preference", lax=True)
     for kind in ("podAffinity", "podAntiAffinity"):
         terms, where = object_at(affinity, kind), f"{path}.{kind}"
-        for index, term in enumerate(list_at(terms, _HARD)):
-            errors += _term_errors(term, f"{where}.{_HARD}[{index}]")
-        for index, weighted in enumerate(list_at(terms, _SOFT)):
-            place = f"{where}.{_SOFT}[{index}]"
-            errors += _weight_errors(weighted, place)
-            errors += _term_errors(
-                object_at(weighted, "podAffinityTerm"), f"{place}.podAffinityTerm"
+        for term, place in each(terms, where, HARD):
+            yield from _pod_term(term, place)
+        for weighted, place in each(terms, where, SOFT):
+            yield from _weight(weighted, place)
+            yield from _pod_term(object_at(weighted, "podAffinityTerm"), f"{place}.podAffinityTerm")
+
+
+def _weight(weighted: JsonObject, path: str) -> list[FieldError]:
+    weight = weighted.get("weight", 0)
+    return in_range(f"{path}.weight", weight, 1, 100, "must be in the range 1-100")
+
+
+def _pod_term(term: JsonObject, path: str) -> Errors:
+    for name in ("labelSelector", "namespaceSelector"):
+        yield from selector_errors(term.get(name), f"{path}.{name}")
+    for namespace in list_at(term, "namespaces"):
+        yield from formatted(f"{path}.namespace", namespace, names.dns_label)
+    yield from _merged_label_keys(term, path)
+    yield from needed(term, path, "topologyKey", why=_EMPTY)
+    yield from formatted(
+        f"{path}.topologyKey", string_at(term, "topologyKey"), names.qualified_name
+    )
+
+
+def _merged_label_keys(term: JsonObject, path: str) -> Errors:
+    """Validate label keys, which the selector of a pod also has once they are merged into it."""
+    selector = term.get("labelSelector")
+    for name in ("matchLabelKeys", "mismatchLabelKeys"):
+        if term.get(name) and selector is None:
+            yield forbidden(f"{path}.{name}", _NO_SELECTOR)
+            continue
+        for key, where in each(term, path, name):
+            yield from formatted(where, key, names.qualified_name)
+    indexes = {key: index for index, key in enumerate(list_at(term, "matchLabelKeys"))}
+    seen = set(object_at(selector, "matchLabels"))
+    for key in (one["key"] for one in list_at(selector, "matchExpressions")):
+        if key in indexes and key in seen:
+            yield invalid(f"{path}[{indexes[key]}]", key, _IN_SELECTOR)
+        seen.add(key)
+    opposed = set(list_at(term, "mismatchLabelKeys"))
+    for key, where in each(term, path, "matchLabelKeys"):
+        if key in opposed:
+            yield invalid(where, key, "exists in both matchLabelKeys and mismatchLabelKeys")
+
+
+def _unmerged_label_keys(constraint: JsonObject, path: str) -> Errors:
+    selector = constraint.get("labelSelector")
+    if constraint.get("matchLabelKeys") and selector is None:
+        yield forbidden(f"{path}.matchLabelKeys", _NO_SELECTOR)
+    taken = {one["key"] for one in list_at(selector, "matchExpressions")}
+    for key, where in each(constraint, path, "matchLabelKeys"):
+        yield from formatted(where, key, names.qualified_name)
+        if key in taken or key in object_at(selector, "matchLabels"):
+            yield invalid(where, key, _IN_SELECTOR)
+
+
+@listed
+def node_selector_errors(selector: JsonObject, path: str) -> Errors:
+    """Validate a NodeSelector."""
+    why = "must have at least one node selector term"
+    yield from needed(selector, path, "nodeSelectorTerms", why=why)
+    for term, where in each(selector, path, "nodeSelectorTerms"):
+        yield from _node_term(term, where, lax=False)
+
+
+def _node_term(term: JsonObject, path: str, *, lax: bool) -> Errors:
+    """Validate a NodeSelectorTerm; if `lax`, its values need not be valid label values."""
+    for one, where in each(term, path, "matchExpressions"):
+        yield from _label_operands(one, where)
+        yield from formatted(f"{where}.key", string_at(one, "key"), names.qualified_name)
+        for value, place in () if lax else each(one, where, "values"):
+            yield from formatted(place, value, names.label_value)
+    for one, where in each(term, path, "matchFields"):
+        if one.get("operator") not in ("In", "NotIn"):
+            yield invalid(f"{where}.operator", string_at(one, "operator"), _BAD_OPERATOR)
+        elif len(list_at(one, "values")) != 1:
+            why = (
+                "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
             )
-    return errors
+            yield required(f"{where}.values", why)
+        if one.get("key") != "metadata.name":
+            yield invalid(f"{where}.key", string_at(one, "key"), "not a valid field selector key")
+            continue
+        for value, place in each(one, where, "values"):
+            yield from formatted(place, value, names.dns_subdomain)
 
 
-def _weight_errors(weighted: JsonObject, path: str) -> list[FieldError]:
-    weight = integer_at(weighted, "weight")
-    if 0 < weight <= _WEIGHT_MAX:
-        return []
-    return [invalid(f"{path}.weight", weight, "must be in the range 1-100")]
+def _label_operands(requirement: JsonObject, path: str) -> Errors:
+    operator, count = string_at(requirement, "operator"), len(list_at(requirement, "values"))
+    where = f"{path}.values"
+    if operator not in ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"):
+        yield invalid(f"{path}.operator", operator, _BAD_OPERATOR)
+    elif operator in ("In", "NotIn") and not count:
+        yield required(where, "must be specified when `operator` is 'In' or 'NotIn'")
+    elif operator in ("Exists", "DoesNotExist") and count:
+        yield forbidden(where, "may not be specified when `operator` is 'Exists' or 'DoesNotExist'")
+    elif operator in ("Gt", "Lt") and count != 1:
+        yield required(where, "must be specified single value when `operator` is 'Lt' or 'Gt'")
 
 
-def _term_errors(term: JsonObject, path: str) -> list[FieldError]:
-    errors = selector_errors(member(term, "labelSelector"), f"{path}.labelSelector")
-    errors += selector_errors(member(term, "namespaceSelector"), f"{path}.namespaceSelector")
-    key = string_at(term, "topologyKey")
-    if not key:
-        errors.append(required(f"{path}.topologyKey", _EMPTY))
-    return errors + [invalid(f"{path}.topologyKey", key, one) for one in names.qualified_name(key)]
+def merges_spread_keys() -> bool:
+    """Whether the matchLabelKeys of a new pod's spread constraints are merged into selectors."""
+    gate = "MatchLabelKeysInPodTopologySpread"
+    return release.enabled(gate) and release.enabled(f"{gate}SelectorMerge")
 
 
-def _node_errors(affinity: JsonObject, path: str) -> list[FieldError]:
-    errors = []
-    hard = member(affinity, _HARD)
-    if hard is not None:
-        terms, where = list_at(hard, "nodeSelectorTerms"), f"{path}.{_HARD}.nodeSelectorTerms"
-        if not terms:
-            errors.append(required(where, "must have at least one node selector term"))
-        for index, term in enumerate(terms):
-            errors += _node_term_errors(term, f"{where}[{index}]")
-    for index, weighted in enumerate(list_at(affinity, _SOFT)):
-        place = f"{path}.{_SOFT}[{index}]"
-        errors += _weight_errors(weighted, place)
-        errors += _node_term_errors(object_at(weighted, "preference"), f"{place}.preference")
-    return errors
-
-
-def _node_term_errors(term: JsonObject, path: str) -> list[FieldError]:
-    errors = []
-    for index, one in enumerate(list_at(term, "matchExpressions")):
-        where, operator = f"{path}.matchExpressions[{index}]", string_at(one, "operator")
-        values = list_at(one, "values")
-        if operator in ("In", "NotIn"):
-            if not values:
-                why = "must be specified when `operator` is 'In' or 'NotIn'"
-                errors.append(required(f"{where}.values", why))
-        elif operator in ("Exists", "DoesNotExist"):
-            if values:
-                why = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"
-                errors.append(forbidden(f"{where}.values", why))
-        elif operator in ("Gt", "Lt"):
-            if len(values) != 1:
-                why = "must be specified single value when `operator` is 'Lt' or 'Gt'"
-                errors.append(required(f"{where}.values", why))
-        else:
-            errors.append(invalid(f"{where}.operator", operator, "not a valid selector operator"))
-        key = string_at(one, "key")
-        errors += [invalid(f"{where}.key", key, problem) for problem in names.qualified_name(key)]
-    return errors
-
-
-def spread_errors(constraints: Iterable[JsonObject], path: str) -> list[FieldError]:
+@listed
+def spread_errors(constraints: list[JsonObject], path: str) -> Errors:
     """Validate topologySpreadConstraints."""
-    errors, seen = [], set()
-    for index, one in enumerate(constraints):
-        where, skew = f"{path}[{index}]", integer_at(one, "maxSkew")
-        key, otherwise = string_at(one, "topologyKey"), string_at(one, "whenUnsatisfiable")
-        if skew <= 0:
-            errors.append(invalid(f"{where}.maxSkew", skew, "must be greater than zero"))
-        if not key:
-            errors.append(required(f"{where}.topologyKey", _EMPTY))
-        choices = ("DoNotSchedule", "ScheduleAnyway")
-        if otherwise not in choices:
-            errors.append(not_supported(f"{where}.whenUnsatisfiable", otherwise, choices))
-        if (key, otherwise) in seen:
-            shown = f"{{{key}, {otherwise}}}"
-            errors.append(duplicate(f"{where}.{{topologyKey, whenUnsatisfiable}}", shown))
-        seen.add((key, otherwise))
-        errors += selector_errors(member(one, "labelSelector"), f"{where}.labelSelector")
-    return errors
+    pairs = [(one.get("topologyKey", ""), one.get("whenUnsatisfiable", "")) for one in constraints]
+    last = {pair: index for index, pair in enumerate(pairs)}
+    for index, (one, (key, action)) in enumerate(zip(constraints, pairs, strict=True)):
+        where = f"{path}[{index}]"
+        if one.get("maxSkew", 0) <= 0:
+            yield invalid(f"{where}.maxSkew", one.get("maxSkew", 0), _POSITIVE)
+        yield from needed(one, where, "topologyKey", why=_EMPTY)
+        yield from among(one, where, "whenUnsatisfiable", ("DoNotSchedule", "ScheduleAnyway"))
+        if last[key, action] != index:
+            yield duplicate(f"{where}.{{topologyKey, whenUnsatisfiable}}", f"{{{key}, {action}}}")
+        if (domains := one.get("minDomains")) is not None and domains <= 0:
+            yield invalid(f"{where}.minDomains", domains, _POSITIVE)
+        if domains is not None and action != "DoNotSchedule":
+            why = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
+            yield invalid(f"{where}.minDomains", domains, why)
+        for name in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
+            yield from among(one, where, name, ("Honor", "Ignore"))
+        yield from (_merged_label_keys if merges_spread_keys() else _unmerged_label_keys)(
+            one, where
+        )
+        yield from selector_errors(one.get("labelSelector"), f"{where}.labelSelector")
 
 
-def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> list[FieldError]:
+@listed
+def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> Errors:
     """Validate tolerations."""
-    errors = []
     for index, one in enumerate(tolerations):
-        where, operator = f"{path}[{index}]", string_at(one, "operator") or "Equal"
-        key, value = string_at(one, "key"), string_at(one, "value")
-        if key:
-            errors += [invalid(f"{where}.key", key, why) for why in names.qualified_name(key)]
+        where, operator = f"{path}[{index}]", string_at(one, "operator")
+        if key := string_at(one, "key"):
+            yield from formatted(f"{where}.key", key, names.qualified_name)
         elif operator != "Exists":
             why = (
                 "operator must be Exists when `key` is empty, which means"
                 ' "match all values and all keys"'
             )
-            errors.append(invalid(f"{where}.operator", operator, why))
+            yield invalid(f"{where}.operator", operator, why)
         if member(one, "tolerationSeconds") is not None and string_at(one, "effect") != "NoExecute":
             why = "effect must be 'NoExecute' when `tolerationSeconds` is set"
-            errors.append(invalid(f"{where}.effect", string_at(one, "effect"), why))
-        if operator == "Equal":
-            errors += [invalid(f"{where}.operator", value, why) for why in names.label_value(value)]
-        elif operator != "Exists":
-            errors.append(not_supported(f"{where}.operator", operator, ("Equal", "Exists")))
-        elif value:
-            why = "value must be empty when `operator` is 'Exists'"
-            errors.append(invalid(f"{where}.operator", value, why))
-        errors += choice_errors(one, where, "effect", _EFFECTS, is_required=False)
-    return errors
+            yield invalid(f"{where}.effect", string_at(one, "effect"), why)
+        yield from _tolerated_value(operator, string_at(one, "value"), where)
+        yield from choice_errors(one, where, "effect", _EFFECTS, is_required=False)
 
 
-def taint_errors(taints: Iterable[JsonObject], path: str) -> list[FieldError]:
+def _tolerated_value(operator: str, value: str, path: str) -> Errors:
+    where = f"{path}.operator"
+    if operator in ("", "Equal"):
+        if problems := names.label_value(value):
+            yield invalid(where, value, ";".join(problems))
+    elif operator == "Exists":
+        if value:
+            yield invalid(where, value, "value must be empty when `operator` is 'Exists'")
+    elif operator not in ("Lt", "Gt") or not release.since(35):
+        yield not_supported(where, operator, ("Equal", "Exists"))
+    elif release.enabled("TaintTolerationComparisonOperators"):
+        yield from formatted(f"{path}.value", value, _decimal)
+    else:
+        yield not_supported(where, operator, ("Equal", "Exists", "Lt", "Gt"))
+
+
+def _decimal(text: str) -> list[str]:
+    problems = []
+    if not text:
+        problems.append("must be non-empty")
+    elif re.fullmatch("0|-?[1-9][0-9]*", text) is None:
+        problems.append("must be a valid decimal integer in canonical form")
+    number = re.fullmatch("[-+]?0*([0-9]+)", text[:256])
+    if number is None:
+        problems.append(f'strconv.ParseInt: parsing "{text}": invalid syntax')
+    elif len(number[1]) > _INT64_DIGITS_MAX or not -(1 << 63) <= int(number[0]) < 1 << 63:
+        problems.append(f'strconv.ParseInt: parsing "{text}": value out of range')
+    return problems
+
+
+@listed
+def taint_errors(taints: Iterable[JsonObject], path: str) -> Errors:
     """Validate the taints of a node."""
-    errors, seen = [], set()
+    seen = set()
     for index, taint in enumerate(taints):
         where, key = f"{path}[{index}]", string_at(taint, "key")
         value, effect = string_at(taint, "value"), string_at(taint, "effect")
-        errors += [invalid(f"{where}.key", key, why) for why in names.qualified_name(key)]
-        errors += [invalid(f"{where}.value", value, why) for why in names.label_value(value)]
-        errors += choice_errors(taint, where, "effect", _EFFECTS)
+        yield from formatted(f"{where}.key", key, names.qualified_name)
+        if problems := names.label_value(value):
+            yield invalid(f"{where}.value", value, ";".join(problems))
+        yield from choice_errors(taint, where, "effect", _EFFECTS)
         if (key, effect) in seen:
             why = "taints must be unique by key and effect pair"
-            errors.append(duplicate(where, {"key": key, "effect": effect, "why": why}))
+            yield FieldError(Problem.DUPLICATE, where, taint, why)
         seen.add((key, effect))
-    return errors

@@ -3,7 +3,7 @@
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.go_syntax import go_list, go_selector
 from kvstore_kube.kube_api.objects import same, without_member
-from kvstore_kube.kube_api.validation.embedded import check_inline_volume
+from kvstore_kube.kube_api.validation.core.volumes import check_inline_volume
 from kvstore_kube.kube_api.validation.fields import Field, checker
 from kvstore_kube.kube_api.validation.formats import check_driver_name, condition_reason
 

@@ -8,6 +8,7 @@ from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.ingresses import CLASS_ANNOTATION
 from kvstore_kube.kube_api.validation.ip_addresses import address_warnings, network_warnings
 from kvstore_kube.kube_api.validation.network import policy_networks
+from kvstore_kube.kube_api.validation.pods.warnings import template_warnings
 
 _COMPLETIONS_MAX, _PARALLELISM_MAX = 100_000, 10_000
 _SLICE_CONTROLLERS = ("endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io")
@@ -26,7 +27,18 @@ def _name(new: Field, old: Field) -> Iterator[str]:
         )
 
 
-def _stateful_set(new: Field, _: Field) -> Iterator[str]:
+def _template(new: Field, old: Field) -> Iterator[str]:
+    if _is_changed(new, old):
+        yield from template_warnings(new["spec"]["template"])
+
+
+def _replicated(new: Field, old: Field) -> Iterator[str]:
+    yield from _name(new, old)
+    yield from _template(new, old)
+
+
+def _stateful_set(new: Field, old: Field) -> Iterator[str]:
+    yield from _template(new, old)
     if new["spec"]["revisionHistoryLimit"].number < 0:
         yield (
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value"
@@ -35,6 +47,7 @@ def _stateful_set(new: Field, _: Field) -> Iterator[str]:
 
 
 def _job_spec(spec: Field) -> Iterator[str]:
+    yield from template_warnings(spec["template"])
     if (
         spec["completionMode"].text == "Indexed"
         and spec["completions"].number > _COMPLETIONS_MAX
@@ -116,8 +129,9 @@ def _resource_slice(new: Field, _: Field) -> Iterator[str]:
 
 
 WARNINGS = {
-    ("apps", "Deployment", ""): _name,
-    ("apps", "ReplicaSet", ""): _name,
+    ("apps", "DaemonSet", ""): _template,
+    ("apps", "Deployment", ""): _replicated,
+    ("apps", "ReplicaSet", ""): _replicated,
     ("apps", "StatefulSet", ""): _stateful_set,
     ("batch", "CronJob", ""): _cron_job,
     ("batch", "Job", ""): _job,

@@ -8,7 +8,9 @@ backoff. When a pod terminates, the main containers stop first and the sidecars 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from kvstore_kube.kube_api.container_restarts import should_restart
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, member, string_at
+from kvstore_kube.kube_api.pod_resources import containers_of
 from kvstore_kube.kubelet.runtime.interface import Phase, Run
 
 BACKOFF_FIRST_S = 10.0
@@ -180,6 +182,8 @@ def _restart(seen: Observation, step: Step, run: Run, now: float) -> None:
     due = run.finished_at + wait_s
     if due <= now:
         step.start.append(Start(name, run.id.attempt + 1))
+        if not _is_wanted(seen.pod, run):  # reported as terminated, it would have to stay so
+            step.waiting[name] = WaitingState("ContainerCreating")
         return
     step.resync_by(due)
     namespace = string_at(seen.pod, "metadata", "namespace")
@@ -195,9 +199,28 @@ def _duration(seconds: float) -> str:
 
 
 def _restarts(pod: JsonObject, run: Run) -> bool:
-    policy = restart_policy(pod)
-    is_wanted = policy == "Always" or (policy == "OnFailure" and run.exit_code != 0)
-    return is_wanted or _is_outdated(pod, run)
+    """Whether a main container restarts: by its policy, or because it was stopped for its image."""
+    return _is_wanted(pod, run) or (_is_outdated(pod, run) and not final_status(pod, run.id.name))
+
+
+def _is_wanted(pod: JsonObject, run: Run) -> bool:
+    return should_restart(pod["spec"], _container(pod, run.id.name), run.exit_code)
+
+
+def _container(pod: JsonObject, name: str) -> JsonObject:
+    return next((one for one, _ in containers_of(pod["spec"]) if one["name"] == name), {})
+
+
+def final_status(pod: JsonObject, name: str) -> JsonObject:
+    """Return a container's stored status if it has ended for good; the API refuses to revive it."""
+    for kind in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
+        for one in list_at(pod, "status", kind):
+            code = member(one, "state", "terminated", "exitCode")
+            if code is not None and one.get("name") == name:
+                is_debugger = kind == "ephemeralContainerStatuses"
+                restarts = should_restart(pod["spec"], _container(pod, name), code)
+                return dict(one) if is_debugger or not restarts else {}
+    return {}
 
 
 def _is_outdated(pod: JsonObject, run: Run) -> bool:
@@ -209,10 +232,12 @@ def _is_outdated(pod: JsonObject, run: Run) -> bool:
 
 
 def _has_failed_init(seen: Observation, inits: Sequence[JsonObject]) -> bool:
-    if restart_policy(seen.pod) != "Never":
-        return False
     found = (seen.runs.get(string_at(one, "name")) for one in inits if not is_sidecar(one))
-    return any(run.phase is Phase.EXITED and run.exit_code != 0 for run in found if run is not None)
+    return any(
+        run.phase is Phase.EXITED and run.exit_code != 0 and not _is_wanted(seen.pod, run)
+        for run in found
+        if run is not None
+    )
 
 
 def _are_over(seen: Observation, mains: Sequence[JsonObject]) -> bool:

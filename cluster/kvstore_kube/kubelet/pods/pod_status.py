@@ -11,12 +11,14 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pod_resources import qos_class
 from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.kubelet.pods.pod_lifecycle import (
     Health,
     Observation,
     Step,
     WaitingState,
+    final_status,
     has_ended,
     is_sidecar,
     names,
@@ -53,7 +55,7 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
         "hostIP": report.host_ip,
         "hostIPs": [{"ip": report.host_ip}],
         "startTime": timestamp(report.started_at),
-        "qosClass": quality_of_service(pod),
+        "qosClass": string_at(pod, "status", "qosClass") or qos_class(pod["spec"]),
         "containerStatuses": container_statuses,
     }
     if report.pod_ip:
@@ -123,6 +125,8 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
     )
     if is_finished_init and name in names(list_at(seen.pod, "spec", "initContainers")):
         found["ready"] = True
+    if "terminated" not in found["state"]:  # the record of its run may have been lost
+        return final_status(seen.pod, name) or found
     return found
 
 
@@ -249,24 +253,6 @@ class _Condition:
         if self.message and not self.is_true:
             found["message"] = self.message
         return found
-
-
-def quality_of_service(pod: JsonObject) -> str:
-    """Return the pod's QoS class: Guaranteed, Burstable or BestEffort."""
-    containers = list_at(pod, "spec", "containers") + list_at(pod, "spec", "initContainers")
-    resources = [
-        (one.get("resources") or {}).get(kind) or {}
-        for one in containers
-        for kind in ("requests", "limits")
-    ]
-    if not any(amounts.get(name) for amounts in resources for name in ("cpu", "memory")):
-        return "BestEffort"
-    is_sure = all(
-        requests.get(name, limits.get(name)) == limits.get(name) is not None
-        for requests, limits in zip(resources[::2], resources[1::2], strict=True)
-        for name in ("cpu", "memory")
-    )
-    return "Guaranteed" if is_sure else "Burstable"
 
 
 def latest_runs(runs: Sequence[Run], pod_uid: str) -> dict[str, Run]:

@@ -1,8 +1,8 @@
 """The strategies of kinds with special behavior; all other kinds use `strategy.DEFAULT`.
 
-core           namespaces, nodes, persistent volumes, secrets
-pods           graceful deletion and QoS classes
-services       cluster IP allocation; `node_ports` allocates node ports
+core           the short ones of the core group
+pods           the initial status, and graceful deletion
+services       with `ip_families`, and the allocators `cluster_ips` and `node_ports`
 workloads      jobs, replication controllers, autoscalers, events
 certificates   CertificateSigningRequests
 api_machinery  CRDs, APIServices, flow control, ServiceCIDRs
@@ -29,9 +29,12 @@ from kvstore_kube.apiserver.registry.strategies.api_machinery import (
 from kvstore_kube.apiserver.registry.strategies.certificates import CertificateRequestStrategy
 from kvstore_kube.apiserver.registry.strategies.core import (
     EventStrategy,
+    LimitRangeStrategy,
     NamespaceStrategy,
     NodeStrategy,
     SecretStrategy,
+    ServiceAccountStrategy,
+    VolumeClaimStrategy,
     VolumeStrategy,
 )
 from kvstore_kube.apiserver.registry.strategies.devices import (
@@ -59,11 +62,14 @@ from kvstore_kube.kube_api.resource import Resource
 _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("", "events"): EventStrategy(),
     ("events.k8s.io", "events"): EventStrategy(),
+    ("", "limitranges"): LimitRangeStrategy(),
     ("", "namespaces"): NamespaceStrategy(),
     ("", "nodes"): NodeStrategy(),
+    ("", "persistentvolumeclaims"): VolumeClaimStrategy(),
     ("", "persistentvolumes"): VolumeStrategy(),
     ("", "pods"): PodStrategy(),
     ("", "secrets"): SecretStrategy(),
+    ("", "serviceaccounts"): ServiceAccountStrategy(),
     ("", "services"): ServiceStrategy(),
     ("", "replicationcontrollers"): OrphaningStrategy(),
     ("apiextensions.k8s.io", "customresourcedefinitions"): DefinitionStrategy(),

@@ -1,16 +1,20 @@
-"""Short strategies of the core group: namespaces, nodes, persistent volumes and secrets."""
+"""Short strategies of the core group: all but those of pods and Services."""
 
 import base64
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.volume_claims import with_both_sources
 
 FINALIZER = "kubernetes"
 NAME_LABEL = "kubernetes.io/metadata.name"
 
 _SINCE = "lastPhaseTransitionTime"
 
+_CROSS_NAMESPACE = "CrossNamespaceVolumeDataSource"
+_DATA_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 _TLS_PARTS = {"tls.crt": "certificate", "tls.key": "key"}
 _PEM = b"-----BEGIN "
 
@@ -24,7 +28,7 @@ class NamespaceStrategy(Strategy):
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add the `kubernetes` finalizer, the Active phase and the name label."""
         finalizers = list_at(obj, "spec", "finalizers")
-        obj["spec"] = {"finalizers": list(dict.fromkeys([*finalizers, FINALIZER]))}
+        obj["spec"] = {"finalizers": finalizers + [FINALIZER] * (FINALIZER not in finalizers)}
         obj["status"] = {"phase": "Active"}
         obj["metadata"]["labels"] = (obj["metadata"].get("labels") or {}) | {NAME_LABEL: call.name}
 
@@ -57,6 +61,16 @@ class NodeStrategy(Strategy):
 
     keeps_status_on_create = True
 
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Drop the fields of dynamic kubelet configuration, which Kubernetes has removed."""
+        await self.prepare_update(call, obj, {})
+
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Drop those fields, unless the node has them."""
+        for part, name in (("spec", "configSource"), ("status", "config")):
+            if name not in object_at(old, part):
+                object_at(new, part).pop(name, None)
+
 
 class VolumeStrategy(Strategy):
     """Sets `lastPhaseTransitionTime` when the phase changes."""
@@ -66,10 +80,55 @@ class VolumeStrategy(Strategy):
         obj["status"] = object_at(obj, "status") | {_SINCE: call.context.now()}
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
-        """Set the time of a new phase, unless the update sets it."""
+        """Set the time of a new phase unless the update sets it, and keep that of an old one."""
         after, before = object_at(new, "status"), object_at(old, "status")
-        if after.get("phase") != before.get("phase") and after.get(_SINCE) == before.get(_SINCE):
+        if after.get(_SINCE) not in (None, before.get(_SINCE)):
+            return
+        if after.get("phase") != before.get("phase"):
             new["status"] = after | {_SINCE: call.context.now()}
+        elif _SINCE in before:
+            new["status"] = after | {_SINCE: before[_SINCE]}
+
+
+class VolumeClaimStrategy(Strategy):
+    """Fills a claim's `dataSource` and `dataSourceRef` from each other."""
+
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Complete the data source."""
+        self.complete_update(call, obj, {})
+
+    def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Complete the data source; drop a new one that the field in which it is cannot hold."""
+        spec, before = new["spec"], object_at(old, "spec")
+        is_foreign = bool(string_at(spec, "dataSourceRef", "namespace"))
+        if is_foreign and not ("dataSourceRef" in before or release.enabled(_CROSS_NAMESPACE)):
+            del spec["dataSourceRef"]
+        source = tuple(string_at(spec, "dataSource", name) for name in ("apiGroup", "kind"))
+        is_used = "dataSourceRef" in spec or before.keys() & {"dataSource", "dataSourceRef"}
+        if not is_used and source not in _DATA_SOURCES:
+            spec.pop("dataSource", None)
+        new["spec"] = with_both_sources(spec)
+
+
+class ServiceAccountStrategy(Strategy):
+    """Keeps only the names in an account's references to secrets."""
+
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Drop the other fields of the references."""
+        self.complete_update(call, obj, {})
+
+    def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
+        """Drop the other fields of the references."""
+        if secrets := new.get("secrets"):
+            new["secrets"] = [{"name": one["name"]} if "name" in one else {} for one in secrets]
+
+
+class LimitRangeStrategy(Strategy):
+    """A LimitRange needs no name."""
+
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
+        """Name it with a UUID if it has none."""
+        call.name = obj["metadata"]["name"] = call.name or call.context.uid()
 
 
 class SecretStrategy(Strategy):

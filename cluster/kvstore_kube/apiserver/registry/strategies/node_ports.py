@@ -1,7 +1,7 @@
 """The node port allocator: a bitmap in one key, updated by compare-and-swap."""
 
 import base64
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from kvstore_kube.apiserver.context import ServerContext
@@ -9,13 +9,19 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.storage.codec import decode, encode
 from kvstore_kube.apiserver.storage.store import Exists, Modified
 from kvstore_kube.kube_api import field_errors
-from kvstore_kube.kube_api.errors import internal, invalid
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.errors import ApiError, internal, invalid
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
+from kvstore_kube.kube_api.service_types import has_node_ports, is_balanced, needs_health_check
 
 NODE_PORTS = range(30000, 32768)
 _KEPT = 86
 """The number of lowest ports that dynamic allocation avoids, leaving them to explicit requests."""
 _KEY = "ranges/servicenodeports"
+_TAKEN = "provided port is already allocated"
+_OUTSIDE = (
+    "provided port is not in the valid range. The range of valid ports is"
+    f" {NODE_PORTS[0]}-{NODE_PORTS[-1]}"
+)
 
 
 class _PortField(NamedTuple):
@@ -30,106 +36,148 @@ class _PortField(NamedTuple):
         """The port, or 0 if none is allocated yet."""
         return self.owner.get(self.name) or 0
 
+    @property
+    def purpose(self) -> int | None:
+        """The service's port, whose protocols may share a node port; None for the health check."""
+        return self.owner.get("port")
 
-def has_node_ports(service: JsonObject) -> bool:
-    """Whether a service may have node ports."""
-    return string_at(service, "spec", "type") in ("NodePort", "LoadBalancer")
+
+class Allocated(NamedTuple):
+    """The stored bitmap; its revision is 0 if there is none yet."""
+
+    bits: int
+    revision: int
+
+    def has(self, port: int) -> bool:
+        """Whether a port is allocated."""
+        return bool(self.bits & bits_of([port]))
 
 
-def needs_health_check(service: JsonObject) -> bool:
-    """Whether the service needs a healthCheckNodePort."""
-    spec = object_at(service, "spec")
-    return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
+def bits_of(ports: Collection[int]) -> int:
+    """Return the bitmap of distinct ports, without those outside the range."""
+    return sum(1 << (port - NODE_PORTS[0]) for port in ports if port in NODE_PORTS)
+
+
+def is_given_ports(service: JsonObject) -> bool:
+    """Whether a service gets node ports without asking for specific ones."""
+    declines = member(service, "spec", "allocateLoadBalancerNodePorts") is False
+    return has_node_ports(service) and not (declines and is_balanced(service))
 
 
 def _port_fields(service: JsonObject) -> Iterator[_PortField]:
     """Yield the fields of a service that have a node port, or need one."""
     spec = object_at(service, "spec")
-    is_given_one = spec.get("allocateLoadBalancerNodePorts") is not False
     for index, port in enumerate(list_at(spec, "ports") if has_node_ports(service) else ()):
-        if port.get("nodePort") or is_given_one:
+        if port.get("nodePort") or is_given_ports(service):
             yield _PortField(port, "nodePort", f"spec.ports[{index}].nodePort")
     if needs_health_check(service):
         yield _PortField(spec, "healthCheckNodePort", "spec.healthCheckNodePort")
 
 
-def node_ports(service: JsonObject) -> set[int]:
+def ports_of(service: JsonObject | None) -> set[int]:
     """Return the node ports of a service."""
-    return {field.number for field in _port_fields(service) if field.number}
+    return {field.number for field in _port_fields(service or {}) if field.number}
 
 
-async def allocate_ports(call: RegistryCall, service: JsonObject, held: set[int]) -> None:
+def _refusal(call: RegistryCall, field: _PortField, why: str) -> ApiError:
+    if field.purpose is None:
+        return internal(f"failed to allocate requested HealthCheck NodePort {field.number}: {why}")
+    return invalid("Service", "", call.name, [field_errors.invalid(field.path, field.number, why)])
+
+
+def check_requests(call: RegistryCall, service: JsonObject, old: JsonObject | None) -> None:
+    """Refuse the ports that no state of the allocator would allow.
+
+    Raises:
+        ApiError: 422; or, as in Kubernetes, 500 for the port of the health check.
+    """
+    held = ports_of(old)
+    purposes: dict[int, int | None] = {}
+    for field in _port_fields(service):
+        if not field.number or field.number in held:
+            continue
+        if field.number not in NODE_PORTS and not call.options.is_dry_run:
+            raise _refusal(call, field, _OUTSIDE)
+        is_shared = purposes.setdefault(field.number, field.purpose) != field.purpose
+        if is_shared and (old is None or field.purpose is None):
+            raise _refusal(call, field, _TAKEN)
+
+
+def _check_free(
+    call: RegistryCall, fields: list[_PortField], found: Allocated, held: set[int]
+) -> None:
+    for field in fields:
+        if field.number not in held and found.has(field.number):
+            raise _refusal(call, field, _TAKEN)
+
+
+def _numbers(fields: list[_PortField], free: Iterator[int]) -> list[int]:
+    """Return the port of each field: its own, that of another protocol, or the next of `free`."""
+    shared = {field.purpose: field.number for field in reversed(fields) if field.number}
+    for field in fields:
+        if field.purpose not in shared:
+            shared[field.purpose] = next(free)
+    return [field.number or shared[field.purpose] for field in fields]
+
+
+def _free_ports(context: ServerContext, taken: int) -> Iterator[int]:
+    free = [port for port in NODE_PORTS if not taken >> (port - NODE_PORTS[0]) & 1]
+    boundary = NODE_PORTS[_KEPT]
+    for choice in ([p for p in free if p >= boundary], [p for p in free if p < boundary]):
+        while choice:
+            yield choice.pop(int(context.entropy.fraction() * len(choice)))
+    raise internal("failed to allocate a nodePort: range is full")
+
+
+def _assign(fields: list[_PortField], numbers: list[int]) -> None:
+    for field, number in zip(fields, numbers, strict=True):
+        field.owner[field.name] = number
+
+
+async def allocate(call: RegistryCall, service: JsonObject, held: set[int]) -> None:
     """Allocate the node ports that the service requests, and pick free ones for the rest.
 
     Raises:
         ApiError: 422, a port is already allocated; 500, the range is full.
     """
     fields = list(_port_fields(service))
-    if all(field.number in held for field in fields):
-        return
-    key = f"{call.context.root}{_KEY}"
-    while True:
-        stored = await call.context.store.get(key)
-        taken = _bitmap(stored.value if stored else None)
-        chosen: dict[str, int] = {}
-        for field in fields:
-            number = field.number or _shared(field, fields, chosen) or _free_port(call, taken)
-            if number not in held and number not in chosen.values():
-                if taken >> (number - NODE_PORTS[0]) & 1:
-                    why = "provided port is already allocated"
-                    problem = field_errors.invalid(field.path, number, why)
-                    raise invalid("Service", "", call.name, [problem])
-                taken |= 1 << (number - NODE_PORTS[0])
-            chosen[field.path] = number
-        if await _put_bitmap(call.context, key, taken, stored.revision if stored else 0):
-            for field in fields:
-                field.owner[field.name] = chosen[field.path]
+    while any(field.number not in held for field in fields):
+        found = await read(call.context)
+        _check_free(call, fields, found, held)
+        free = _free_ports(call.context, found.bits | bits_of(ports_of(service)))
+        numbers = _numbers(fields, free)
+        if await write(call.context, found.bits | bits_of(set(numbers)), found.revision):
+            _assign(fields, numbers)
             return
 
 
-def _shared(wanted: _PortField, fields: list[_PortField], chosen: dict[str, int]) -> int:
-    """Return the node port of the same service port under another protocol, or 0."""
-    numbers = (
-        chosen.get(field.path) or field.number
-        for field in fields
-        if field.name == wanted.name == "nodePort"
-        and field.owner.get("port") == wanted.owner.get("port")
-    )
-    return next(filter(None, numbers), 0)
+async def rehearse(call: RegistryCall, service: JsonObject, held: set[int]) -> None:
+    """Like `allocate`, for a dry run: nothing is written, and the ports picked are placeholders."""
+    if fields := list(_port_fields(service)):
+        _check_free(call, fields, await read(call.context), held)
+        last = max(ports_of(service) - held, default=NODE_PORTS.stop)
+        _assign(fields, _numbers(fields, iter(range(last + 1, last + 1 + len(fields)))))
 
 
-def _free_port(call: RegistryCall, taken: int) -> int:
-    free = [p for p in NODE_PORTS if not taken >> (p - NODE_PORTS[0]) & 1]
-    upper = [p for p in free if p >= NODE_PORTS[_KEPT]]
-    if not free:
-        raise internal("failed to allocate a nodePort: range is full")
-    choice = upper or free
-    return choice[int(call.context.entropy.fraction() * len(choice))]
-
-
-async def release_ports(context: ServerContext, ports: set[int]) -> None:
+async def release(context: ServerContext, ports: set[int]) -> None:
     """Release node ports."""
-    key = f"{context.root}{_KEY}"
-    while True:
-        stored = await context.store.get(key)
-        if stored is None:
-            return
-        taken = _bitmap(stored.value)
-        for port in ports:
-            taken &= ~(1 << (port - NODE_PORTS[0]))
-        if await _put_bitmap(context, key, taken, stored.revision):
+    while (found := await read(context)).revision:
+        if await write(context, found.bits & ~bits_of(ports), found.revision):
             return
 
 
-def _bitmap(value: bytes | None) -> int:
-    """Decode the bitmap of allocated ports."""
-    data = "" if value is None else decode(value).get("data") or ""
-    return int.from_bytes(base64.b64decode(data), "big")
+async def read(context: ServerContext) -> Allocated:
+    """Read the bitmap from the store."""
+    stored = await context.store.get(f"{context.root}{_KEY}")
+    if stored is None:
+        return Allocated(0, 0)
+    data = base64.b64decode(decode(stored.value).get("data") or "")
+    return Allocated(int.from_bytes(data, "big"), stored.revision)
 
 
-async def _put_bitmap(context: ServerContext, key: str, taken: int, seen: int) -> bool:
-    """Write the bitmap, unless it was changed since `seen`."""
-    data = taken.to_bytes((taken.bit_length() + 7) // 8, "big")
+async def write(context: ServerContext, bits: int, seen: int) -> bool:
+    """Write the bitmap, unless it was changed since the revision `seen`."""
+    key, data = f"{context.root}{_KEY}", bits.to_bytes((bits.bit_length() + 7) // 8, "big")
     value = encode(
         {
             "apiVersion": "v1",

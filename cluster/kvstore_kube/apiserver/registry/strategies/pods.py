@@ -3,13 +3,18 @@
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.apiserver.request.options import DeleteOptions
-from kvstore_kube.kube_api import apparmor
-from kvstore_kube.kube_api.field_errors import FieldError, invalid
+from kvstore_kube.kube_api import apparmor, release
+from kvstore_kube.kube_api.defaults.pods import set_pod_level_resources
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import qos_class
+from kvstore_kube.kube_api.validation.placement import HARD, SOFT, merges_spread_keys
 
 GRACE_S_DEFAULT = 30
 _FINISHED = frozenset({"Succeeded", "Failed"})
-_COUNTED = ("cpu", "memory")
+_CLAIM_STATUSES = (
+    *("resourceClaimStatuses", "extendedResourceClaimStatus"),
+    "nodeAllocatableResourceClaimStatuses",
+)
 
 
 class PodStrategy(Strategy):
@@ -19,32 +24,33 @@ class PodStrategy(Strategy):
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the Pending phase and QoS class, merge label keys, and sync the AppArmor settings."""
+        spec = obj["spec"]
         compare_label_keys(obj)
         call.warnings += apparmor.sync_profiles(obj)
-        obj["status"] = {"phase": "Pending", "qosClass": qos_class(object_at(obj, "spec"))}
-        if list_at(obj, "spec", "schedulingGates"):
+        if release.enabled("PodLevelResourcesFixDefaulting"):
+            set_pod_level_resources(spec)
+        obj["status"] = {"phase": "Pending", "qosClass": qos_class(spec)}
+        if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [
                 {
                     "type": "PodScheduled",
                     "status": "False",
+                    "lastProbeTime": None,
+                    "lastTransitionTime": call.context.now(),
                     "reason": "SchedulingGated",
                     "message": "Scheduling is blocked due to non-empty scheduling gates",
                 }
             ]
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
-        """Preserve the QoS class if the update omits it."""
-        if "qosClass" in object_at(old, "status") and isinstance(new.get("status"), dict):
-            new["status"].setdefault("qosClass", old["status"]["qosClass"])
-
-    async def update_errors(
-        self, call: RegistryCall, new: JsonObject, old: JsonObject
-    ) -> list[FieldError]:
-        """Reject a resize that would change the pod's QoS class."""
-        wanted = qos_class(object_at(new, "spec"))
-        if call.subresource != "resize" or wanted == qos_class(object_at(old, "spec")):
-            return []
-        return [invalid("spec", wanted, "Pod QOS Class may not change as a result of resizing")]
+        """Preserve the fields that an older client omits because it does not know them."""
+        if call.subresource == "status":
+            _keep_status(new.setdefault("status", {}), object_at(old, "status"))
+        elif release.enabled("PodLevelResourcesFixDefaulting"):
+            if "resources" not in new["spec"] and "resources" in old["spec"]:
+                new["spec"]["resources"] = dict(old["spec"]["resources"])
+            if call.subresource == "resize":
+                set_pod_level_resources(new["spec"])
 
     def grace_s(self, obj: JsonObject, options: DeleteOptions) -> int:
         """Return the kubelet's grace period; 0 if no kubelet runs the pod."""
@@ -58,43 +64,37 @@ class PodStrategy(Strategy):
         return 1 if grace < 0 else grace
 
 
+def _keep_status(status: JsonObject, former: JsonObject) -> None:
+    for name in ("qosClass", "observedGeneration", *(_CLAIM_STATUSES if release.since(37) else ())):
+        if name in former:
+            status.setdefault(name, former[name])
+    earlier: dict[str, list[JsonObject]] = {}
+    for condition in reversed(list_at(former, "conditions")):
+        earlier.setdefault(string_at(condition, "type"), []).append(condition)
+    for condition in list_at(status, "conditions"):
+        matches = earlier.get(string_at(condition, "type"))
+        if matches and (generation := matches.pop().get("observedGeneration")):
+            condition.setdefault("observedGeneration", generation)
+
+
 def compare_label_keys(pod: JsonObject) -> None:
-    """Add the pod's own labels to the selectors of its affinities.
+    """Add the pod's own labels to the selectors of its affinities and spread constraints.
 
     `matchLabelKeys` and `mismatchLabelKeys` name these labels; schedulers use only the selectors.
     """
-    labels = object_at(pod, "metadata", "labels")
+    labels, spec = object_at(pod, "metadata", "labels"), object_at(pod, "spec")
+    terms = list(list_at(spec, "topologySpreadConstraints")) if merges_spread_keys() else []
     for kind in ("podAffinity", "podAntiAffinity"):
-        affinity = object_at(pod, "spec", "affinity", kind)
-        required = list_at(affinity, "requiredDuringSchedulingIgnoredDuringExecution")
-        preferred = list_at(affinity, "preferredDuringSchedulingIgnoredDuringExecution")
-        for term in (*required, *(object_at(one, "podAffinityTerm") for one in preferred)):
-            more = [
-                {"key": key, "operator": operator, "values": [labels[key]]}
-                for keys, operator in (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))
-                for key in list_at(term, keys)
-                if key in labels
-            ]
-            selector = term.get("labelSelector")  # without a selector, it selects nothing
-            if more and selector is not None:
-                selector["matchExpressions"] = [*list_at(selector, "matchExpressions"), *more]
-
-
-def qos_class(spec: JsonObject) -> str:
-    """Return the QoS class that follows from the resources of a pod's containers."""
-    containers = [*list_at(spec, "containers"), *list_at(spec, "initContainers")]
-    resources = [object_at(container, "resources") for container in containers]
-    requests = [_counted(object_at(one, "requests")) for one in resources]
-    limits = [_counted(object_at(one, "limits")) for one in resources]
-    if not any(requests) and not any(limits):
-        return "BestEffort"
-    guaranteed = all(
-        len(limit) == len(_COUNTED)
-        and all(request.get(name, limit[name]) == limit[name] for name in limit)
-        for request, limit in zip(requests, limits, strict=True)
-    )
-    return "Guaranteed" if guaranteed else "Burstable"
-
-
-def _counted(amounts: JsonObject) -> JsonObject:
-    return {name: str(amounts[name]) for name in _COUNTED if str(amounts.get(name, "0")) != "0"}
+        affinity = object_at(spec, "affinity", kind)
+        terms += list_at(affinity, HARD)
+        terms += [object_at(one, "podAffinityTerm") for one in list_at(affinity, SOFT)]
+    for term in terms:
+        more = [
+            {"key": key, "operator": operator, "values": [labels[key]]}
+            for keys, operator in (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))
+            for key in list_at(term, keys)
+            if key in labels
+        ]
+        selector = term.get("labelSelector")  # without a selector, it selects nothing
+        if more and selector is not None:
+            selector["matchExpressions"] = [*list_at(selector, "matchExpressions"), *more]
