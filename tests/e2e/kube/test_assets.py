@@ -13,7 +13,7 @@ import pytest
 from cryptography.x509 import load_pem_x509_certificate
 
 from kvstore.base.trust import client_context
-from kvstore_kube.launcher import pki
+from kvstore_kube.launcher import envtest_programs, pki
 from tests.support.kube_process import KubeClient
 from tests.support.ports import free_base_port
 
@@ -164,6 +164,11 @@ def test_unsupported_settings_are_reported_at_startup(
     assert refused.stderr.startswith("Error: ")
     assert message in refused.stderr
     assert "Traceback" not in refused.stderr
+
+
+def test_the_scripts_are_of_the_chosen_release(tmp_path: Path) -> None:
+    envtest_programs.write(tmp_path, 35)
+    assert _called(tmp_path / "kube-apiserver", "--version").stdout == "Kubernetes v1.35.0\n"
 
 
 def test_an_unwritable_directory_is_reported() -> None:

@@ -60,7 +60,8 @@ def _in_key_order(value: JsonValue) -> JsonValue:
     return [_in_key_order(one) for one in value] if isinstance(value, list) else value
 
 
-def _holds(revision: JsonObject, data: JsonObject) -> bool:
+def holds(revision: JsonObject, data: JsonObject) -> bool:
+    """Whether a revision has this data, in the form of any release."""
     return same(without_nulls(object_at(revision, "data")), without_nulls(data))
 
 
@@ -128,7 +129,7 @@ class Revisions:
         revisions = await self._claimed(owner)
         data = data_of(owner)
         newest = max(map(number_of, revisions), default=0)
-        equal = [one for one in in_order(revisions) if _holds(one, data)]
+        equal = [one for one in in_order(revisions) if holds(one, data)]
         if equal and number_of(equal[-1]) == newest:
             return History(equal[-1], revisions)
         if equal:
@@ -182,5 +183,5 @@ class Revisions:
             if not is_already_exists(error):
                 raise
         live = await self._api.get(ref_to(CONTROLLER_REVISIONS, body))
-        is_ours = uid_of(owner) in controller_uids(live) and _holds(live, data)
+        is_ours = uid_of(owner) in controller_uids(live) and holds(live, data)
         return live if is_ours else None
