@@ -36,8 +36,11 @@ class Attributes:
     options: WriteOptions | DeleteOptions = field(default_factory=WriteOptions)
     warnings: list[str] = field(default_factory=list)
     """Sent to the client as Warning headers."""
-    webhook_results: dict[str, JsonObject | None] = field(default_factory=dict)
-    """The object as each mutating webhook left it; empty unless a webhook changed it."""
+    mutation_results: dict[str, JsonObject | None] = field(default_factory=dict)
+    """The object as each mutating webhook left it, and None for each policy that mutated it.
+
+    Empty unless one of them did, which causes a reinvocation.
+    """
     is_reinvocation: bool = False
     """Whether the mutating plugins are being reinvoked."""
 

@@ -166,11 +166,11 @@ class ServerContext:
         return generated(base, rng)
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Run mutating admission, and run it again if a webhook changed the object."""
+        """Run mutating admission, and run it again if a policy or webhook changed the object."""
         with timed("admit", attributes.operation.value):
             for plugin in self.plugins:
                 await plugin.mutate(attributes)
-            if attributes.webhook_results:
+            if attributes.mutation_results:
                 attributes.is_reinvocation = True
                 for plugin in self.plugins:
                     await plugin.mutate(attributes)

@@ -10,6 +10,7 @@ PLUGINS = _names("""
     DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection
     PersistentVolumeClaimResize RuntimeClass DefaultIngressClass MutatingAdmissionWebhook
     ValidatingAdmissionPolicy ValidatingAdmissionWebhook ResourceQuota PodTopologyLabels
+    MutatingAdmissionPolicy
 """)
 """Plugins that are on by default, and can be disabled."""
 
@@ -21,7 +22,7 @@ ALWAYS_ON = _names("CertificateApproval CertificateSigning CertificateSubjectRes
 NEVER_ON = _names("""
     AlwaysAdmit AlwaysDeny AlwaysPullImages ClusterTrustBundleAttest DenyServiceExternalIPs
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
-    MutatingAdmissionPolicy NamespaceAutoProvision NamespaceExists NodeRestriction
+    NamespaceAutoProvision NamespaceExists NodeRestriction
     PodNodeSelector PodTolerationRestriction
     NodeDeclaredFeatureValidator PodGroupProtection PodGroupWorkloadExists PodResizeValidator
 """)

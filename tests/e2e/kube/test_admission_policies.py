@@ -174,3 +174,62 @@ def test_crd_deletion_waits_for_objects_whose_deletion_is_denied(
         lambda: kube.request("GET", f"{definitions}/waiters.{group}").code == HTTPStatus.NOT_FOUND,
         what="the end of the definition",
     )
+
+
+def test_mutating_policies_change_an_object_and_are_reinvoked(
+    kube: KubeClient, namespace: str
+) -> None:
+    here = {"matchLabels": {"kubernetes.io/metadata.name": namespace}}
+    pods = ALL | {"operations": ["CREATE"], "resources": ["pods"]}
+    side = "Object.spec.containers{name: 'side', image: params.data.image}"
+    count = "{'containers': string(size(object.spec.containers))}"
+    kube.create(
+        f"/api/v1/namespaces/{namespace}/configmaps",
+        {"metadata": {"name": "side"}, "data": {"image": "proxy:1"}},
+    )
+    created = []
+    for suffix, expression in (
+        ("a", f"Object{{metadata: Object.metadata{{labels: {count}}}}}"),
+        ("b", f"Object{{spec: Object.spec{{containers: [{side}]}}}}"),
+        ("c", "Object{spec: object.nothing}"),
+    ):
+        name = f"{namespace}-{suffix}"
+        mutation = {
+            "patchType": "ApplyConfiguration",
+            "applyConfiguration": {"expression": expression},
+        }
+        spec = {
+            "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
+            "matchConstraints": {"resourceRules": [pods], "namespaceSelector": here},
+            "mutations": [mutation],
+            "reinvocationPolicy": "IfNeeded",
+            "failurePolicy": "Ignore",
+        }
+        bound = {
+            "policyName": name,
+            "paramRef": {"name": "side", "parameterNotFoundAction": "Deny"},
+        }
+        for kind, body in (("policies", spec), ("policybindings", bound)):
+            kube.create(
+                f"{ADMISSION}/mutatingadmission{kind}", {"metadata": {"name": name}, "spec": body}
+            )
+            created.append(f"{ADMISSION}/mutatingadmission{kind}/{name}")
+    try:
+        kube.get(f"{ADMISSION}/mutatingadmissionpolicybindings")  # waits for the server's cache
+        path = f"/api/v1/namespaces/{namespace}/pods?dryRun=All"
+        pod = {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "main", "image": "i"}]}}
+        mutated = kube.create(path, pod)
+        assert mutated["metadata"]["labels"] == {"containers": "2"}
+        (added,) = (one for one in mutated["spec"]["containers"] if one["name"] == "side")
+        assert (added["image"], added["imagePullPolicy"]) == ("proxy:1", "IfNotPresent")
+
+        strict = kube.get(created[-2])
+        strict["spec"]["failurePolicy"] = "Fail"
+        assert kube.request("PUT", created[-2], strict).code == HTTPStatus.OK
+        kube.get(f"{ADMISSION}/mutatingadmissionpolicies")
+        refused = kube.request("POST", path, pod)
+        assert refused.code == HTTPStatus.FORBIDDEN
+        assert refused.json["message"].endswith("resulted in error: no such key: nothing")
+    finally:
+        for one in created:
+            kube.request("DELETE", one)

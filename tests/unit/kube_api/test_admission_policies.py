@@ -11,6 +11,7 @@ from kvstore_kube.kube_api.admission.policies import (
     Verdict,
     applied_to,
     evaluate,
+    is_exempt,
     refusal,
 )
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
@@ -160,6 +161,15 @@ def test_the_reason_of_a_denial_determines_its_status_code() -> None:
             {"validations": [{"expression": "stranger"}]},
             'spec.validations[0].expression: Invalid value: "stranger": compilation failed',
         ),
+        ({"validations": [{"expression": "object.x"}]}, "must evaluate to bool but got dyn"),
+        ({"validations": [{"expression": "request.uid == ''"}]}, "undefined field 'uid'"),
+        (
+            {
+                "variables": [{"name": "a", "expression": "[1]"}],
+                "validations": [{"expression": "variables.a == 1"}],
+            },
+            "applied to '(list(int), int)'",
+        ),
         ({"validations": [{"expression": "params.x"}]}, "undeclared reference to 'params'"),
         (
             {"variables": [{"name": "a-b", "expression": "1"}]},
@@ -192,3 +202,26 @@ def test_a_binding_is_checked_when_it_is_created(spec: Any, problem: str | None)
     found = {"spec": {"policyName": "few", "validationActions": ["Deny"]} | spec}
     errors = [str(one) for one in create_errors(BINDINGS.gvk, found)]
     assert (errors == []) if problem is None else any(problem in one for one in errors), errors
+
+
+@pytest.mark.parametrize(
+    ("group", "plural", "exempt"),
+    [
+        (POLICIES.group, "validatingadmissionpolicies", True),
+        (POLICIES.group, "mutatingadmissionpolicybindings", True),
+        (POLICIES.group, "validatingwebhookconfigurations", False),
+        ("authorization.k8s.io", "subjectaccessreviews", True),
+    ],
+)
+def test_policies_see_everything_but_policies_and_reviews(
+    group: str, plural: str, *, exempt: bool
+) -> None:
+    assert is_exempt(BY_PLURAL[group, "v1", plural]) is exempt
+
+
+def test_validations_and_match_conditions_have_budgets() -> None:
+    check = {"expression": "authorizer.requestResource.check('get').allowed()"}
+    assert not verdict(policy(*[check] * 28, matchConditions=[check] * 7)).broken
+    for found in (policy(*[check] * 29), policy(matchConditions=[check] * 8)):
+        (failure,) = verdict(found).broken
+        assert "running out of cost budget" in failure.message

@@ -8,6 +8,7 @@ from kvstore_kube.apiserver.admission.default_classes import (
     DefaultStorageClass,
 )
 from kvstore_kube.apiserver.admission.limits import LimitRanger, ResourceQuota
+from kvstore_kube.apiserver.admission.mutating_policies import MutatingPolicies
 from kvstore_kube.apiserver.admission.namespaces import DefaultAccounts, NamespaceLifecycle
 from kvstore_kube.apiserver.admission.nodes_and_volumes import (
     PersistentVolumeClaimResize,
@@ -58,6 +59,7 @@ def plugins(
         (ALWAYS_ENABLED, RbacEscalation(context, rbac)),
         ("DefaultIngressClass", DefaultIngressClass(context)),
         ("PodTopologyLabels", PodTopologyLabels(context)),
+        ("MutatingAdmissionPolicy", MutatingPolicies(context, rbac)),
         ("MutatingAdmissionWebhook", MutatingWebhooks(context, rbac)),
         ("ValidatingAdmissionPolicy", AdmissionPolicies(context, rbac)),
         ("ValidatingAdmissionWebhook", ValidatingWebhooks(context, rbac)),

@@ -55,10 +55,8 @@ class PolicyPlugin(Plugin):
         self._phase = phase
 
     def _all(self, suffix: str) -> list[JsonObject]:
-        resource = BY_PLURAL.get((GROUP, "v1", f"{self._phase}admission{suffix}"))
-        entries = (
-            () if resource is None else self._context.cache.range(self._context.prefix(resource))
-        )
+        resource = BY_PLURAL[GROUP, "v1", f"{self._phase}admission{suffix}"]
+        entries = self._context.cache.range(self._context.prefix(resource))
         return [entry.decoded() for entry in entries]
 
     def _invocations(self, attributes: Attributes) -> Iterator[Invocation]:

@@ -133,7 +133,7 @@ class MutatingWebhooks(_Webhooks):
 
     async def mutate(self, attributes: Attributes) -> None:
         """Apply the webhooks' patches. On reinvocation, call only those with policy IfNeeded."""
-        left, is_changed = dict(attributes.webhook_results), False
+        left, is_changed = dict(attributes.mutation_results), False
         for match in list(self._matching(request_of(self._context, attributes))):
             if attributes.is_reinvocation and not _needs_reinvocation(match, left, attributes):
                 continue
@@ -144,8 +144,8 @@ class MutatingWebhooks(_Webhooks):
                 attributes.obj.clear()
                 attributes.obj.update(patched)
             left[match.name] = copied(attributes.obj)
-        if is_changed:
-            attributes.webhook_results = left
+        if is_changed or attributes.mutation_results:
+            attributes.mutation_results = left
 
 
 def _needs_reinvocation(

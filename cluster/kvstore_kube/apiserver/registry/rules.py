@@ -96,12 +96,20 @@ async def create_errors(
     return await evaluated(step, is_large=size_bytes >= LARGE_BYTES)
 
 
-async def update_errors(
-    resource: Resource, new: JsonObject, old: JsonObject, *, subresource: str, size_bytes: int = 0
+async def update_errors(  # noqa: PLR0913
+    resource: Resource,
+    new: JsonObject,
+    old: JsonObject,
+    *,
+    subresource: str,
+    size_bytes: int = 0,
+    warnings: list[str] | None = None,
 ) -> list[FieldError]:
-    """Validate an updated object, except for its metadata."""
+    """Validate an updated object, except for its metadata; may add to `warnings`."""
     if isinstance(resource, CustomResource):
-        return await _custom_errors(new, resource, old, is_status=subresource == "status")
+        return await _custom_errors(
+            new, resource, old, is_status=subresource == "status", warnings=warnings
+        )
 
     def step() -> list[FieldError]:
         handwritten = validation.update_errors(resource.gvk, new, old, subresource=subresource)
@@ -111,10 +119,15 @@ async def update_errors(
 
 
 async def _custom_errors(
-    obj: JsonObject, resource: CustomResource, old: JsonObject | None, *, is_status: bool
+    obj: JsonObject,
+    resource: CustomResource,
+    old: JsonObject | None,
+    *,
+    is_status: bool,
+    warnings: list[str] | None = None,
 ) -> list[FieldError]:
     """Validate a custom object; use a thread for a large one, so as not to block the event loop."""
-    step = partial(custom_errors, obj, resource, old, is_status=is_status)
+    step = partial(custom_errors, obj, resource, old, is_status=is_status, warnings=warnings)
     return await evaluated(step, is_large=len(encode(obj)) > INLINE_VALIDATION_BYTES_MAX)
 
 

@@ -119,7 +119,7 @@ async def _create_once(
     if is_generated:
         call.name = attributes.name = string_at(obj, "metadata", "name") or call.name
         obj["metadata"] = {"name": call.name} | obj["metadata"]
-    if attributes.webhook_results:
+    if attributes.mutation_results:
         obj = rules.defaulted(resource, obj)
     _drop_repeated_owners(call, obj, is_admitted=True)
     await call.computed(lambda: rules.drop_disabled(resource, obj, None))
@@ -254,7 +254,12 @@ async def _updated(
     problems = await _metadata_errors(call, new)
     problems += metadata_update_errors(new["metadata"], old["metadata"])
     problems += await rules.update_errors(
-        resource, new, old, subresource=call.subresource, size_bytes=call.size_bytes
+        resource,
+        new,
+        old,
+        subresource=call.subresource,
+        size_bytes=call.size_bytes,
+        warnings=call.warnings,
     )
     _refuse(call, problems)
     _refuse(call, await strategy.update_errors(call, new, old))

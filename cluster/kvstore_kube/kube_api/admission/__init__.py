@@ -4,6 +4,7 @@ matching      admission requests, and the rules and selectors that match them
 expressions   their CEL expressions: variables, types and budgets
 webhooks      AdmissionReview requests and responses
 policies      ValidatingAdmissionPolicy
+mutations     MutatingAdmissionPolicy
 pod_security  the Pod Security Standards
 limits        LimitRanger
 quotas        ResourceQuota

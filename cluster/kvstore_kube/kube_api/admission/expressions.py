@@ -39,6 +39,8 @@ _RESULTS: Mapping[Use, Sequence[Type]] = {
     "applyConfiguration": (types.OBJECT,),
     "jsonPatch": (list_of(types.JSON_PATCH),),
 }
+_OF_VALIDATING = ("validation", "message", "annotation")
+"""These see `variables` only if their policy declares some."""
 
 
 def _object(name: str, texts: str, **others: Type) -> Type:
@@ -91,7 +93,7 @@ def _environment(
     if use != "message":
         declared["authorizer"] = types.AUTHORIZER
         declared["authorizer.requestResource"] = types.RESOURCE_CHECK
-    if use != "condition":
+    if use != "condition" and (variables or use not in _OF_VALIDATING):
         declared["variables"] = object_type("kubernetes.variables", dict(variables))
     return Environment(declared, has_patch_types=use in ("applyConfiguration", "jsonPatch"))
 

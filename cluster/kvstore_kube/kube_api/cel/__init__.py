@@ -5,12 +5,15 @@
     program.type == BOOL
     value, error, cost = program.run({"device": {"driver": "gpu.example.com"}})
 
-programs     the interface above, and a cache
+programs     `Environment` and `Program`
+cache        `compile_expression`
 types        the types to declare variables with
 values       the values that are not JSON, and equality
+time_text    durations and timestamps as text
 errors       the errors of compiling and evaluating
 effort       bounds the work for a request
 
+compiler                                 runs the passes below
 lexer, parser, macros, syntax            text to a tree
 checker, unification, literals           checks the tree
 estimator                                its greatest cost
@@ -18,6 +21,7 @@ evaluator, calls, loops, access, frames  the tree to closures
 overloads, library                       the functions
 """
 
+from kvstore_kube.kube_api.cel.cache import compile_expression
 from kvstore_kube.kube_api.cel.errors import CompileError
 from kvstore_kube.kube_api.cel.programs import (
     COST_BUDGET,
@@ -25,7 +29,6 @@ from kvstore_kube.kube_api.cel.programs import (
     Environment,
     Program,
     Result,
-    compile_expression,
     message_of,
 )
 

@@ -34,9 +34,9 @@ class Effort:
 _current: ContextVar[Effort | None] = ContextVar("effort", default=None)
 
 
-def is_bounded() -> bool:
-    """Whether a caller has set a bound."""
-    return _current.get() is not None
+def current() -> Effort | None:
+    """Return the bound that a caller has set."""
+    return _current.get()
 
 
 @contextmanager

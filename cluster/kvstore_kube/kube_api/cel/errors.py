@@ -3,6 +3,9 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+CHARACTERS_MAX = 100_000
+"""The length of the longest expression."""
+TOO_DEEP = "max recursion depth exceeded"
 _ISSUES_MAX = 100
 _SNIPPET_BYTES_MAX = 16384
 _WIDE_DOT, _WIDE_CARET = "\uff0e", "\uff3e"

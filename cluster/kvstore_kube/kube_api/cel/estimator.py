@@ -9,12 +9,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kvstore_kube.kube_api.cel import macros, types
-from kvstore_kube.kube_api.cel.overloads import UNBOUNDED, Operand
+from kvstore_kube.kube_api.cel.overloads import LIST_COST, MAP_COST, OBJECT_COST, UNBOUNDED, Operand
 from kvstore_kube.kube_api.cel.syntax import Form, Loop, Node
 from kvstore_kube.kube_api.cel.types import DEVICE, Kind, Type
 from kvstore_kube.kube_api.cel.values import size_of
 
-LIST_COST, MAP_COST, OBJECT_COST = 10, 30, 40
 _FIXED_SIZE = (types.BOOL, types.INT, types.UINT, types.DOUBLE, types.DURATION, types.TIMESTAMP)
 _Path = tuple[str, ...]
 

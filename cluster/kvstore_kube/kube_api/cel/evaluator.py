@@ -12,9 +12,8 @@ from kvstore_kube.kube_api import patterns
 from kvstore_kube.kube_api.cel import calls, loops, macros
 from kvstore_kube.kube_api.cel.access import has_item, item, optional_item, usable
 from kvstore_kube.kube_api.cel.errors import EvaluationError
-from kvstore_kube.kube_api.cel.estimator import LIST_COST, MAP_COST, OBJECT_COST
 from kvstore_kube.kube_api.cel.frames import CREDIT_UNITS, FIRST_SLOT, Code, Frame, constant
-from kvstore_kube.kube_api.cel.overloads import UNBOUNDED
+from kvstore_kube.kube_api.cel.overloads import LIST_COST, MAP_COST, OBJECT_COST, UNBOUNDED
 from kvstore_kube.kube_api.cel.syntax import Form, Node
 from kvstore_kube.kube_api.cel.values import (
     Invalid,
@@ -77,7 +76,7 @@ class Compiler:
             value = frame[slot]
             return usable(value) if type(value) is Invalid else value
 
-        return Code(run, 1, is_reference=True)
+        return Code(run, 1, is_reference=True, slot=slot)
 
     def _loop(self, node: Node) -> Code:
         loop, outside = node.loop, self._locals
@@ -107,25 +106,25 @@ def _chain_cost(owner: Code) -> int:
 
 
 def _select(node: Node, operands: Sequence[Code]) -> Code:
-    inner, name = operands[0].run, node.name
+    inner, slot, name = operands[0].run, operands[0].slot, node.name
 
     def run(frame: Frame) -> Any:
-        owner = inner(frame)
+        owner = frame[slot] if slot else inner(frame)
         if type(owner) is dict and name in owner:
             value = owner[name]
             if type(value) is not Invalid:
                 return value
-        return item(owner, name)
+        return item(usable(owner), name)
 
     return Code(run, _chain_cost(operands[0]), is_reference=True)
 
 
 def _has(node: Node, operands: Sequence[Code]) -> Code:
-    inner, name = operands[0].run, node.name
+    inner, slot, name = operands[0].run, operands[0].slot, node.name
 
     def run(frame: Frame) -> bool:
-        owner = inner(frame)
-        return name in owner if type(owner) is dict else has_item(owner, name)
+        owner = frame[slot] if slot else inner(frame)
+        return name in owner if type(owner) is dict else has_item(usable(owner), name)
 
     return Code(run, _chain_cost(operands[0]) - 1)
 

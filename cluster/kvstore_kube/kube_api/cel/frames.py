@@ -30,6 +30,8 @@ class Code(NamedTuple):
     is_reference: bool = False
     """Whether it is a variable or a selection. cel-go charges 1 for such a chain as a whole,
     except in an index or a branch of a conditional."""
+    slot: int = 0
+    """The slot that it reads, if it is a variable."""
 
     @property
     def inner_cost(self) -> int:

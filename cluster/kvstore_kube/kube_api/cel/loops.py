@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from kvstore_kube.kube_api.cel.errors import EvaluationError
-from kvstore_kube.kube_api.cel.estimator import LIST_COST
 from kvstore_kube.kube_api.cel.frames import COST, CREDIT, Code, Frame, Run, checkpoint, constant
+from kvstore_kube.kube_api.cel.overloads import LIST_COST
 from kvstore_kube.kube_api.cel.values import NO_OVERLOAD, from_key, shown, to_key, type_name
 
 

@@ -11,6 +11,7 @@ from kvstore_kube.kube_api.cel.types import Kind, Type
 
 UNBOUNDED = (1 << 64) - 1
 """The size of a value that nothing is known about. Estimates saturate here."""
+LIST_COST, MAP_COST, OBJECT_COST = 10, 30, 40
 TRAVERSAL = 0.1
 """The cost of reading one character."""
 

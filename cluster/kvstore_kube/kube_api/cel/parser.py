@@ -8,14 +8,13 @@ from collections.abc import Sequence
 from math import isinf
 
 from kvstore_kube.kube_api.cel import macros
+from kvstore_kube.kube_api.cel.errors import CHARACTERS_MAX, TOO_DEEP
 from kvstore_kube.kube_api.cel.lexer import END, Token, printed, tokens, unquoted
 from kvstore_kube.kube_api.cel.syntax import Form, Malformed, Node, call, dotted_name, literal
 from kvstore_kube.kube_api.cel.types import RESERVED
 from kvstore_kube.kube_api.cel.values import INT_MAX, INT_MIN, UINT_MAX, UInt
 
-CHARACTERS_MAX = 100_000
 DEPTH_MAX = 250
-TOO_DEEP = "max recursion depth exceeded"
 _DIGITS_MAX = 20
 _PRECEDENCE = {
     "||": 1,
@@ -81,6 +80,10 @@ class _Parser:
         if token.kind == END and kind in ")]":
             raise Malformed(token.offset, f"Syntax error: missing {wanted} at '{END}'")
         raise self._unexpected(wanted, is_surplus=self._tokens[self._at + 1].kind == kind)
+
+    def _close(self, bracket: str) -> None:
+        if not self._skip(bracket):
+            raise self._unexpected(f"{{'{bracket}', ','}}", is_surplus=False)
 
     def _unexpected(self, wanted: str, *, is_surplus: bool) -> Malformed:
         token, how = self._tokens[self._at], "extraneous" if is_surplus else "mismatched"
@@ -246,7 +249,7 @@ class _Parser:
                 break
         if not node.operands:
             self._skip(",")
-        self.expect("]")
+        self._close("]")
         return self._measured(node, node.operands, own=0)
 
     def _entries(self, form: Form, type_name: str) -> Node:
@@ -262,7 +265,7 @@ class _Parser:
                 break
         if not node.operands:
             self._skip(",")
-        self.expect("}")
+        self._close("}")
         return self._measured(node, node.operands, own=0)
 
 

@@ -20,7 +20,14 @@ from kvstore_kube.kube_api.field_errors import (
     not_supported,
     required,
 )
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, quoted, string_at
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    compact,
+    integer_at,
+    list_at,
+    quoted,
+    string_at,
+)
 
 RULE_COST_MAX = 10_000_000
 """The limit on a rule's estimated cost, times the number of values that it can apply to."""
@@ -183,7 +190,11 @@ def _printed(rule: JsonObject) -> Printed:
         return Printed(re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", text))
     shown = [
         f"{name[0].upper()}{name[1:]}:"
-        + (f"(*{pointers[name]})({value or 'nil'})" if name in pointers else quoted(value))
+        + (
+            f"(*{pointers[name]})({compact(value).replace('null', 'nil')})"
+            if name in pointers
+            else quoted(value)
+        )
         for name, value in values.items()
     ]
     return Printed(f"apiextensions.ValidationRule{{{', '.join(shown)}}}")

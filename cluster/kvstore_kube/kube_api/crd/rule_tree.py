@@ -14,13 +14,15 @@ _STEP = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\[abfnrtv'\\])*+)'\]")
 _CONTROLS = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Rule:
     """One rule. It is compiled when it is first needed."""
 
     raw: JsonObject
     text: str
     environment: Environment
+    _stored: Program | None = None
+    _stored_message: Program | None = None
 
     def program(self, *, is_stored: bool) -> Program:
         """Compile the rule.
@@ -28,22 +30,28 @@ class Rule:
         Raises:
             CompileError: it does not compile to a bool.
         """
+        if is_stored and self._stored is not None:
+            return self._stored
         program = compile_expression(self.text, self.environment, is_stored=is_stored)
         if not program.returns(types.BOOL, is_stored=is_stored):
             raise CompileError("cel expression must evaluate to a bool")
+        if is_stored:
+            self._stored = program
         return program
 
     def message_program(self, *, is_stored: bool) -> Program | None:
         """Compile the rule's messageExpression, if it has one; raises as `program` does."""
         text = string_at(self.raw, "messageExpression")
-        if not text:
-            return None
+        if not text or (is_stored and self._stored_message is not None):
+            return self._stored_message
         try:
             program = compile_expression(text, self.environment, is_stored=is_stored)
         except CompileError as error:
             raise CompileError(f"messageExpression {str(error).removeprefix('program ')}") from None
         if not program.returns(types.STRING, is_stored=is_stored):
             raise CompileError("messageExpression must evaluate to a string")
+        if is_stored:
+            self._stored_message = program
         return program
 
 

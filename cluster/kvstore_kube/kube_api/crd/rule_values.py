@@ -5,8 +5,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from kvstore_kube.kube_api.cel import time_text
 from kvstore_kube.kube_api.cel.errors import EvaluationError
-from kvstore_kube.kube_api.cel.library import times
 from kvstore_kube.kube_api.cel.types import RESERVED
 from kvstore_kube.kube_api.cel.values import Duration, Invalid, KeyedList, Timestamp
 from kvstore_kube.kube_api.crd.embedded import is_embedded
@@ -85,18 +85,18 @@ _UNIT_WORDS = (
     (r"ns|nano.*", 1),
     (r"us|µs|micro.*", 10**3),
     (r"ms|milli.*", 10**6),
-    (r"s|sec.*", times.SECOND),
-    (r"m|min.*", 60 * times.SECOND),
-    (r"hr?|hour.*", 3600 * times.SECOND),
-    (r"d|day.*", 86_400 * times.SECOND),
-    (r"wk?|week.*", 7 * 86_400 * times.SECOND),
+    (r"s|sec.*", time_text.SECOND),
+    (r"m|min.*", 60 * time_text.SECOND),
+    (r"hr?|hour.*", 3600 * time_text.SECOND),
+    (r"d|day.*", 86_400 * time_text.SECOND),
+    (r"wk?|week.*", 7 * 86_400 * time_text.SECOND),
 )
 
 
 def _duration(text: str) -> Duration:
     """Parse a duration of Go, or one in words such as `2 weeks 1d`."""
     try:
-        return times.parse_duration(text)
+        return time_text.parse_duration(text)
     except EvaluationError:
         parts = [
             int(count) * nanoseconds
@@ -111,12 +111,12 @@ def _duration(text: str) -> Duration:
 
 def _date_time(text: str) -> Timestamp:
     has_zone = re.search(r"(?:Z|[+-]\d\d:\d\d)\Z", text)
-    return times.parse_timestamp(text if has_zone else f"{text}Z") if text else Timestamp(0)
+    return time_text.parse_timestamp(text if has_zone else f"{text}Z") if text else Timestamp(0)
 
 
 _FORMATS: Mapping[Any, tuple[str, Callable[[str], Any]]] = {
     "byte": ("byte formatted string", lambda text: base64.b64decode(text, "-_", validate=True)),
-    "date": ("date formatted string", lambda text: times.parse_timestamp(f"{text}T00:00:00Z")),
+    "date": ("date formatted string", lambda text: time_text.parse_timestamp(f"{text}T00:00:00Z")),
     "date-time": ("date-time formatted string", _date_time),
     "duration": ("duration", _duration),
 }

@@ -81,7 +81,10 @@ class RuleRun:
                     is_type = tree.is_root and name in ("apiVersion", "kind")
                     self._walk(inner._replace(nearest=_NEVER) if is_type else inner, child)
         elif isinstance(value, list) and tree.items is not None:
-            for index, before in enumerate(former_elements(value, old, tree.schema)):
+            olds = (
+                [ABSENT] * len(value) if old is ABSENT else former_elements(value, old, tree.schema)
+            )
+            for index, before in enumerate(olds):
                 self._walk(place.below(value[index], before, f"{path}[{index}]"), tree.items)
 
     def _evaluate(self, place: _Place, tree: RuleTree) -> None:

@@ -32,11 +32,12 @@ def custom_errors(
     old: JsonObject | None = None,
     *,
     is_status: bool = False,
+    warnings: list[str] | None = None,
 ) -> list[FieldError]:
     """Validate a custom object; with `is_status`, a write to its status subresource.
 
     Validation ratchets: unchanged invalid values are accepted, so that a stricter schema does not
-    block updates to other fields.
+    block updates to other fields. The rules that they violate are added to `warnings`.
     """
     root, before = resource.root(), ABSENT if old is None else old
     errors = []
@@ -52,11 +53,15 @@ def custom_errors(
     repeated = list(_list_errors(obj, root, ""))
     if repeated and not any(_list_errors(old, root, "")):
         errors += repeated
-    return [*map(with_go_value, errors), *_rules_errors(obj, resource, before, errors)]
+    return [*map(with_go_value, errors), *_rules_errors(obj, resource, before, errors, warnings)]
 
 
 def _rules_errors(
-    obj: JsonObject, resource: CustomResource, old: Any, errors: list[FieldError]
+    obj: JsonObject,
+    resource: CustomResource,
+    old: Any,
+    errors: list[FieldError],
+    warnings: list[str] | None,
 ) -> list[FieldError]:
     tree = resource.rules()
     if tree is None:
@@ -69,6 +74,8 @@ def _rules_errors(
         return [invalid("<nil>", None, why)]
     run = RuleRun()
     run.validate(obj, old, tree)
+    if warnings is not None:
+        warnings += map(str, run.ratcheted)
     return run.errors
 
 

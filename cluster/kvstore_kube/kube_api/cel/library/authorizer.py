@@ -13,8 +13,14 @@ from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.cel import types
 from kvstore_kube.kube_api.cel.effort import spend
 from kvstore_kube.kube_api.cel.errors import EvaluationError
-from kvstore_kube.kube_api.cel.estimator import LIST_COST, OBJECT_COST
-from kvstore_kube.kube_api.cel.overloads import Cost, Estimate, method, scaled
+from kvstore_kube.kube_api.cel.overloads import (
+    LIST_COST,
+    OBJECT_COST,
+    Cost,
+    Estimate,
+    method,
+    scaled,
+)
 from kvstore_kube.kube_api.cel.values import Extension
 from kvstore_kube.kube_api.objects import JsonObject
 

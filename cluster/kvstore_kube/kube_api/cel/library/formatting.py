@@ -11,9 +11,9 @@ from kvstore_kube.kube_api.cel.errors import EvaluationError, Issue
 from kvstore_kube.kube_api.cel.library.common import utf8
 from kvstore_kube.kube_api.cel.library.standard import decoded
 from kvstore_kube.kube_api.cel.library.strings import quoted
-from kvstore_kube.kube_api.cel.library.times import duration_text, timestamp_text
 from kvstore_kube.kube_api.cel.overloads import Cost, Estimate, method, scaled
 from kvstore_kube.kube_api.cel.syntax import Form, Node
+from kvstore_kube.kube_api.cel.time_text import duration_text, timestamp_text
 from kvstore_kube.kube_api.cel.values import Duration, Timestamp, from_key, shown, type_name
 
 _CLAUSE = re.compile(r"%(?:%|(?:\.([0-9]*))?(.?))", re.DOTALL)

@@ -8,12 +8,12 @@ from typing import Any
 
 from kvstore_kube.kube_api.cel.effort import spend
 from kvstore_kube.kube_api.cel.errors import EvaluationError
-from kvstore_kube.kube_api.cel.estimator import LIST_COST
 from kvstore_kube.kube_api.cel.library.common import traversal
 from kvstore_kube.kube_api.cel.library.standard import to_int, to_uint
 from kvstore_kube.kube_api.cel.library.strings import SEARCH, search_estimate
 from kvstore_kube.kube_api.cel.library.times import add_durations
 from kvstore_kube.kube_api.cel.overloads import (
+    LIST_COST,
     TRAVERSAL,
     UNBOUNDED,
     Cost,

@@ -12,6 +12,7 @@ from kvstore_kube.kube_api.cel.effort import spend, spend_on_text
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.library.common import utf8
 from kvstore_kube.kube_api.cel.overloads import (
+    UNBOUNDED,
     UNIT,
     Cost,
     Estimate,
@@ -141,6 +142,8 @@ def _equality_estimate(left: Operand, right: Operand) -> Estimate:
     if left.type == right.type:
         if left.type == types.FORMAT:
             return Estimate(scaled(_FORMAT_NAME_MAX))
+        if left.type == types.URL:
+            return Estimate(1 if right.size == UNBOUNDED else scaled(right.size))
         if left.type.name.startswith(("net.", "kubernetes.")) and not left.type.fields:
             return Estimate(1)
     return _COMPARISON.estimate(left, right)
