@@ -25,7 +25,6 @@ LACKING = {
     "protobuf messages and enums": r"^(dynamic|enums|proto2|proto2_ext|proto3|wrappers)/"
     r"|TestAllTypes|google\.protobuf\.\w+ ?\{|object_value|message_type",
     "the math, encoders, bindings and block extensions": r"^(math|encoders|bindings|block)_ext/",
-    "field names in backquotes": r"^fields/quoted_map_fields/",
     "containers": r"'container': \[",
     "functions that the case declares": r"'function': \[",
 }

@@ -63,6 +63,7 @@ def refusal(text: str) -> str:
         "!isURL('http://a b/') && !isURL('http://a/\\n') && !isURL('a/b') && isURL('/a')",
         "url('https://[::1]:80/a b').getHost() == '[::1]:80'",
         "url('/a b').getEscapedPath() == '/a%20b'",
+        "!isURL('http://[x]/') && !isURL('http://a:1:2/') && object.labels.`a.b/c` == 'd'",
         "url('/?a=1&a=2&b').getQuery() == {'a': ['1', '2'], 'b': ['']}",
         "semver('1.0.0-a.2').isLessThan(semver('1.0.0-a.b')) && semver('v01.2', true).minor() == 2",
         "format.uuid().validate('x').hasValue() && !format.dns1123Label().validate('a').hasValue()",

@@ -56,6 +56,7 @@ def test_a_failed_test_or_match_condition_leaves_the_object_alone() -> None:
     [
         ("Object{spec: object.none}", "resulted in error: no such key: none"),
         ("Object{spec: Object.status{}}", 'unexpected type name "Object.status", expected'),
+        ("Object{spec: Object.spec{hostname: null}}", ".spec.hostname: expected a value"),
         ("Object{spec: Object.spec{none: 1}}", ".spec.none: field not declared in schema"),
         (
             "Object{spec: Object.spec{tolerations: [Object.spec.tolerations{key: 'a'}]}}",

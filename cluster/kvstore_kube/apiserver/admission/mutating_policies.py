@@ -88,7 +88,7 @@ def _target(resource: Resource, subresource: str) -> Target | None:
         try:
             typed, unknown = shape(obj)
         except ApiError as error:
-            raise internal(error.message) from None
+            raise internal(error.message.rpartition(f"handled as a {kind.kind}: ")[2]) from None
         if unknown and not (is_own and resource.is_custom):
             fields = ", ".join(f"unknown field {quoted(one)}" for one in unknown)
             raise internal(f"strict decoding error: {fields}")

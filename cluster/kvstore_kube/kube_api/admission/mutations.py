@@ -129,6 +129,9 @@ def _applied(obj: JsonObject, value: Any, target: Target) -> JsonObject:
         raise _Failed(f"{why}: {type_name(value)}")
     kind = {"apiVersion": target.kind.api_version, "kind": target.kind.kind}
     config, shape = _json(value, types.OBJECT.name) | kind, shape_of(target.schema)
+    if null := next(_null_paths(value, ""), ""):
+        why = f"failed to convert patch object to typed object: {null}: expected a value, got null"
+        raise _Failed(f"error applying patch: {why}")
     _check(config, shape, "patch")
     if atomic := ", ".join(_atomic_paths(config, shape, "")):
         why = f"invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {atomic}"
@@ -136,6 +139,18 @@ def _applied(obj: JsonObject, value: Any, target: Target) -> JsonObject:
     _check(obj, shape, "original")
     result: JsonObject = merged(obj, config, shape)
     return result
+
+
+def _null_paths(value: Any, path: str) -> Iterator[str]:
+    """Yield the fields of object literals that are null: a configuration cannot remove a field."""
+    if value is None:
+        yield path
+    elif type(value) is ObjectLiteral:
+        for name, one in value.items():
+            yield from _null_paths(one, f"{path}.{name}")
+    elif isinstance(value, list):
+        for index, one in enumerate(value):
+            yield from _null_paths(one, f"{path}[{index}]")
 
 
 def _check(value: JsonObject, shape: Shape, role: str) -> None:
@@ -185,11 +200,12 @@ def _patched(obj: JsonObject, value: Any) -> JsonObject:
         1,
         key=lambda last: _attempt(obj, operations[: last + 1]) is _REFUSED,
     )
-    name, path = string_at(operations[at], "op"), string_at(operations[at], "path")
-    has_parent = _has(_attempt(obj, operations[:at]), path.rpartition("/")[0])
-    if name == "test" and has_parent:
+    name = string_at(operations[at], "op")
+    path = string_at(operations[at], "from" if name in ("move", "copy") else "path")
+    parent = _found(_attempt(obj, operations[:at]), path.rpartition("/")[0])
+    if name == "test" and isinstance(parent, dict | list):
         return obj  # a test guards the other operations
-    raise _Failed(f"JSON Patch: {_problem(name, path, has_parent=has_parent)}")
+    raise _Failed(f"JSON Patch: {_problem(name, path, parent)}")
 
 
 _REFUSED = object()
@@ -203,8 +219,8 @@ def _attempt(obj: JsonObject, operations: Sequence[JsonObject]) -> Any:
         return _REFUSED
 
 
-def _has(value: JsonValue, pointer: str) -> bool:
-    """Whether a JSON pointer leads to an object or a list."""
+def _found(value: JsonValue, pointer: str) -> JsonValue:
+    """Return the value at a JSON pointer, or None."""
     for token in pointer.split("/")[1:]:
         if isinstance(value, list):
             value = {str(index): one for index, one in enumerate(value)}
@@ -213,22 +229,24 @@ def _has(value: JsonValue, pointer: str) -> bool:
             if isinstance(value, dict)
             else None
         )
-    return isinstance(value, dict | list)
+    return value
 
 
-def _problem(name: str, path: str, *, has_parent: bool) -> str:
+def _problem(name: str, path: str, parent: JsonValue) -> str:
     """Word a failed operation as Go's library does for the common mistakes."""
     if name not in ("add", "remove", "replace", "move", "copy", "test"):
         return f"Unexpected kind: {name}"
-    if name == "test":
-        return f"test operation does not apply: is missing path: {path}: missing value"
-    if not has_parent:
+    if not isinstance(parent, dict | list):
         shown = quoted(path) if name in ("add", "remove") else path
-        return f"{name} operation does not apply: doc is missing path: {shown}: missing value"
-    if name == "remove":
-        why = f"Unable to remove nonexistent key: {path.rpartition('/')[2]}"
-        return f"error in remove for path: '{path}': {why}: missing value"
-    return f"{name} operation does not apply: doc is missing key: {path}: missing value"
+        what = "is missing path" if name == "test" else "doc is missing path"
+        return f"{name} operation does not apply: {what}: {shown}: missing value"
+    if name == "replace":
+        return f"replace operation does not apply: doc is missing key: {path}: missing value"
+    key = path.rpartition("/")[2]
+    why = f"Unable to remove nonexistent key: {key}: missing value"
+    if isinstance(parent, list):
+        why = f"Unable to access invalid index: {key}: invalid index referenced"
+    return f"error in {name} for path: '{key if name == 'move' else path}': {why}"
 
 
 def refusal(request: Request, messages: Sequence[str], *, is_misconfigured: bool) -> ApiError:

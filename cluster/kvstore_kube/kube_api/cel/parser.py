@@ -16,6 +16,8 @@ from kvstore_kube.kube_api.cel.values import INT_MAX, INT_MIN, UINT_MAX, UInt
 
 DEPTH_MAX = 250
 _DIGITS_MAX = 20
+_BACKQUOTES_SINCE = 36
+"""They came with the parser of 1.37, whose new expressions have the libraries of 1.36."""
 _PRECEDENCE = {
     "||": 1,
     "&&": 2,
@@ -189,7 +191,7 @@ class _Parser:
         """Parse a variable, a call of a function or an object literal."""
         start = self._tokens[self._at].offset
         prefix = "." if self._skip(".") else ""
-        word = self._field_name(start)
+        word = self._field_name(start, is_variable=True)
         if word.text in RESERVED:
             raise Malformed(start, f"reserved identifier: {word.text}")
         node = Node(Form.NAME, word.offset, prefix + word.text)
@@ -197,9 +199,11 @@ class _Parser:
             return self._call(node.name, [])
         return self._entries(Form.OBJECT, node.name) if self._next == "{" else node
 
-    def _field_name(self, dot_offset: int) -> Token:
+    def _field_name(self, dot_offset: int, *, is_variable: bool = False) -> Token:
         token = self._take()
         if token.kind == "escaped":
+            if self._minor >= _BACKQUOTES_SINCE and not is_variable:
+                return token._replace(text=token.text.strip("`"))
             raise Malformed(token.offset, "unsupported syntax: '`'")
         if token.kind != "word":
             seen = "." if token.kind == END else f".{printed(token.text)}"

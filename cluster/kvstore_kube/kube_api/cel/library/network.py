@@ -104,7 +104,7 @@ _IPV6_MISTAKES = (
 )
 
 
-def _address(text: str) -> _Address:
+def parse_address(text: str) -> _Address:
     """Parse an address, or raise ValueError with Go's message."""
     spend(30)
     mark = re.search(r"[.:%]", text)
@@ -125,7 +125,7 @@ def _refuse_mapped(address: _Address, text: str, prefix: str = "") -> None:
 
 def _ip(text: str) -> Ip:
     try:
-        address = _address(text)
+        address = parse_address(text)
     except ValueError as error:
         why = f"IP Address {quoted(text)} parse error during conversion from string: {error}"
         raise EvaluationError(why) from None
@@ -139,7 +139,7 @@ def _prefix(text: str) -> Cidr:
     host, slash, bits = text.rpartition("/")
     if not slash:
         raise ValueError("no '/'")
-    address = _address(host)
+    address = parse_address(host)
     if "%" in host:
         raise ValueError("IPv6 zones cannot be present in a prefix")
     if not re.fullmatch(r"0|[1-9][0-9]{0,17}", bits):

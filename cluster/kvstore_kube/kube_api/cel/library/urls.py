@@ -2,12 +2,15 @@
 
 import re
 from dataclasses import dataclass
+from ipaddress import IPv6Address
 from urllib.parse import quote, unquote, unquote_plus, unquote_to_bytes
 
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.cel import types
 from kvstore_kube.kube_api.cel.effort import spend
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.library.common import scan, utf8
+from kvstore_kube.kube_api.cel.library.network import parse_address
 from kvstore_kube.kube_api.cel.overloads import function, method
 from kvstore_kube.kube_api.cel.values import Extension
 from kvstore_kube.kube_api.objects import quoted
@@ -40,11 +43,25 @@ def _check_escapes(text: str, bad: re.Pattern[str] = _BAD_ESCAPE) -> None:
         raise ValueError(f"invalid URL escape {quoted(found[0])}")
 
 
-def _host(text: str) -> str:
-    if text.startswith("[") and "]" not in text:
+def _check_brackets(text: str) -> None:
+    if not text.startswith("["):
+        raise ValueError("invalid IP-literal")
+    if "]" not in text:
         raise ValueError("missing ']' in host")
-    if text.startswith("["):
+    try:
+        address = parse_address(unquote(text[1 : text.rindex("]")]))
+    except ValueError as error:
+        raise ValueError(f"invalid host: {error}") from None
+    if not isinstance(address, IPv6Address):
+        raise ValueError("invalid IP-literal")  # noqa: TRY004
+
+
+def _host(text: str, scheme: str) -> str:
+    if "[" in text:
+        _check_brackets(text)
         port = text.rpartition("]")[2]
+    elif scheme in ("http", "https") and release.since(36):  # since Go 1.26, only one colon
+        port = "".join(text.partition(":")[1:])
     else:
         port = "".join(text.rpartition(":")[1:]) if ":" in text else ""
     if not re.fullmatch(r"(?::[0-9]*)?", port):
@@ -71,7 +88,7 @@ def _parsed(text: str, fragment: str = "", *, is_request: bool) -> Url:
     if path.startswith("//") and (scheme or not (is_request or path.startswith("///"))):
         authority, slash, path = path[2:].partition("/")
         user, _, host = authority.rpartition("@")
-        path, host = slash + path, _host(host)
+        path, host = slash + path, _host(host, scheme)
         if not _USER.fullmatch(user):
             raise ValueError("net/url: invalid userinfo")
     for part in (user, path, fragment):
