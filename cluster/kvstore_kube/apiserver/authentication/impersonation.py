@@ -156,7 +156,10 @@ def _extra_refusals(user: User, action: Action, wanted: User) -> Iterator[ApiErr
         if not key:
             yield _refused(user, action, "the empty string key in extra")
         elif not path or names.dns_subdomain(domain):
-            why = f": extra.key: Invalid value: {quoted(key)}: must be a domain-prefixed path"
+            why = (
+                f": extra.key: Invalid value: {quoted(key)}: must be a domain-prefixed path"
+                ' (such as "acme.io/foo")'
+            )
             yield _refused(user, action, "an invalid key in extra", why)
         elif key != key.lower():
             yield _refused(user, action, "a non-lowercase key in extra", f": {quoted(key)}")
