@@ -34,6 +34,8 @@ class Connection:
     namespace: str = "default"
     certificate_authority: str = ""
     """The PEM CA bundle that verifies the server; empty means the system's trust store."""
+    socket_path: str = ""
+    """A Unix socket to connect to in place of the server's host and port."""
 
     def authorization(self) -> str:
         """Return the value of the Authorization header, or "" if there is no token."""

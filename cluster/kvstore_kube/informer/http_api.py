@@ -66,8 +66,11 @@ class HttpApi:
 
     def _session(self, connections_max: int) -> aiohttp.ClientSession:
         """Return a session with its own connections; 0: without a limit."""
+        where = self._connection
         return aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=connections_max, ssl=self._connection.tls or True),
+            connector=aiohttp.UnixConnector(where.socket_path, limit=connections_max)
+            if where.socket_path
+            else aiohttp.TCPConnector(limit=connections_max, ssl=where.tls or True),
             timeout=aiohttp.ClientTimeout(total=_REQUEST_TIMEOUT_S),
             read_bufsize=_LINE_BYTES_MAX,
             headers={"User-Agent": self._manager},

@@ -1,14 +1,14 @@
 """Controllers, scheduler and idle nodes as tasks in the API server's process.
 
 envtest starts and stops only two programs, and gives the API server no key with which a third could
-authenticate. Sharing the process also saves its imports. They are still ordinary clients over HTTP.
+authenticate. Sharing the process also saves its imports. They are still ordinary HTTP clients,
+but on a Unix socket: a TLS handshake for each of their watches would double the time to start.
 """
 
 import asyncio
-import hmac
 import logging
+import os
 import re
-import secrets
 import tempfile
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import ExitStack, asynccontextmanager
@@ -18,7 +18,6 @@ from typing import Any
 
 from aiohttp import web
 
-from kvstore.base.trust import client_context
 from kvstore_kube.apiserver.exchange import Exchange, Filter, Handler
 from kvstore_kube.apiserver.filters.facts import BUILT_IN_USER
 from kvstore_kube.apiserver.request.user import AUTHENTICATED, MASTERS, User
@@ -44,20 +43,19 @@ FOR_GARBAGE_COLLECTION = (
     "persistentvolume-protection",
     "persistentvolumeclaim-protection",
 )
+_SOCKET_PATH_BYTES_MAX = 100
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\s*")
-_WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104  # nothing listens here
 
 
 class _Credentials(Filter):
-    """Identifies the built-in clients by a token, also if authentication is disabled."""
+    """Identifies the clients of the Unix socket, which only the server's own user can reach."""
 
-    def __init__(self) -> None:
-        self.token = secrets.token_hex(32)
+    def __init__(self, socket_path: str) -> None:
+        self._socket_path = socket_path
         self._user = User(BUILT_IN_USER, (MASTERS, AUTHENTICATED))
 
     async def around(self, proceed: Handler, exchange: Exchange) -> web.StreamResponse:
-        sent = exchange.http.headers.get("Authorization", "")
-        if sent.isascii() and hmac.compare_digest(sent, f"Bearer {self.token}"):
+        if exchange.http.get_extra_info("sockname") == self._socket_path:
             exchange.user = exchange.authenticated = self._user
             exchange.failure = None
         return await proceed(exchange)
@@ -69,16 +67,20 @@ async def running(server: ApiServer, *, nodes: int | None) -> AsyncIterator[None
 
     If `nodes` is None, run only `FOR_GARBAGE_COLLECTION`.
     """
-    credentials = _Credentials()
-    server.filters.insert(0, credentials)
-    connection = _connection(server, credentials.token)
+    assert server.listener is not None, "the server is running"
     with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kvstore-")))
+        path = _socket_path(directory, stack)
+        server.filters.insert(0, _Credentials(path))
+        stack.callback((await server.listener.also_at(path)).close)
+        connection = Connection(
+            "http://localhost", socket_path=path, certificate_authority=_certificates(server)
+        )
         if nodes is None:
             synced = asyncio.Barrier(2)
             programs = [_controllers(connection, None, synced.wait)]
         else:
             synced = asyncio.Barrier(3 + nodes)
-            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kvstore-")))
             programs = _everything(connection, directory, nodes, synced.wait)
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(program) for program in programs]
@@ -88,16 +90,19 @@ async def running(server: ApiServer, *, nodes: int | None) -> AsyncIterator[None
                 task.cancel()
 
 
-def _connection(server: ApiServer, token: str) -> Connection:
-    host, files = _WILDCARDS.get(server.config.host, server.config.host), server.config.tls
-    address = f"[{host}]:{server.port}" if ":" in host else f"{host}:{server.port}"
-    if files is None:
-        return Connection(f"http://{address}", token=token)
-    certificate = files.certificate.read_bytes()
-    tls = client_context(pem=certificate)
-    tls.check_hostname = False  # the server's own certificate is trusted, whatever names it has
-    public = b"".join(_CERTIFICATE.findall(certificate)).decode()  # the file may have the key too
-    return Connection(f"https://{address}", tls, token=token, certificate_authority=public)
+def _socket_path(directory: Path, stack: ExitStack) -> str:
+    """Return a path in `directory` that is short enough for a socket, whatever TMPDIR is."""
+    if len(os.fsencode(path := directory / "socket")) <= _SOCKET_PATH_BYTES_MAX:
+        return str(path)
+    descriptor = os.open(directory, os.O_RDONLY)
+    stack.callback(os.close, descriptor)
+    return f"/proc/self/fd/{descriptor}/{path.name}"
+
+
+def _certificates(server: ApiServer) -> str:
+    """Return the serving certificates, which pods get as their CA, without a key in their file."""
+    pem = server.config.tls.certificate.read_bytes() if server.config.tls else b""
+    return b"".join(_CERTIFICATE.findall(pem)).decode()
 
 
 async def _controllers(connection: Connection, directory: Path | None, synced: Work) -> None:

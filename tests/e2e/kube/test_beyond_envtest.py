@@ -299,6 +299,7 @@ def test_metrics_have_upstreams_names_and_no_labels_from_clients(
         admin.request("GET", path)
     text = admin.request("GET", "/metrics").body.decode()
     assert "made-up" not in text
+    assert 'le="1e+06"' in text
     assert (
         'apiserver_request_total{code="201",component="apiserver",dry_run="All",group="",'
         'resource="configmaps",scope="resource",subresource="",verb="POST",version="v1"} 1.0\n'
@@ -321,7 +322,6 @@ def test_metrics_have_upstreams_names_and_no_labels_from_clients(
 def test_a_restart_after_a_write_loses_its_response(
     cluster: KubeCluster, admin: KubeClient, maps: str
 ) -> None:
-    """Last, because the built-in controllers then list and watch again."""
     fault = cluster.faults.add("restart", verbs=["create"], seconds=0)
     with pytest.raises(OSError):  # noqa: PT011  # a reset, or an EOF in TLS
         admin.create(maps, named("a"))

@@ -88,7 +88,7 @@ class Audit(Filter):
     ) -> web.StreamResponse:
         if exchange.authenticated is None:  # upstream logs this one stage
             response = await proceed(exchange)
-            self._log(rule, "ResponseStarted", event | _outcome(response, rule, is_logged=False))
+            self._log(rule, "ResponseStarted", event | _outcome(response, rule))
             return response
         if not self._log(rule, "RequestReceived", event) and self._is_strict:
             return error_response(exchange.http, internal("failed to store audit event"))
@@ -97,7 +97,7 @@ class Audit(Filter):
 
         def start(response: web.StreamResponse) -> None:
             if is_long_running(exchange.info) and not started:
-                started.append(_outcome(response, rule, is_logged=False))
+                started.append(_outcome(response, rule))
                 self._log(rule, "ResponseStarted", event | started[0], exchange)
 
         exchange.on_stream.append(start)
@@ -110,8 +110,7 @@ class Audit(Filter):
             raise
         start(response)
         await self._note_request(exchange, rule, event, response.status)
-        is_logged = exchange.info.is_resource and rule.level == "RequestResponse"
-        outcome = _outcome(response, rule, is_logged=is_logged)
+        outcome = _outcome(response, rule, is_resource=exchange.info.is_resource)
         self._log(rule, "ResponseComplete", event | outcome, exchange)
         return response
 
@@ -234,11 +233,12 @@ def _source_addresses(http: web.BaseRequest) -> list[str]:
     return found if not http.remote or found[-1:] == [http.remote] else [*found, http.remote]
 
 
-def _outcome(response: web.StreamResponse, rule: Rule, *, is_logged: bool) -> JsonObject:
-    """Return `responseStatus`, and with `is_logged` also `responseObject`."""
+def _outcome(response: web.StreamResponse, rule: Rule, *, is_resource: bool = False) -> JsonObject:
+    """Return `responseStatus`, and for a resource or an error `responseObject`."""
+    is_error = response.status >= HTTPStatus.BAD_REQUEST
+    is_logged = rule.level == "RequestResponse" and (is_resource or is_error)
     is_status = b'"Status"' in body_of(response)[:_STATUS_HEAD_BYTES]
-    is_needed = is_logged or is_status or response.status >= HTTPStatus.BAD_REQUEST
-    sent = object_of(response) if is_needed else {}
+    sent = object_of(response) if is_logged or is_status or is_error else {}
     status: JsonObject = {"metadata": {}}
     if sent.get("kind") == "Status":
         status |= {name: sent[name] for name in _STATUS_FIELDS if name in sent}

@@ -114,12 +114,13 @@ class Faults(Filter):
             self._faults.pop(fault).set()
 
     async def _add(self, exchange: Exchange) -> web.Response:
-        fault = Fault(next(self._numbers), self._checked(await read_body(exchange.http)))
+        spec = self._checked(await read_body(exchange.http))
         if len(self._faults) >= FAULTS_MAX:
             spent = next((one for one in self._faults if one.is_spent), None)
             if spent is None:
                 raise bad_request(f"there are {FAULTS_MAX} faults: remove some")
             self._remove(spent)
+        fault = Fault(next(self._numbers), spec)
         self._faults[fault] = asyncio.Event()
         if fault.spec.kind == "expire-watch":
             for watch in self._watches:
@@ -226,7 +227,6 @@ class Faults(Filter):
         """Look like a server that was killed and starts again, but keep faults and report."""
         if not self._is_down.is_set():
             await self._listener().close(spared=spared)
-            self._context.cache.end_watchers()
             self._down_s = fault.spec.duration_s or 0
             self._is_down.set()
 

@@ -75,7 +75,7 @@ class Metrics(Filter):
             verb = info.verb.upper()
         elif verb == "PATCH" and http.headers.get("Content-Type") == APPLY_YAML:
             verb = "APPLY"
-        is_single = info.name or info.selected_name or info.verb == "create"
+        is_single = info.name or info.verb == "create"
         scope = "resource" if is_single else "namespace" if info.namespace else "cluster"
         dry_run = http.query.get("dryRun", "")
         return Labels(

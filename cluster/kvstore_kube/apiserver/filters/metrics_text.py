@@ -167,11 +167,16 @@ def _histogram(name: str, text: str, all_: Iterable[tuple[dict[str, str], Histog
     family = Metric(name, text, "histogram")
     for labels, histogram in all_:
         if count := sum(histogram.counts):
-            buckets = ((labels | {"le": bound}, n) for bound, n in histogram.cumulated())
+            buckets = ((labels | {"le": _as_in_go(bound)}, n) for bound, n in histogram.cumulated())
             _filled(family, f"{name}_bucket", buckets)
             family.add_sample(f"{name}_sum", labels, histogram.sum)
             family.add_sample(f"{name}_count", labels, count)
     return family
+
+
+def _as_in_go(bound: str) -> str:
+    """Queries select a bucket by its label, so `1e+06` must not be `1000000`."""
+    return bound if bound == "+Inf" else f"{float(bound):g}"
 
 
 def _text(*families: Metric) -> bytes:
