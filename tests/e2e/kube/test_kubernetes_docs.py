@@ -22,7 +22,7 @@ class Page(NamedTuple):
     fixture: str
     alone: str
     operator: str = ""
-    """Added after version 0.1.0."""
+    """Only in version 0.1.1; now in docs/guides/testing_controllers.md."""
 
 
 @pytest.fixture(params=editions("docs/guides/kubernetes.md"))
@@ -114,8 +114,10 @@ def test_a_config_map_is_greeted(operator, kubeconfig, kube_namespace):
 """
 
 
-def test_the_documented_fixture_runs_an_operator(pytester: pytest.Pytester) -> None:
-    page = blocks(ROOT / "docs/guides/kubernetes.md")
-    operator = Page(*(block.text for block in page if block.language == "python")).operator
-    pytester.makepyfile(handlers=HANDLERS, test_page=operator + GREETED)
-    pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=240).assert_outcomes(passed=1)
+def test_the_documented_fixtures_run_an_operator_and_inject_faults(
+    pytester: pytest.Pytester,
+) -> None:
+    page = blocks(ROOT / "docs/guides/testing_controllers.md")
+    examples = "\n\n".join(block.text for block in page if block.language == "python")
+    pytester.makepyfile(handlers=HANDLERS, test_page=examples + GREETED)
+    pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=240).assert_outcomes(passed=2)
