@@ -24,7 +24,7 @@ from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
 
 NODES_MAX = 256
 CAPACITY = {"cpu": "64", "memory": "256Gi", "pods": "110", "ephemeral-storage": "1Ti"}
-EXIT_CODE = "kvstore/exit-code"
+EXIT_CODE = "testing.kvstore/exit-code"
 """The annotation of a pod whose containers exit at once with this code, or `never`."""
 _EXIT_CODES = frozenset(map(str, range(256)))
 _FROM_OBJECTS = ("configMap", "secret", "projected")

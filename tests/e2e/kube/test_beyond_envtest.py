@@ -1,4 +1,4 @@
-"""Controllers, faults, the report, the audit log and metrics, all in one API server."""
+"""Faults, the report, the audit log and metrics, all in one API server."""
 
 import json
 from collections.abc import Iterator
@@ -37,7 +37,7 @@ def shared(audit_log: Path) -> Iterator[KubeCluster]:
     policy = audit_log.with_name("policy.yaml")
     policy.write_text(POLICY)
     flags = [f"--audit-log-path={audit_log}", f"--audit-policy-file={policy}"]
-    with KubeCluster(workloads=True, faults=True, report=True, flags=flags) as cluster:
+    with KubeCluster(faults=True, report=True, flags=flags) as cluster:
         yield cluster
         log = (cluster.directory / "apiserver.log").read_text()
     assert "Traceback" not in log, log
@@ -72,64 +72,6 @@ def maps(space: str) -> str:
 
 def named(name: str, **fields: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, **fields}
-
-
-def wait_until_gone(client: KubeClient, path: str) -> None:
-    wait_until(lambda: client.request("GET", path).code == 404, TIMEOUT_S, f"{path} stays")
-
-
-def wait_for_status(client: KubeClient, path: str, field: str) -> None:
-    collection, _, name = path.rpartition("/")
-    with client.watch(collection, fieldSelector=f"metadata.name={name}") as events:
-        assert any(event["object"]["status"].get(field) for event in events)
-
-
-# --- controllers
-
-
-def test_workloads_become_ready_whatever_their_image_and_probes(
-    admin: KubeClient, space: str, tmp_path: Path
-) -> None:
-    never = {"exec": {"command": ["false"]}, "initialDelaySeconds": 3600}
-    container = {"name": "a", "image": "example.org/nothing:1"}
-    host_path = {"path": str(tmp_path / "volume"), "type": "DirectoryOrCreate"}
-    pod = {
-        "initContainers": [container | {"name": "init"}],
-        "containers": [container | {"readinessProbe": never}],
-        "volumes": [{"name": "v", "hostPath": host_path}],
-    }
-    template = {"metadata": {"labels": {"app": "a"}}, "spec": pod}
-    spec = {"selector": {"matchLabels": {"app": "a"}}, "template": template}
-    deployments, jobs = (
-        f"/apis/{group}/v1/namespaces/{space}/{plural}"
-        for group, plural in (("apps", "deployments"), ("batch", "jobs"))
-    )
-    admin.create(deployments, named("a", spec=spec))
-    admin.create(jobs, named("a", spec={"template": {"spec": pod | {"restartPolicy": "Never"}}}))
-    wait_for_status(admin, f"{deployments}/a", "readyReplicas")
-    wait_for_status(admin, f"{jobs}/a", "succeeded")
-    assert not (tmp_path / "volume").exists()
-    admin.request("DELETE", f"/api/v1/namespaces/{space}")
-    wait_until_gone(admin, f"/api/v1/namespaces/{space}")
-
-
-def test_dependents_of_a_new_custom_resource_are_collected(admin: KubeClient, maps: str) -> None:
-    schema = {"openAPIV3Schema": {"type": "object"}}
-    spec = {
-        "group": "example.org",
-        "scope": "Cluster",
-        "names": {"plural": "owners", "kind": "Owner"},
-        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
-    }
-    definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    admin.create(definitions, named("owners.example.org", spec=spec))
-    owners, kind = "/apis/example.org/v1/owners", {"apiVersion": "example.org/v1", "kind": "Owner"}
-    wait_until(lambda: admin.request("GET", owners).code == 200, TIMEOUT_S, "not served")
-    uid = admin.create(owners, named("o", **kind))["metadata"]["uid"]
-    owned = {"name": "a", "ownerReferences": [kind | {"name": "o", "uid": uid}]}
-    admin.create(maps, {"metadata": owned})
-    admin.request("DELETE", f"{owners}/o")
-    wait_until_gone(admin, f"{maps}/a")
 
 
 # --- faults

@@ -5,6 +5,7 @@ import contextlib
 import json
 import signal
 from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from kvstore_kube.informer.api import Ref
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import CONFIG_MAPS, NODES, PODS, SERVICES
 from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kubelet.idle_node import EXIT_CODE, IdlePreparation
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig
 from kvstore_kube.kubelet.pods import pod_worker
@@ -69,13 +71,14 @@ class Machine:
         self.api.put(NODES, node("n1"))
         self.informers = LateInformers(self.api)
         self.recorder = SilentRecorder()
+        self.preparation: type[NodePreparation] = NodePreparation
 
     def kubelet(self) -> Kubelet:
         informers = self.informers = LateInformers(self.api)
         environment = Environment(self.api, informers, self.recorder, self.clock, CountingEntropy())
         images = Images(self.config.directory)
         services = informers.store(SERVICES)
-        preparation = NodePreparation(
+        preparation = self.preparation(
             self.api, self.runtime, images, self.clock, {}, services=services, can_mount=False
         )
         made = Kubelet(environment, self.runtime, preparation, self.config)
@@ -486,3 +489,33 @@ async def test_a_node_that_cannot_mount_rejects_a_volume_at_an_existing_host_pat
     waiting = machine.status("over-a-folder")["containerStatuses"][0]["state"]["waiting"]
     assert f'mount path "{work}" exists on this machine' in waiting["message"]
     assert len(machine.runtime.started) == 2
+
+
+@pytest.mark.parametrize(
+    ("metadata", "phase"),
+    [
+        ({}, "Running"),
+        ({"ownerReferences": [{"kind": "Job", "controller": True}]}, "Succeeded"),
+        ({"annotations": {EXIT_CODE: "3"}}, "Failed"),
+    ],
+)
+async def test_an_idle_node_pretends_to_run_any_pod(
+    tmp_path: Path, metadata: JsonObject, phase: str
+) -> None:
+    machine = Machine(tmp_path)
+    machine.preparation = IdlePreparation
+    machine.config = replace(machine.config, runs_probes=False)
+    one, container = mortal("a", **metadata), {"name": "c", "image": "example.org/nothing"}
+    host_path = {"path": str(tmp_path / "volume"), "type": "DirectoryOrCreate"}
+    one["spec"] |= {
+        "initContainers": [container | {"name": "init"}],
+        "containers": [container | {"readinessProbe": {"exec": {"command": ["hangs"]}}}],
+        "volumes": [{"name": "v", "hostPath": host_path}],
+    }
+    machine.api.put(PODS, one)
+    async with machine.running():
+        await machine.until(lambda: machine.status("a").get("phase") == phase)
+        await machine.until(
+            lambda: machine.status("a")["containerStatuses"][0]["ready"] == (phase == "Running")
+        )
+    assert not (tmp_path / "volume").exists()

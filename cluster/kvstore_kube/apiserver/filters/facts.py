@@ -16,7 +16,7 @@ WRITES = ("create", "update", "patch", "delete", "deletecollection")
 CONNECTS = frozenset({"attach", "exec", "log", "portforward", "proxy"})
 BUILT_IN_USER = "system:built-in"
 """The user of the controllers, scheduler and nodes that run in the API server's process."""
-FAULT_ANNOTATION = "kvstore/fault"
+FAULT_ANNOTATION = "testing.kvstore/fault"
 NAME_CHARS_MAX = 256
 _EVERYTHING = Action(verb="*", group="*", resource="*")
 
