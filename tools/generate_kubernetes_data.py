@@ -107,7 +107,9 @@ class Source:
             gate["name"]: spec  # the last one that is not of a later release
             for gate in _yaml(file)
             for spec in gate["versionedSpecs"]
-            if tuple(map(int, spec["version"].split("."))) <= (1, self.minor)
+            if _version(spec["version"]) <= (1, self.minor)
+            # By default, a server stays compatible with the release before its own.
+            and _version(spec.get("minCompatibilityVersion", "1.0")) < (1, self.minor)
         }
 
     def fields(self) -> Iterator[tuple[str, Field]]:
@@ -115,6 +117,10 @@ class Source:
         for name in self.structs:
             for field in self.types.flattened(name):
                 yield f"{name}.{field.name}", field
+
+
+def _version(text: str) -> tuple[int, ...]:
+    return tuple(map(int, text.split(".")))
 
 
 def resources(source: Source) -> Rows:

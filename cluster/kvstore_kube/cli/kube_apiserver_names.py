@@ -72,6 +72,7 @@ WITHOUT_EFFECT = _names("""
     tls-cipher-suites tls-min-version tls-sni-cert-key tracing-config-file vmodule watch-cache
     watch-cache-sizes coordinated-leadership-lease-duration coordinated-leadership-renew-deadline
     coordinated-leadership-retry-period min-compatibility-version tls-curve-preferences
+    default-not-ready-toleration-seconds default-unreachable-toleration-seconds
 """)
 """Flags that are accepted but ignored."""
 

@@ -93,6 +93,13 @@ def test_bootstrap_objects_are_those_of_the_release(name: str, minors: list[int]
             {"status": {"allocation": {}, "reservedFor": [{}]}},
             ["allocated,reserved", "<unknown>"],
         ),
+        (36, "customresourcedefinitions", {}, [None]),
+        (
+            37,
+            "customresourcedefinitions",
+            {"spec": {"versions": [{"name": "v1", "served": True, "storage": True}]}},
+            ["", "v1(storage)", "", "", "", "", False],
+        ),
         (37, "clustertrustbundles", {}, ["<none>"]),
         (
             37,

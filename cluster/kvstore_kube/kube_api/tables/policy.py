@@ -21,6 +21,7 @@ from kvstore_kube.kube_api.tables.cells import (
     columns,
     condition,
     duration_text,
+    is_true,
     joined,
     labels_text,
     name_of,
@@ -252,6 +253,24 @@ def _policy_binding(obj: JsonObject, now: datetime) -> Cells:
     return [name_of(obj), string_at(obj, "spec", "policyName"), shown, age(obj, now)]
 
 
+def _definition(obj: JsonObject, _: datetime) -> Cells:
+    versions = [
+        string_at(one, "name") + ("(storage)" if one.get("storage") else "")
+        for one in list_at(obj, "spec", "versions")
+        if one.get("served")
+    ]
+    return [
+        name_of(obj),
+        string_at(obj, "spec", "scope"),
+        ",".join(sorted(versions)),
+        string_at(obj, "metadata", "creationTimestamp"),
+        string_at(obj, "spec", "group"),
+        string_at(obj, "spec", "names", "kind"),
+        ",".join(list_at(obj, "spec", "names", "shortNames")),
+        is_true(obj, "Established"),
+    ]
+
+
 def _api_service(obj: JsonObject, now: datetime) -> Cells:
     service = object_at(obj, "spec", "service")
     where = f"{string_at(service, 'namespace')}/{string_at(service, 'name')}"
@@ -306,6 +325,12 @@ _EVENT = Printer(
     _event,
 )
 NAME_AND_AGE = Printer(columns("Name, Age"), _name_and_age)
+DEFINITIONS = Printer(
+    columns(
+        "Name, Scope, Versions, Created At date, Group w, Kind w, ShortNames w, Established bool w"
+    ),
+    _definition,
+)
 _WEBHOOKS = Printer(columns("Name, Webhooks int, Age"), _webhooks)
 PRINTERS = {
     ("", "Namespace"): Printer(columns("Name, Status, Age"), _namespace),

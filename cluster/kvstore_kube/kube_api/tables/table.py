@@ -53,6 +53,8 @@ def printer_of(resource: Resource) -> Printer:
     """Return the printer of a built-in kind."""
     if resource.kind == "ServiceAccount" and release.since(35):
         return policy.NAME_AND_AGE
+    if resource.kind == "CustomResourceDefinition" and release.since(37):
+        return policy.DEFINITIONS
     return _PRINTERS.get((resource.group, resource.kind), _DEFAULT_PRINTER)
 
 
