@@ -18,8 +18,24 @@ _UNLISTED = _names("""
     RuntimeClassInImageCriApi UnlockWhileProcessingFIFO WatchListClient
 """)
 """Gates of client-go and the kubelet that kube-apiserver accepts, but upstream's list lacks."""
-_CONSULTED = _names("""
-    ClusterTrustBundle
+CONSULTED = _names("""
+    CSIServiceAccountTokenSecrets ClearingNominatedNodeNameAfterBinding ClusterTrustBundle
+    ConstrainedImpersonation ContainerRestartRules ContainerStopSignals
+    CrossNamespaceVolumeDataSource DRAConsumableCapacity DRAFractionalCapacityRange
+    DRAListTypeAttributes DRAResourceClaimGranularStatusAuthorization DeclarativeValidationBeta
+    DeclarativeValidationTakeover EnvFiles GitRepoVolumeDriver H2CContainerProbe HPAGeneration
+    HPAScaleToZero ImageVolume InPlacePodLevelResourcesVerticalScaling
+    InPlacePodVerticalScalingInitContainers InPlacePodVerticalScalingMemoryBackedVolumes
+    JobManagedBy MatchLabelKeysInPodTopologySpread MatchLabelKeysInPodTopologySpreadSelectorMerge
+    MaxUnavailableStatefulSet MutableCSINodeAllocatableCount MutablePVNodeAffinity
+    MutablePodResourcesForSuspendedJobs MutableSchedulingDirectivesForSuspendedJobs
+    MutatingAdmissionPolicy PodCertificateRequest PodLevelResources PodLevelResourcesFixDefaulting
+    PodLevelResourcesFixKubeletQOSClass PodTopologyLabelsAdmission PreferSameTrafficDistribution
+    RecoverVolumeExpansionFailure RelaxedServiceNameValidation RestartAllContainersOnContainerExits
+    SELinuxMount SELinuxMountReadWriteOncePod StatefulSetRecreateStrategy StorageVersionMigrator
+    StrictIPCIDRValidation TaintTolerationComparisonOperators
+    TokenRequestServiceAccountUIDValidation UserNamespacesHostNetworkSupport
+    UserNamespacesPodSecurityStandards VolumeAttributesClass VolumeLimitScaling
 """)
 """The gates that change what this API server does, other than by dropping fields."""
 
@@ -67,9 +83,13 @@ def _word(*, is_on: bool) -> str:
 
 def warnings(chosen: Release) -> Iterator[str]:
     """Yield a warning about the overrides that do less here than in kube-apiserver."""
-    changed = sorted(one for one in chosen.overrides if one[0] not in _CONSULTED)
+    changed = sorted(chosen.overrides)
     of_fields = " ".join(field_gates(chosen.minor).values()).split() if changed else []
-    if ignored := [f"{gate}={_word(is_on=on)}" for gate, on in changed if gate not in of_fields]:
+    effective = CONSULTED.union(of_fields)
+    if ignored := [f"{gate}={_word(is_on=on)}" for gate, on in changed if gate not in effective]:
         yield f"these feature gates have NO EFFECT in kvstore: {','.join(ignored)}"
     if stored := [gate for gate, is_on in changed if is_on and gate in of_fields]:
-        yield f"kvstore stores these gates' fields, but NOTHING ACTS ON THEM: {','.join(stored)}"
+        yield (
+            "kvstore stores the fields of these feature gates, but its controllers and kubelet"
+            f" do NOT IMPLEMENT them: {','.join(stored)}"
+        )

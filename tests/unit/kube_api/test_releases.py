@@ -1,13 +1,15 @@
 """What each release serves, and how feature gates and `--runtime-config` change that."""
 
+import re
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
 from kvstore_kube.apiserver.authorization import default_roles
 from kvstore_kube.apiserver.config import Config
 from kvstore_kube.apiserver.flow_control import default_levels
-from kvstore_kube.kube_api import catalogue, release
+from kvstore_kube.kube_api import catalogue, feature_gates, release
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.field_errors import invalid, too_many
 from kvstore_kube.kube_api.release import Release, ReleaseError
@@ -194,3 +196,13 @@ def test_apis_are_turned_on_and_off(minor: int, apis: dict[str, bool], changed: 
 def test_apis_that_cannot_be_served_are_refused(apis: dict[str, bool], message: str) -> None:
     with pytest.raises(ReleaseError, match=message):
         Config(runtime_config=apis).release(37)
+
+
+def test_no_gate_that_the_source_consults_is_said_to_have_no_effect() -> None:
+    files = Path(release.__file__).parents[1].rglob("*.py")
+    texts = [
+        file.read_text() for file in files if file.name not in ("feature_gates.py", "gates.py")
+    ]
+    words = set(re.findall(r'"([A-Z]\w+)"', "".join(texts)))
+    gates = {gate for minor in release.MINORS for gate in release.table("gates", minor)}
+    assert not (words & gates) - feature_gates.CONSULTED
