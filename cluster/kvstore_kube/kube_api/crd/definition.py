@@ -273,7 +273,8 @@ def definition_warnings(definition: JsonObject, old: JsonObject | None) -> list[
 
 
 def _warnings(spec: JsonObject) -> list[str]:
-    formats, item_types = {}, set()
+    formats: dict[str, None] = {}
+    item_types = set()
     for schema in _schemas(spec):
         name, kind = schema.get("format"), schema.get("type", "")
         if name and (kind == "string" or release.since(36)) and not is_known_format(name, kind):

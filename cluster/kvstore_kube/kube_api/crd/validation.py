@@ -89,7 +89,10 @@ def _new_errors(obj: JsonObject, old: JsonObject | None, root: Node) -> list[Fie
 def _scale_errors(
     obj: JsonObject, old: JsonObject | None, paths: ScalePaths, *, is_status: bool
 ) -> Iterator[FieldError]:
-    fields = [(paths.status_replicas, 0), (paths.label_selector, "")]
+    fields: list[tuple[tuple[str, ...], int | str]] = [
+        (paths.status_replicas, 0),
+        (paths.label_selector, ""),
+    ]
     for path, zero in fields if is_status else [(paths.spec_replicas, 0), *fields]:
         error = _scale_error(obj, path, zero) if path else None
         if error is not None and (old is None or error != _scale_error(old, path, zero)):
