@@ -91,6 +91,7 @@ _is_mac = _matching(
         for octets in (6, 8, 20)
     )
 )
+_is_bare_mac = _matching(f"{_HEX}{{12}}|{_HEX}{{16}}|{_HEX}{{40}}")
 
 
 def _is_hostname(text: str) -> bool:
@@ -174,7 +175,7 @@ _FORMATS: Mapping[str, Callable[[str], bool]] = {
     "isbn13": _is_isbn_13,
     "k8slongname": lambda text: not names.dns_subdomain(text),
     "k8sshortname": lambda text: not names.dns_label(text),
-    "mac": _is_mac,
+    "mac": lambda text: _is_mac(text) or (release.since(36) and _is_bare_mac(text)),
     "password": lambda _: True,
     "rgbcolor": _matching(rf"rgb\({_COLOR},{_COLOR},{_COLOR}\)"),
     "ssn": _matching(r"\d{3}[- ]\d\d[- ]\d{4}"),

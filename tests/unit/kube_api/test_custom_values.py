@@ -99,6 +99,12 @@ def test_formats_that_came_with_a_release(schema: dict[str, Any], value: Any, fi
             assert (wrong(schema, value) != "[]") == (minor >= first)
 
 
+def test_a_mac_address_needs_no_separators_since_1_36() -> None:
+    for minor in (35, 36):
+        with release.serve(Release(minor)):
+            assert (wrong(TEXT | {"format": "mac"}, "001122334455") == "[]") == (minor == 36)
+
+
 def test_a_status_is_validated_on_its_own() -> None:
     schema = struct(status=struct(ready=WHOLE | {"minimum": 0})) | {"required": ["spec"]}
     (resource,) = custom_resources(crd(schema={"openAPIV3Schema": schema}))

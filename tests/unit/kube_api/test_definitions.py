@@ -6,7 +6,6 @@ import pytest
 
 from kvstore_kube.kube_api import release, validation
 from kvstore_kube.kube_api.crd import custom_resources, established
-from kvstore_kube.kube_api.crd.definition import definition_warnings
 from kvstore_kube.kube_api.field_errors import aggregate
 from kvstore_kube.kube_api.release import Release
 from kvstore_kube.kube_api.resource import Kind
@@ -65,6 +64,7 @@ def webhook(**client: Any) -> dict[str, Any]:
         ),
         (EITHER | {"anyOf": [TEXT, WHOLE]}, ".anyOf[0].type: Forbidden"),
         (EITHER | {"anyOf": [WHOLE, TEXT]}, "[]"),
+        (EITHER | {"default": 0.5}, "[]"),
         (EITHER | {"allOf": [{"anyOf": [WHOLE, TEXT]}, {"pattern": "a"}]}, "[]"),
         (PAIR | {"additionalProperties": True}, "[]"),
     ],
@@ -160,4 +160,6 @@ def test_a_definition_with_an_unreadable_ca_bundle_is_not_established() -> None:
 def test_warnings_depend_on_the_release(minor: int, count: int) -> None:
     fields = {"a": TEXT | {"format": "x"}, "b": WHOLE | {"format": "y"}, "c": SET_OF_OBJECTS}
     with release.serve(Release(minor)):
-        assert len(definition_warnings(crd(PAIR | {"properties": fields}), None)) == count
+        assert (
+            len(validation.write_warnings(KIND, crd(PAIR | {"properties": fields}), None)) == count
+        )

@@ -10,7 +10,6 @@ from typing import TypeVar
 from kvstore_kube.apiserver.registry import rules, scaling
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
-from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.apply.shapes import StructureError
 from kvstore_kube.kube_api.apply.versions import Convert
 from kvstore_kube.kube_api.crd import CustomResource
@@ -75,8 +74,7 @@ def _built_in(
 async def owned_by_update(call: RegistryCall, new: JsonObject, old: JsonObject) -> JsonObject:
     """Like `rules.owned_by_update`, comparing in the version of each manager."""
     if call.subresource == "scale" and not scaling.is_tracked(call.resource, old):
-        is_kept = release.since(37) or not call.resource.is_custom
-        return new if is_kept else scaling.disowned(call.resource, new)
+        return scaling.disowned(call.resource, new)
 
     return await with_conversions(
         call, lambda convert: rules.owned_by_update(call, new, old, convert)

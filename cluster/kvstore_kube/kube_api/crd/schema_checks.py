@@ -231,7 +231,9 @@ def _default_errors(
             errors = _object_errors(node.default, node, where)
         else:
             errors = _metadata_default_errors(node.default, where, in_metadata)
-        yield from errors or value_errors(node.default, node, where)
+        errors = errors or value_errors(node.default, node, where)
+        # Kubernetes checks defaults against a form of the schema that lacks int-or-string.
+        yield from (one for one in errors if "must be of type integer,string:" not in one.detail)
     if node.items is not None:
         yield from _default_errors(
             node.items, f"{path}.items", in_metadata and (*in_metadata, None)

@@ -93,7 +93,7 @@ _CHECKS: Mapping[tuple[str, str], Check] = _merged("CHECKS")
 _UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("UPDATE_CHECKS")
 _WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("WRITE_CHECKS")
 _STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("STATUS_CHECKS")
-_WARNINGS = {**warnings.WARNINGS, **core_warnings.WARNINGS}
+_WARNINGS = {**warnings.WARNINGS, **core_warnings.WARNINGS, **definitions.WARNINGS}
 
 
 def create_errors(kind: Kind, obj: JsonObject) -> list[FieldError]:

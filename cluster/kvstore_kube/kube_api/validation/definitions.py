@@ -1,7 +1,10 @@
 """CustomResourceDefinitions: the rules in `crd`, and those that all webhooks share."""
 
+from collections.abc import Iterator
+
 from kvstore_kube.kube_api.crd import definition_errors, definition_status_errors
 from kvstore_kube.kube_api.crd.conversion_checks import CLIENT
+from kvstore_kube.kube_api.crd.definition import definition_warnings
 from kvstore_kube.kube_api.validation.fields import Field, checker
 from kvstore_kube.kube_api.validation.webhooks import check_service, check_url
 
@@ -21,5 +24,10 @@ def _definition(new: Field, old: Field) -> None:
         check_service(client["service"])
 
 
+def _warnings(new: Field, old: Field) -> Iterator[str]:
+    yield from definition_warnings(new.value, old.value)
+
+
+WARNINGS = {(*_KIND, ""): _warnings}
 WRITE_CHECKS = {_KIND: _definition}
 STATUS_CHECKS = {_KIND: definition_status_errors}

@@ -7,7 +7,6 @@ from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.crd.definition import definition_warnings
 from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, stored_versions
 from kvstore_kube.kube_api.crd.validation import finalizer_warnings
 from kvstore_kube.kube_api.field_errors import FieldError, invalid
@@ -128,15 +127,10 @@ class CustomStrategy(Strategy):
 class DefinitionStrategy(Strategy):
     """Records a CRD's storage versions and begins its deletion; `crd_controller` does the rest."""
 
-    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
-        """Warn of what the schemas say in vain."""
-        call.warnings += definition_warnings(obj, None)
-
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Add the storage version to the status, in the write that makes it so."""
         if not call.subresource:
             new["status"] = object_at(new, "status") | {"storedVersions": stored_versions(new)}
-            call.warnings += definition_warnings(new, old)
 
     def begin_deletion(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add the cleanup finalizer and the Terminating condition."""
