@@ -29,6 +29,7 @@ from kvstore_kube.controllers.storage.persistent_volumes import (
     VolumesController,
 )
 from kvstore_kube.controllers.storage.volume_protection import (
+    AttributesClassProtectionController,
     ClaimProtectionController,
     VolumeProtectionController,
 )
@@ -101,6 +102,9 @@ CONTROLLERS: Mapping[str, Factory] = {
     ),
     "statefulset": lambda environment, _: StatefulSetController(environment),
     "ttl-after-finished": lambda environment, _: TtlAfterFinishedController(environment),
+    "volumeattributesclass-protection": lambda environment, _: AttributesClassProtectionController(
+        environment
+    ),
 }
 
 

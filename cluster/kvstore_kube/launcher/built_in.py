@@ -42,6 +42,7 @@ FOR_GARBAGE_COLLECTION = (
     # Admission gives claims and volumes a finalizer, which would keep their namespace forever.
     "persistentvolume-protection",
     "persistentvolumeclaim-protection",
+    "volumeattributesclass-protection",
 )
 _SOCKET_PATH_BYTES_MAX = 100
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\s*")

@@ -11,8 +11,9 @@ from kvstore_kube.kube_api.volume_claims import class_of
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
 _CLASSES = BY_PLURAL["storage.k8s.io", "v1", "storageclasses"]
 _PROTECTION = {
-    "persistentvolumeclaims": "kubernetes.io/pvc-protection",
-    "persistentvolumes": "kubernetes.io/pv-protection",
+    ("", "persistentvolumeclaims"): "kubernetes.io/pvc-protection",
+    ("", "persistentvolumes"): "kubernetes.io/pv-protection",
+    ("storage.k8s.io", "volumeattributesclasses"): "kubernetes.io/vac-protection",
 }
 
 
@@ -32,13 +33,13 @@ class TaintNodesByCondition(Plugin):
 
 
 class StorageObjectInUseProtection(Plugin):
-    """Delays the removal of a PersistentVolume or PVC until it is no longer in use."""
+    """Delays the removal of a PersistentVolume, PVC or VolumeAttributesClass until it is unused."""
 
     async def mutate(self, attributes: Attributes) -> None:
         """Add the protection finalizer, which a controller removes."""
-        finalizer = _PROTECTION.get(attributes.resource.plural)
+        finalizer = _PROTECTION.get((attributes.resource.group, attributes.resource.plural))
         obj = attributes.obj
-        if finalizer is None or attributes.resource.group or obj is None:
+        if finalizer is None or obj is None:
             return
         if attributes.operation is Operation.CREATE:
             finalizers = list_at(obj, "metadata", "finalizers")

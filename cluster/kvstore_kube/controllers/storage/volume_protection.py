@@ -1,16 +1,33 @@
-"""Delays the deletion of PVCs and PVs while they are in use."""
+"""Delays the deletion of PVCs, PVs and VolumeAttributesClasses while they are in use."""
+
+import asyncio
+from collections.abc import Sequence
 
 from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
+from kvstore_kube.informer.api import ApiError, Unreachable, is_not_found
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
-from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from kvstore_kube.informer.store import Change
+from kvstore_kube.informer.reflector import Reflector
+from kvstore_kube.informer.resources import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    VOLUME_ATTRIBUTES_CLASSES,
+)
+from kvstore_kube.informer.store import Change, Store, key_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.volume_claims import claims_of
 
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
+CLASS_FINALIZER = "kubernetes.io/vac-protection"
+_CLASS_FIELDS = (
+    ("spec", "volumeAttributesClassName"),
+    ("status", "currentVolumeAttributesClassName"),
+    ("status", "modifyVolumeStatus", "targetVolumeAttributesClassName"),
+)
+_UNSERVED_RETRY_S = 300.0
 
 
 class _Protection(Controller):
@@ -22,8 +39,11 @@ class _Protection(Controller):
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment.clock)
         self._api = environment.api
-        self._objects = environment.informers.store(self.resource)
+        self._objects = self._followed(environment)
+
+    def _followed(self, environment: Environment) -> Store:
         self.follow(environment.informers, self.resource)
+        return environment.informers.store(self.resource)
 
     async def _is_used(self, value: JsonObject) -> bool:
         raise NotImplementedError
@@ -76,3 +96,62 @@ class VolumeProtectionController(_Protection):
 
     async def _is_used(self, value: JsonObject) -> bool:
         return string_at(value, "status", "phase") == "Bound"
+
+
+class AttributesClassProtectionController(_Protection):
+    """Protects VolumeAttributesClasses that a PV or a PVC names.
+
+    Kubernetes 1.33 lacks the kind, so it has its own reflector: a shared one would never sync.
+    """
+
+    name = "volumeattributesclass-protection"
+    resource = VOLUME_ATTRIBUTES_CLASSES
+    finalizer = CLASS_FINALIZER
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment)
+        self._entropy = environment.entropy
+        for users in (PERSISTENT_VOLUMES, PERSISTENT_VOLUME_CLAIMS):
+            environment.informers.subscribe(users, self._user_changed)
+
+    def _followed(self, environment: Environment) -> Store:
+        return Store()
+
+    async def run(self) -> None:
+        """Wait until the kind is served, and then follow it."""
+        while delay_s := await self._delay_s():  # noqa: ASYNC110 - only the server knows
+            await asyncio.sleep(delay_s)
+        reflector = Reflector(self._api, self.resource, self._objects, self._changed, self._entropy)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(reflector.run())
+            await super().run()
+
+    async def _delay_s(self) -> float:
+        try:
+            await self._api.list(self.resource)
+        except (ApiError, Unreachable) as error:
+            is_unserved = isinstance(error, ApiError) and is_not_found(error)
+            return _UNSERVED_RETRY_S if is_unserved else 1.0
+        return 0.0
+
+    def _changed(self, changes: Sequence[Change]) -> None:
+        for change in changes:
+            self.enqueue(key_of(change.object))
+
+    def _user_changed(self, change: Change) -> None:
+        for name in filter(None, _classes_of(change.old)):
+            self.enqueue(name)
+
+    async def _is_used(self, value: JsonObject) -> bool:
+        """Check the API server: the caches may lack a new user of the class."""
+        for users in (PERSISTENT_VOLUMES, PERSISTENT_VOLUME_CLAIMS):
+            listed = await self._api.list(users)
+            if any(
+                string_at(value, "metadata", "name") in _classes_of(one) for one in listed.items
+            ):
+                return True
+        return False
+
+
+def _classes_of(user: JsonObject | None) -> list[str]:
+    return [string_at(user, *path) for path in _CLASS_FIELDS]
