@@ -1,12 +1,13 @@
 """The kinds outside the core group are validated as by the release that is served."""
 
+import json
 from typing import Any
 
 import pytest
 
 from kvstore_kube.kube_api import release, validation
 from kvstore_kube.kube_api.catalogue import served
-from tests.support.kube_examples import errors_of, example, examples, resource_of
+from tests.support.kube_examples import EXAMPLES, errors_of, example, examples, resource_of
 
 TEMPLATE = "spec.template.spec"
 SUSPENDED = {"status.conditions": [{"type": "Suspended", "status": "True"}]}
@@ -19,6 +20,15 @@ def test_every_example_is_accepted_with_its_status(minor: int) -> None:
         for name in (one for one in examples() if resource_of(one).gvk in kinds):
             for operation in ("create", "update", "status", "progress"):
                 assert errors_of(name, operation, {}) == [], (name, operation)
+
+
+@pytest.mark.parametrize("minor", [33, 37])
+def test_a_mistake_gets_the_errors_that_kube_apiserver_gave(minor: int) -> None:
+    """A line of the file has an example, an operation, one change, and the recorded errors."""
+    with release.serve(release.Release(minor)):
+        for line in (EXAMPLES / f"refused_by_1.{minor}.jsonl").read_text().splitlines():
+            name, operation, changes, errors = json.loads(line)
+            assert errors_of(name, operation, changes) == errors, line
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,13 @@ def _driver(obj: JsonObject) -> None:
         spec["volumeLifecycleModes"] = ["Persistent"]
 
 
+def _node(obj: JsonObject) -> None:
+    if release.since(37):
+        struct(obj, "status")
+
+
 SETTERS = {
+    ("storage.k8s.io", "CSINode"): _node,
     ("storage.k8s.io", "StorageClass"): _storage_class,
     ("storage.k8s.io", "CSIDriver"): _driver,
 }

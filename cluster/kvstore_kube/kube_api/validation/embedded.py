@@ -3,7 +3,7 @@
 from kvstore_kube.kube_api.validation import pods
 from kvstore_kube.kube_api.validation.claims import claim_spec_errors
 from kvstore_kube.kube_api.validation.fields import Field
-from kvstore_kube.kube_api.validation.placement import toleration_errors
+from kvstore_kube.kube_api.validation.placement import node_selector_errors, toleration_errors
 from kvstore_kube.kube_api.validation.resources import container_name_errors, requirement_errors
 
 
@@ -30,7 +30,7 @@ def check_tolerations(tolerations: Field) -> None:
 def check_node_selector(selector: Field) -> None:
     """Check an optional NodeSelector."""
     if selector.is_set:
-        selector["nodeSelectorTerms"].require("must have at least one node selector term")
+        selector.add(node_selector_errors(selector.value, selector.path))
 
 
 def check_container_resource_name(name: Field) -> None:

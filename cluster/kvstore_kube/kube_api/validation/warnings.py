@@ -8,7 +8,12 @@ from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.ingresses import CLASS_ANNOTATION
 from kvstore_kube.kube_api.validation.ip_addresses import address_warnings, network_warnings
 from kvstore_kube.kube_api.validation.network import policy_networks
-from kvstore_kube.kube_api.validation.pods.warnings import template_warnings
+from kvstore_kube.kube_api.validation.pods.warnings import (
+    NODE_LABELS,
+    fractional_bytes,
+    node_label,
+    template_warnings,
+)
 
 _COMPLETIONS_MAX, _PARALLELISM_MAX = 100_000, 10_000
 _SLICE_CONTROLLERS = ("endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io")
@@ -39,6 +44,9 @@ def _replicated(new: Field, old: Field) -> Iterator[str]:
 
 def _stateful_set(new: Field, old: Field) -> Iterator[str]:
     yield from _template(new, old)
+    for claim in new["spec"]["volumeClaimTemplates"]:
+        path = f"{claim.path}{'.Spec' * old.is_set}.resources"  # as in Kubernetes
+        yield from fractional_bytes(claim["spec"]["resources"].at(path), "storage")
     if new["spec"]["revisionHistoryLimit"].number < 0:
         yield (
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value"
@@ -119,6 +127,27 @@ def _driver(new: Field, old: Field) -> Iterator[str]:
         )
 
 
+def _node_labels(*keys: Field) -> Iterator[str]:
+    return (f"{key.path}: {NODE_LABELS[key.text]}" for key in keys if key.text in NODE_LABELS)
+
+
+def _storage_class(new: Field, _: Field) -> Iterator[str]:
+    for term in new["allowedTopologies"]:
+        yield from _node_labels(*(one["key"] for one in term["matchLabelExpressions"]))
+
+
+def _capacity(new: Field, _: Field) -> Iterator[str]:
+    for expression in new["nodeTopology"]["matchExpressions"]:
+        yield from node_label(expression["key"])
+    labels = new["nodeTopology"]["matchLabels"]
+    yield from _node_labels(*(labels[key].holding(key) for key in labels.value or ()))
+
+
+def _runtime_class(new: Field, _: Field) -> Iterator[str]:
+    selector = new["scheduling"]["nodeSelector"]
+    return _node_labels(*map(selector.holding, selector.value or ()))
+
+
 def _resource_slice(new: Field, _: Field) -> Iterator[str]:
     driver = new["spec"]["driver"].text
     if release.since(35) and driver != driver.lower():
@@ -141,5 +170,8 @@ WARNINGS = {
     ("networking.k8s.io", "NetworkPolicy", ""): _network_policy,
     ("resource.k8s.io", "ResourceSlice", ""): _resource_slice,
     ("storage.k8s.io", "CSIDriver", ""): _driver,
+    ("storage.k8s.io", "CSIStorageCapacity", ""): _capacity,
+    ("storage.k8s.io", "StorageClass", ""): _storage_class,
+    ("node.k8s.io", "RuntimeClass", ""): _runtime_class,
 }
 """By group, kind and subresource."""

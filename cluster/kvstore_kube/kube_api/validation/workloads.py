@@ -87,9 +87,10 @@ def _deployment(new: Field, old: Field) -> None:
 
 
 def _shown_strategy(strategy: Field, go_type: str) -> Printed:
-    return go_struct(
-        f"apps.{go_type}", Type=strategy["type"].text, RollingUpdate=strategy["rollingUpdate"].value
-    )
+    given = strategy["rollingUpdate"].value
+    order = ("partition", "maxUnavailable", "maxSurge")
+    rolling = given and {one[0].upper() + one[1:]: given[one] for one in order if one in given}
+    return go_struct(f"apps.{go_type}", Type=strategy["type"].text, RollingUpdate=rolling)
 
 
 def _deployment_strategy(strategy: Field) -> None:

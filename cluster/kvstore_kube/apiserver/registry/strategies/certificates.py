@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.strategies.signers import check_signer_name, pem_blocks
+from kvstore_kube.apiserver.registry.strategies.signers import pem_blocks
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.field_errors import (
@@ -24,7 +24,7 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
-from kvstore_kube.kube_api.validation.fields import Field
+from kvstore_kube.kube_api.validation.signers import signer_name_errors
 
 if TYPE_CHECKING:
     from cryptography import exceptions, x509
@@ -188,12 +188,10 @@ def _usage_errors(usages: list[JsonValue]) -> list[FieldError]:
 
 
 def _signer_errors(name: str) -> list[FieldError]:
-    signer = Field(name, "spec.signerName")
     if name == "kubernetes.io/legacy-unknown":
-        signer.invalid("the legacy signerName is not allowed via this API version")
-    else:
-        check_signer_name(signer)
-    return signer.errors
+        why = "the legacy signerName is not allowed via this API version"
+        return [invalid("spec.signerName", name, why)]
+    return signer_name_errors(name, "spec.signerName")
 
 
 def check_certificates(text: bytes) -> None:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies.signers import (
-    check_signer_name,
     may_use_signer,
     pem_blocks,
 )
@@ -20,6 +19,7 @@ from kvstore_kube.kube_api.quantity import NANO
 from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.formats import check_conditions
+from kvstore_kube.kube_api.validation.signers import signer_name_errors
 
 if TYPE_CHECKING:
     from cryptography import exceptions, x509
@@ -82,7 +82,7 @@ class PodCertificateStrategy(Strategy):
 
 
 def _identity(spec: Field) -> None:
-    check_signer_name(spec["signerName"])
+    spec.add(signer_name_errors(spec["signerName"].text, "spec.signerName"))
     annotations, size = spec["unverifiedUserAnnotations"], 0
     for key, value in annotations.entries():
         size += len(f"{key.text}{value.text}".encode())

@@ -1,4 +1,4 @@
-"""What the kinds of certificates.k8s.io share: signers' names and permissions, and PEM text."""
+"""What the kinds of certificates.k8s.io share: permissions for signers, and PEM text."""
 
 import base64
 from collections.abc import Iterator
@@ -7,17 +7,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.request.user import User
-from kvstore_kube.kube_api import names
-from kvstore_kube.kube_api.objects import quoted
-from kvstore_kube.kube_api.validation.fields import Field
 
 if TYPE_CHECKING:
     from cryptography import x509
 else:
     x509 = LazyModule("cryptography.x509")
-
-_SIGNER_BYTES_MAX = 571
-"""The maximum length of a domain, a namespace and an object name, with separators."""
 
 
 def may_use_signer(rbac: Rbac, user: User, verb: str, signer: str) -> bool:
@@ -28,32 +22,6 @@ def may_use_signer(rbac: Rbac, user: User, verb: str, signer: str) -> bool:
         )
         for name in (signer, f"{signer.partition('/')[0]}/*")
     )
-
-
-def check_signer_name(signer: Field) -> None:
-    """Check a signer name, `DOMAIN/NAME`, where NAME may be `NAMESPACE.NAME`."""
-    if not signer.require():
-        return
-    if signer.text.count("/") != 1:
-        why = "must be a fully qualified domain and path of the form 'example.com/signer-name'"
-        signer.invalid(why)
-        return
-    domain, name = map(signer.holding, signer.text.split("/"))
-    domain.bytes_max(names.SUBDOMAIN_CHARS_MAX)
-    _labels(domain, names.dns_label)
-    if "." not in domain.text:
-        domain.invalid("should be a domain with at least two segments separated by dots")
-    _labels(name, names.dns_subdomain)
-    signer.bytes_max(_SIGNER_BYTES_MAX)
-
-
-def _labels(name: Field, rule: names.NameRule) -> None:
-    """Report the first invalid label in a dotted name."""
-    for label in name.text.split("."):
-        if problems := rule(label):
-            for problem in problems:
-                name.invalid(f"validating label {quoted(label)}: {problem}")
-            return
 
 
 class PemBlock(NamedTuple):

@@ -6,7 +6,6 @@ from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies.signers import (
     PemBlock,
-    check_signer_name,
     pem_blocks,
 )
 from kvstore_kube.apiserver.registry.strategy import Strategy
@@ -15,6 +14,7 @@ from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.go_syntax import go_printed
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.validation.fields import Field, checker
+from kvstore_kube.kube_api.validation.signers import signer_name_errors
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -46,7 +46,7 @@ def _bundle_errors(new: Field, old: Field) -> None:
         base.follows(names.as_prefix(_name_rule(signer.text)))
     new["metadata"]["name"].follows(_name_rule(signer.text))
     if signer:
-        check_signer_name(signer)
+        signer.add(signer_name_errors(signer.text, signer.path))
     if anchors.value != old["spec"]["trustBundle"].value and anchors.bytes_max(_BUNDLE_BYTES_MAX):
         _anchors(anchors)
     if old.is_set:

@@ -40,7 +40,7 @@ def _compiled(expression: Field) -> Program | None:
     try:
         return compile_expression(expression.text, environment)
     except CompileError as error:
-        expression.invalid(f"compilation failed: {error}", expression.text)
+        expression.invalid(str(error), expression.text)
         return None
 
 

@@ -15,7 +15,7 @@ from kvstore_kube.kube_api.validation.pods.profiles import POD_SECCOMP, SECCOMP
 _WARNINGS_MAX = 1000
 _COMPARED_MAX = 256
 """How many ports or paths are compared with each other, at a quadratic cost."""
-_NODE_LABELS = {
+NODE_LABELS = {
     **{
         label: f'deprecated since v1.{minor}; use "{stable}" instead'
         for label, minor, stable in (
@@ -94,25 +94,26 @@ def deprecated_keys(field: Field, messages: Mapping[str, str]) -> Iterator[str]:
     return (f"{field.path}[{key}]: {messages[key]}" for key in field.value or () if key in messages)
 
 
-def _node_label(key: Field) -> Iterator[str]:
-    if key.text in _NODE_LABELS:
-        yield f"{key.path}: {key.text} is {_NODE_LABELS[key.text]}"
+def node_label(key: Field) -> Iterator[str]:
+    """Warn about a deprecated label of nodes."""
+    if key.text in NODE_LABELS:
+        yield f"{key.path}: {key.text} is {NODE_LABELS[key.text]}"
 
 
 def node_term_warnings(term: Field) -> Iterator[str]:
     """Warn about a NodeSelectorTerm; only a preferred one can have invalid values."""
     for requirement in term["matchExpressions"]:
-        yield from _node_label(requirement["key"])
+        yield from node_label(requirement["key"])
         for value in requirement["values"]:
             for problem in names.label_value(value.text):
                 yield f"{value.path}: {value.text} is invalid, {problem}"
 
 
 def _placement(spec: Field) -> Iterator[str]:
-    yield from deprecated_keys(spec["nodeSelector"], _NODE_LABELS)
+    yield from deprecated_keys(spec["nodeSelector"], NODE_LABELS)
     selecting = list(spec["topologySpreadConstraints"])
     for constraint in selecting:
-        yield from _node_label(constraint["topologyKey"])
+        yield from node_label(constraint["topologyKey"])
     if affinity := spec["affinity"]:
         nodes = affinity["nodeAffinity"]
         for term in (
