@@ -31,4 +31,4 @@ def test_the_flags_choose_what_is_served(tmp_path: Path) -> None:
             "/api/v1/namespaces/default/pods", {"metadata": {"name": "a"}, "spec": spec}
         )
         assert pod["spec"]["hostnameOverride"] == "b"
-        assert pod["spec"]["containers"][0]["lifecycle"] == {}
+        assert "lifecycle" not in pod["spec"]["containers"][0]

@@ -41,6 +41,14 @@ def config_map(name):
     return {"metadata": {"namespace": "default", "name": name}}
 
 
+def test_the_cluster_is_of_the_chosen_release():
+    async def test(world):
+        kube = await start_cluster(world, controllers="", version="1.35")
+        assert (await kube.api.version())["minor"] == "35"
+
+    passes(test)
+
+
 class Observer(WidgetController):
     def __init__(self, api, informers, *, seen):
         super().__init__(api, informers)

@@ -29,25 +29,25 @@ def test_every_tag_of_a_release_is_understood(minor: int) -> None:
         Release(minor).enabled(gate)
 
 
-def job(*signals: str) -> JsonObject:
-    containers = [{"lifecycle": {"stopSignal": one} if one else {}} for one in signals]
-    return {"spec": {"template": {"spec": {"containers": containers}}}}
+def job(*modes: int) -> JsonObject:
+    volumes = [{"emptyDir": {"mode": mode} if mode else {}} for mode in modes]
+    return {"spec": {"template": {"spec": {"volumes": volumes}}}}
 
 
 @pytest.mark.parametrize(
     ("is_on", "old", "expected"),
     [
-        (False, None, job("", "")),
-        (False, job("", ""), job("", "")),
-        (False, job("SIGHUP", ""), job("", "SIGINT")),
-        (True, None, job("", "SIGINT")),
+        (False, None, job(0, 0)),
+        (False, job(0, 0), job(0, 0)),
+        (False, job(0o700, 0), job(0, 0o755)),
+        (True, None, job(0, 0o755)),
     ],
 )
 def test_the_fields_of_a_gate_that_is_off_are_dropped_unless_in_use(
     *, is_on: bool, old: JsonObject | None, expected: JsonObject
 ) -> None:
-    new = job("", "SIGINT")
-    with release.serve(Release(37, frozenset({("ContainerStopSignals", is_on)}))):
+    new = job(0, 0o755)
+    with release.serve(Release(37, frozenset({("EmptyDirVolumeMode", is_on)}))):
         drop_disabled(KINDS["Job"], new, old)
     assert new == expected
 
