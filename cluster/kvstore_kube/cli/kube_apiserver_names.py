@@ -10,7 +10,7 @@ PLUGINS = _names("""
     DefaultTolerationSeconds DefaultStorageClass StorageObjectInUseProtection
     PersistentVolumeClaimResize RuntimeClass DefaultIngressClass MutatingAdmissionWebhook
     ValidatingAdmissionPolicy ValidatingAdmissionWebhook ResourceQuota PodTopologyLabels
-    MutatingAdmissionPolicy
+    MutatingAdmissionPolicy PodResizeValidator
 """)
 """Plugins that are on by default, and can be disabled."""
 
@@ -24,7 +24,7 @@ NEVER_ON = _names("""
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
     NamespaceAutoProvision NamespaceExists NodeRestriction
     PodNodeSelector PodTolerationRestriction
-    NodeDeclaredFeatureValidator PodGroupProtection PodGroupWorkloadExists PodResizeValidator
+    NodeDeclaredFeatureValidator PodGroupProtection PodGroupWorkloadExists
 """)
 
 WITHOUT_EFFECT = _names("""

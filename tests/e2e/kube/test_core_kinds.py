@@ -67,6 +67,19 @@ def test_a_bound_pod_gets_the_zone_of_its_node(kube: KubeClient, root: str, name
     assert kube.get(f"{root}/pods/p")["metadata"]["labels"] == zone
 
 
+def test_a_pod_on_a_missing_node_cannot_be_resized(kube: KubeClient, root: str) -> None:
+    small, large = (
+        pod(
+            nodeName="gone",
+            containers=[{"name": "c", "image": "i", "resources": {"requests": one}}],
+        )
+        for one in ({"cpu": "1"}, {"cpu": "2"})
+    )
+    kube.create(f"{root}/pods", small)
+    answer = kube.request("PUT", f"{root}/pods/p/resize", large).json
+    assert answer["message"] == 'pods "p" is forbidden: node "gone" not found'
+
+
 def test_bindings_cannot_be_listed(kube: KubeClient, root: str) -> None:
     assert kube.request("GET", f"{root}/bindings").code == 405
 

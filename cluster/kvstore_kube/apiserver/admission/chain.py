@@ -19,6 +19,7 @@ from kvstore_kube.apiserver.admission.owner_references import OwnerReferences
 from kvstore_kube.apiserver.admission.pod_security import PodSecurity
 from kvstore_kube.apiserver.admission.pods import (
     DefaultTolerationSeconds,
+    PodResizeValidator,
     PodTopologyLabels,
     Priority,
 )
@@ -59,6 +60,7 @@ def plugins(
         (ALWAYS_ENABLED, RbacEscalation(context, rbac)),
         ("DefaultIngressClass", DefaultIngressClass(context)),
         ("PodTopologyLabels", PodTopologyLabels(context)),
+        ("PodResizeValidator", PodResizeValidator(context)),
         ("MutatingAdmissionPolicy", MutatingPolicies(context, rbac)),
         ("MutatingAdmissionWebhook", MutatingWebhooks(context, rbac)),
         ("ValidatingAdmissionPolicy", AdmissionPolicies(context, rbac)),

@@ -1,12 +1,15 @@
-"""Plugins that set a pod's tolerations, priority and topology labels."""
+"""Plugins that set a pod's tolerations, priority and topology labels, and that check a resize."""
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.admission.limits import pod_resources
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.errors import forbidden
+from kvstore_kube.kube_api.errors import Cause, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import COMPUTE
+from kvstore_kube.kube_api.quantity import parse_quantity
 
 TOLERATION_S = 300
 _TOPOLOGY = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone")
@@ -128,3 +131,41 @@ class PodTopologyLabels(PodPlugin):
         labels = {} if entry is None else entry.labels
         if copied := {key: labels[key] for key in _TOPOLOGY if key in labels}:
             obj["metadata"]["labels"] = object_at(obj, "metadata", "labels") | copied
+
+
+class PodResizeValidator(PodPlugin):
+    """Since 1.36, refuses a resize that the pod's node could never carry out."""
+
+    async def validate(self, attributes: Attributes) -> None:
+        """Compare the new requests with what the node can allocate."""
+        spec = object_at(attributes.obj, "spec")
+        is_resize = self.is_pod_write(attributes, "resize") and spec != member(
+            attributes.old, "spec"
+        )
+        if not (is_resize and (name := spec.get("nodeName")) and release.since(36)):
+            return
+        node = await self.find(self.context.key(_NODES, "", name))
+        if node is None:
+            raise forbidden("pods", "", attributes.name, f'node "{name}" not found')
+        system = object_at(node, "metadata", "labels").get("kubernetes.io/os", "linux")
+        if system != "linux":
+            why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
+            raise forbidden(
+                "pods", "", attributes.name, why, causes=[Cause("UnsupportedPlatform", "")]
+            )
+        if lacking := _shortages(pod_resources(spec)["requests"], node):
+            why = f"node didn't have enough allocatable resources: {'; '.join(lacking)}"
+            raise forbidden("pods", "", attributes.name, why, causes=[Cause("NodeCapacity", "")])
+
+
+def _shortages(requests: JsonObject, node: JsonObject) -> list[str]:
+    found = []
+    for name in COMPUTE:
+        wanted, most = (
+            quantity.milli if name == "cpu" else quantity.units
+            for amounts in (requests, object_at(node, "status", "allocatable"))
+            for quantity in [parse_quantity(amounts.get(name, "0"))]
+        )
+        if wanted > most:
+            found.append(f"{name}, requested: {wanted}, allocatable: {most}")
+    return found

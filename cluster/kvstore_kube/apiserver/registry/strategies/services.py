@@ -28,6 +28,7 @@ _FIELDS: Sequence[tuple[Callable[[JsonObject], bool], Sequence[str]]] = (
     (is_external, ("externalTrafficPolicy",)),
 )
 """Type-specific fields, each with a predicate for the services that may have them."""
+_ADDRESS_FIELDS = ("type", "clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
 
 
 class ServiceStrategy(Strategy):
@@ -38,7 +39,9 @@ class ServiceStrategy(Strategy):
 
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Fill in the IP families, and refuse what cannot be allocated."""
-        _prepare(call, obj, None)
+        _prepare_addresses(call, obj, None)
+        node_ports.check_requests(call, obj, None)
+        _drop_internal_policy(obj)
 
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Keep the addresses and ports that the update leaves out, unless the type changes."""
@@ -47,10 +50,14 @@ class ServiceStrategy(Strategy):
         spec, before = new["spec"], old["spec"]
         if has_address(new) and has_address(old):
             default(spec, clusterIP=before["clusterIP"], clusterIPs=before["clusterIPs"])
-        if spec.get("clusterIPs") == before.get("clusterIPs"):  # older clients set only clusterIP
+        changed = [name for name in _ADDRESS_FIELDS if spec.get(name) != before.get(name)]
+        if "clusterIP" in changed and "clusterIPs" not in changed:  # as older clients do
             spec.pop("clusterIPs", None)
+        if changed:  # what is stored may predate these rules
+            _prepare_addresses(call, new, old)
         _keep_node_ports(new, old)
-        _prepare(call, new, old)
+        node_ports.check_requests(call, new, old)
+        _drop_internal_policy(new)
         _drop_fields_of_other_types(new, old)
 
     async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
@@ -85,19 +92,23 @@ class ServiceStrategy(Strategy):
             await node_ports.release(call.context, ports)
 
 
-def _prepare(call: RegistryCall, service: JsonObject, old: JsonObject | None) -> None:
+def _prepare_addresses(call: RegistryCall, service: JsonObject, old: JsonObject | None) -> None:
     """As in Kubernetes, the first step of allocation that fails hides all other errors."""
     spec = service["spec"]
     if spec.get("clusterIP"):
         default(spec, clusterIPs=[spec["clusterIP"]])
-    if not has_address(service) and spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
-        del spec["internalTrafficPolicy"]
     errors = set_families(service, old) if has_address(service) else []
     if not errors and cluster_ips.needs_address(service, old):
         errors = cluster_ips.range_errors(call.context, service)
     if errors:
         raise invalid("Service", "", call.name, errors)
-    node_ports.check_requests(call, service, old)
+
+
+def _drop_internal_policy(service: JsonObject) -> None:
+    """An ExternalName service has none, but an invalid one is left for validation to refuse."""
+    spec = service["spec"]
+    if not has_address(service) and spec.get("internalTrafficPolicy") in ("Cluster", "Local"):
+        del spec["internalTrafficPolicy"]
 
 
 async def _rehearse(call: RegistryCall, service: JsonObject, old: JsonObject | None) -> None:

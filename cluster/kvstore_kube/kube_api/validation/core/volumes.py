@@ -197,7 +197,7 @@ def _check_attributes_gate(spec: Field, before: Field) -> None:
 def claim(new: Field, old: Field) -> None:
     """Check a PersistentVolumeClaim."""
     spec, before = new["spec"], old["spec"]
-    new.add(claim_spec_errors(spec.value or {}, "spec"))
+    new.add(claim_spec_errors(with_both_sources(spec.value or {}), "spec"))
     if not old.is_set:
         return
     free = _check_class(new, old) | ({} if before["volumeName"] else {"volumeName": None})
