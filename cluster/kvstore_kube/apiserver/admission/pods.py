@@ -38,8 +38,7 @@ class PodPlugin(Plugin):
         return place == ("", "pods", subresource) and attributes.obj is not None
 
     async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
-        """Mutate the pod in place."""
-        raise NotImplementedError
+        """Mutate the pod in place. A plugin that only validates leaves it as it is."""
 
     async def find(self, key: str) -> JsonObject | None:
         """Return an object from the cache, or from the store if the cache does not have it yet."""

@@ -2,7 +2,12 @@
 
 import base64
 
-from kvstore_kube.kube_api.defaults.pods import set_claim_spec, set_template, set_volume_source
+from kvstore_kube.kube_api.defaults.pods import (
+    null_if_unset,
+    set_claim_spec,
+    set_template,
+    set_volume_source,
+)
 from kvstore_kube.kube_api.defaults.setting import default, each, round_up, struct
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kube_api.service_types import is_external
@@ -48,6 +53,7 @@ def _volume(obj: JsonObject) -> None:
     spec = struct(obj, "spec")
     default(spec, persistentVolumeReclaimPolicy="Retain", volumeMode="Filesystem")
     set_volume_source(spec)
+    null_if_unset(spec, "azureFile", "secretNamespace")
     round_up(spec, "capacity")
     default(struct(obj, "status"), phase="Pending")
 

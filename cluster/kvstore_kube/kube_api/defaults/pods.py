@@ -186,11 +186,20 @@ def set_volume_source(volume: JsonObject) -> None:
     """Set the defaults of the storage driver of a pod's volume, or of a PersistentVolume's spec."""
     if volume.get("hostPath") is not None:
         default(volume["hostPath"], type="")
+    null_if_unset(volume, "scaleIO", "secretRef")
+
+
+def null_if_unset(parent: JsonObject, name: str, field: str) -> None:
+    """Write an unset field as null, as Go does for a pointer without `omitempty`."""
+    if parent.get(name) is not None:
+        parent[name].setdefault(field, None)
 
 
 def set_claim_spec(spec: JsonObject) -> None:
     """Set the defaults of a PersistentVolumeClaimSpec."""
     default(spec, volumeMode="Filesystem")
+    for name in ("dataSource", "dataSourceRef"):
+        null_if_unset(spec, name, "apiGroup")
     round_up(spec.get("resources"), "limits", "requests")
 
 

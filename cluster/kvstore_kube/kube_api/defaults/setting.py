@@ -31,8 +31,8 @@ def each(obj: JsonObject, name: str) -> Iterator[JsonObject]:
 
 def round_up(obj: JsonObject | None, *fields: str) -> None:
     """Round the amounts in lists of resources away from zero, to thousandths."""
-    for resources in (obj.get(name) for name in fields) if obj else ():
-        for name, text in (resources or {}).items():
+    for resources in (obj.get(name) or {} for name in fields) if obj else ():
+        for name, text in resources.items():
             amount = parse_quantity(str(text))
             if amount.nano % _MILLI:
                 steps = -(-abs(amount.nano) // _MILLI) * (1 if amount.nano > 0 else -1)

@@ -1,7 +1,7 @@
 """Defaults for the workload kinds."""
 
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.defaults.pods import set_pod_spec
+from kvstore_kube.kube_api.defaults.pods import set_template
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 
@@ -10,7 +10,7 @@ _INT32_MAX = (1 << 31) - 1
 
 def _spec_with_template(obj: JsonObject) -> JsonObject:
     spec = struct(obj, "spec")
-    set_pod_spec(struct(struct(spec, "template"), "spec"))
+    set_template(struct(spec, "template"))
     return spec
 
 
@@ -100,7 +100,7 @@ def _cron_job(obj: JsonObject) -> None:
         failedJobsHistoryLimit=1,
     )
     job = struct(struct(spec, "jobTemplate"), "spec")
-    set_pod_spec(struct(struct(job, "template"), "spec"))
+    set_template(struct(job, "template"))
     if release.since(34):
         _failure_policy(job)
 

@@ -1,40 +1,21 @@
 """Checks that several kinds share."""
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
-from ipaddress import ip_address, ip_network
 from typing import Any
 
 from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
-    duplicate,
     forbidden,
     invalid,
     not_supported,
     required,
 )
-from kvstore_kube.kube_api.go_syntax import go_int_or_string
 from kvstore_kube.kube_api.metadata import IMMUTABLE, label_errors
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, same, string_at
+from kvstore_kube.kube_api.objects import list_at, member, object_at, same, string_at
 from kvstore_kube.kube_api.selectors import SelectorSyntaxError, label_selector
 
 NEGATIVE = "must be greater than or equal to 0"
-
-
-def named_errors(items: Iterable[JsonObject], path: str, rule: names.NameRule) -> list[FieldError]:
-    """Check that the names of a list's items are present, valid and unique."""
-    errors, seen = [], set()
-    for index, item in enumerate(items):
-        name, where = string_at(item, "name"), f"{path}[{index}].name"
-        if not name:
-            errors.append(required(where))
-            continue
-        errors += [invalid(where, name, problem) for problem in rule(name)]
-        if name in seen:
-            errors.append(duplicate(where, name))
-        seen.add(name)
-    return errors
 
 
 def choice_errors(
@@ -64,41 +45,6 @@ def port_errors(port: Any, path: str) -> list[FieldError]:
         return [invalid(path, port, problem) for problem in names.port_name(port)]
     number = port if isinstance(port, int) else 0
     return [invalid(path, number, problem) for problem in names.port_number(number)]
-
-
-def address_errors(text: str, path: str) -> list[FieldError]:
-    """Return an error if a string is not an IP address."""
-    try:
-        ip_address(text)
-    except ValueError:
-        why = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
-        return [invalid(path, text, why)]
-    return []
-
-
-def network_errors(text: str, path: str) -> list[FieldError]:
-    """Return an error if a string is not a CIDR, such as `10.9.8.0/24`."""
-    _, slash, bits = text.partition("/")
-    try:
-        ip_network(text if slash and bits.isdecimal() else "", strict=False)
-    except ValueError:
-        why = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
-        return [invalid(path, text, why)]
-    return []
-
-
-def share_errors(obj: Any, path: str, *fields: str) -> list[FieldError]:
-    """Return an error for each field that is neither a number of pods nor a percentage."""
-    errors = []
-    for name in fields:
-        value = member(obj, name)
-        if isinstance(value, str) and re.fullmatch("[0-9]+%", value) is None:
-            why = (
-                "a valid percent string must be a numeric string followed by an ending '%' (e.g."
-                " '1%',  or '93%', regex used for validation is '[0-9]+%')"
-            )
-            errors.append(invalid(f"{path}.{name}", go_int_or_string(value), why))
-    return errors + count_errors(obj, path, *fields)
 
 
 def selector_errors(selector: Any, path: str) -> list[FieldError]:

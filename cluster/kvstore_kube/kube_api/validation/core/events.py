@@ -63,7 +63,9 @@ def event(new: Field, old: Field) -> None:
         return
     old = _as_core(old)
     for name in _IMMUTABLE:
-        if new[name] or old[name]:  # the core group stores empty values that this one omits
+        if name == "related":
+            new[name].keeps(old[name])
+        elif new[name] or old[name]:  # the core group stores empty values that this one omits
             new[name].holding(new[name].value or "").keeps(old[name])
 
 
