@@ -131,7 +131,8 @@ def pod_annotation_errors(annotations: Mapping[str, str], path: str, spec: JsonO
 
 def _spec(spec: JsonObject, path: str, metadata: JsonObject | None) -> Errors:
     """Validate a PodSpec; `metadata` is the pod's, and None for a template."""
-    errors, volumes = volumes_errors(spec, path, metadata and string_at(metadata, "name"))
+    pod_name = None if metadata is None else string_at(metadata, "name")
+    errors, volumes = volumes_errors(spec, path, pod_name)
     yield from errors
     claims = {name for one in list_at(spec, "resourceClaims") if (name := one.get("name"))}
     if spec.get("resourceClaims") and MIRROR in object_at(metadata, "annotations"):

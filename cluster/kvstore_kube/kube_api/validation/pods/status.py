@@ -101,7 +101,9 @@ def _revivals(status: JsonObject, former: JsonObject, name: str, spec: JsonObjec
 def _restarts(spec: JsonObject, of_spec: str, name: str, code: int) -> bool:
     if of_spec == "ephemeralContainers":
         return False
-    container = next((one for one in list_at(spec, of_spec) if one.get("name") == name), {})
+    container: JsonObject = next(
+        (one for one in list_at(spec, of_spec) if one.get("name") == name), {}
+    )
     has_rules = release.enabled("ContainerRestartRules")
     if not has_rules or (of_spec == "initContainers" and not release.since(35)):
         return is_sidecar(container) or should_restart(spec, {}, code)
