@@ -71,7 +71,7 @@ def select_own_pods(job: JsonObject) -> None:
     spec, metadata = job["spec"], job["metadata"]
     if spec["manualSelector"]:
         return
-    uid, name = metadata["uid"], metadata.get("name")
+    uid, name = metadata["uid"], string_at(metadata, "name")
     own = {f"{_PREFIX}{_CONTROLLER_UID}": uid, f"{_PREFIX}{_JOB_NAME}": name}
     own |= {_CONTROLLER_UID: uid, _JOB_NAME: name}
     template = struct(struct(spec, "template"), "metadata")
