@@ -53,6 +53,10 @@ def set_pod(pod: JsonObject) -> None:
                 default(action, protocol="HTTP1")
     if status := pod.get("status"):
         _set_addresses(status)
+        lists = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
+        for owner in (status, *(one for name in lists for one in each(status, name))):
+            round_up(owner, "allocatedResources")
+            round_up(owner.get("resources"), "limits", "requests")
 
 
 def _set_pod_container(container: JsonObject, *, is_on_host: bool) -> None:
