@@ -12,12 +12,11 @@ from ipaddress import IPv4Network
 
 from kvstore_kube.apiserver.authorization.default_roles import AUTOUPDATE
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.registry import writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import Modified, RpcError
-from kvstore_kube.kube_api import catalogue
+from kvstore_kube.kube_api import catalogue, default_levels
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 

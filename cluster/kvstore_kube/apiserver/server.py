@@ -40,7 +40,6 @@ from kvstore_kube.apiserver.endpoints.responses import (
 from kvstore_kube.apiserver.endpoints.reviews import Reviews
 from kvstore_kube.apiserver.exchange import Exchange, Filter, ObservedRequest, filtered
 from kvstore_kube.apiserver.filters.metrics import Metrics
-from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
 from kvstore_kube.apiserver.listener import Listener
 from kvstore_kube.apiserver.proxy import connect as proxied
@@ -64,7 +63,7 @@ from kvstore_kube.apiserver.storage.store import (
     is_too_large,
 )
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
-from kvstore_kube.kube_api import catalogue, release
+from kvstore_kube.kube_api import catalogue, default_levels, release
 from kvstore_kube.kube_api.errors import (
     ApiError,
     internal,

@@ -19,7 +19,8 @@ inputs, so copy a result before you change it.
     autoscalers                              conversion between their versions
     tables                                   the output of `kubectl get`
     selectors, field_selectors               label and field selectors
-    access_selectors, flow_control           access reviews; API Priority and Fairness
+    access_selectors                         access reviews
+    flow_control, default_levels             API Priority and Fairness
     quantity, times, cron_schedule           value types
     patterns, go_syntax                      Go's regular expressions and value formatting
     string_formats                           the `format`s of strings in schemas and in CEL

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvstore_kube.apiserver.flow_control.default_levels import objects
+from kvstore_kube.kube_api.default_levels import objects
 from kvstore_kube.kube_api.flow_control import RequestAttributes, levels, schemas
 
 MADE = list(objects())

@@ -8,8 +8,7 @@ import pytest
 
 from kvstore_kube.apiserver.authorization import default_roles
 from kvstore_kube.apiserver.config import Config
-from kvstore_kube.apiserver.flow_control import default_levels
-from kvstore_kube.kube_api import catalogue, feature_gates, release
+from kvstore_kube.kube_api import catalogue, default_levels, feature_gates, release
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.field_errors import invalid, too_many
 from kvstore_kube.kube_api.release import Release, ReleaseError

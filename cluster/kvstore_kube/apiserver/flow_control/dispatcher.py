@@ -9,13 +9,12 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 
-from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.flow_control.fair_queue import FairQueue, Rejected
 from kvstore_kube.apiserver.request.deadline import CONNECTING
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.user import User, service_account_of
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
-from kvstore_kube.kube_api import flow_control
+from kvstore_kube.kube_api import default_levels, flow_control
 from kvstore_kube.kube_api.errors import too_many_requests
 from kvstore_kube.kube_api.flow_control import FlowSchema, Level, RequestAttributes
 from kvstore_kube.kube_api.objects import JsonObject

@@ -3,9 +3,9 @@
 They set the status that kube-apiserver's built-in controllers would set.
 """
 
-from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
+from kvstore_kube.kube_api import default_levels
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, stored_versions
 from kvstore_kube.kube_api.crd.validation import finalizer_warnings

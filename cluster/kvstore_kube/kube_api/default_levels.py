@@ -1,6 +1,6 @@
 """The default FlowSchemas and priority levels of kube-apiserver.
 
-`dispatcher` applies them even before they are in the store.
+The API server applies them even before they are in the store.
 """
 
 from collections.abc import Iterator
