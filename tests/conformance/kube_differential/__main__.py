@@ -4,6 +4,7 @@ import argparse
 import re
 import sys
 import tempfile
+import zlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -25,6 +26,7 @@ def main() -> int:
     replay.add_argument("recording", type=Path)
     replay.add_argument("--only", default="", help="a regex for sections, such as ^apps/ or /Pod$")
     replay.add_argument("--match", default="", help="a regex for requests, such as 'update.*ports'")
+    replay.add_argument("--every", type=int, default=1, help="send about one request in so many")
     replay.add_argument("--groups", type=int, default=40, help="how many groups to print")
     replay.add_argument(
         "--classes",
@@ -63,11 +65,16 @@ def _replay(arguments: argparse.Namespace, directory: Path) -> int:
     only, match = re.compile(arguments.only), re.compile(arguments.match)
     minor = steps.minor_of(arguments.recording)
     sections = steps.read(arguments.recording, lambda name: bool(only.search(name)))
+
+    def is_wanted(step: steps.Step) -> bool:
+        is_sampled = zlib.crc32(f"{step.path} {step.what}".encode()) % arguments.every == 0
+        return bool(is_sampled and match.search(step.what))
+
     with runs.our_server(minor, directory) as client:
-        results = list(runs.replay(client, sections, lambda step: bool(match.search(step.what))))
+        results = list(runs.replay(client, sections, is_wanted))
     if arguments.write_excerpt:
         steps.write(excerpt.FILE, minor, excerpt.excerpt(results))
-    wanted = [one for one in results if only.search(one.section) and match.search(one.step.what)]
+    wanted = [one for one in results if only.search(one.section) and is_wanted(one.step)]
     if not wanted:
         sys.exit("no recorded request matches --only and --match")
     print(*comparison.groups(wanted, arguments.classes, arguments.groups), sep="\n")

@@ -12,7 +12,8 @@ from tests.conformance.kube_differential.steps import SETUP, Outcome, Section, S
 
 FILE = Path(__file__).parents[1] / "recorded" / "kube_differential.jsonl.gz"
 _CASES_MIN = 3
-_REQUESTS_PER_CASE = 150
+_CASES_SHARED = 150
+"""The further cases, which the sections share by their sizes."""
 
 
 def excerpt(results: Sequence[Result]) -> Iterator[Section]:
@@ -32,7 +33,7 @@ def excerpt(results: Sequence[Result]) -> Iterator[Section]:
             or (prefix is not None and one.step.what.startswith(prefix))
         ]
         agreed = [one for one in usable if one.agrees and len(str(one.expected)) < 5000]
-        count = min(len(agreed), _CASES_MIN + len(section) // _REQUESTS_PER_CASE)
+        count = min(len(agreed), _CASES_MIN + _CASES_SHARED * len(section) // len(results))
         chosen = {id(one) for one in rng.sample(agreed, count)}
         cases = [_case(one) for one in usable if id(one) in chosen or is_needed(name, one.step)]
         if cases or name == SETUP:
