@@ -81,7 +81,8 @@ class Client:
             headers["Authorization"] = f"Bearer {step.token}"
         if body is not None:
             headers["Content-Type"] = step.content_type
-            body = json.dumps(body).encode()
+            # Without spaces, as Go sends it: kube-apiserver compares raw fields by their bytes.
+            body = json.dumps(body, separators=(",", ":")).encode()
         try:
             self._connection.request(step.method, step.path, body, headers)
             response = self._connection.getresponse()

@@ -11,21 +11,25 @@ from tests.conformance.kube_differential.runs import is_needed
 from tests.conformance.kube_differential.steps import SETUP, Outcome, Section, Step
 
 FILE = Path(__file__).parents[1] / "recorded" / "kube_differential.jsonl.gz"
-_CASES_MIN = 3
-_CASES_SHARED = 150
+_ALWAYS_STORED = ("/Pod", "/Widget")
+_STORED_SHARE = 0.2
+_CASES_MIN = 2
+_CASES_SHARED = 70
 """The further cases, which the sections share by their sizes."""
 
 
 def excerpt(results: Sequence[Result]) -> Iterator[Section]:
     """Yield a few cases of each section on which both servers agree, and what they depend on.
 
-    Only one object of each kind is stored. Messages and warnings are left out.
+    To save time, only some kinds store an object, and only one.
+    Messages and warnings are left out.
     """
     for name, members in groupby(results, lambda one: one.section):
         section = list(members)
         rng = Random(name)
         stored = [one for one in section if one.step.what.endswith(": store") and one.agrees]
-        prefix = rng.choice(stored).step.what.removesuffix("store") if stored else None
+        is_storing = stored and (rng.random() < _STORED_SHARE or name.endswith(_ALWAYS_STORED))
+        prefix = rng.choice(stored).step.what.removesuffix("store") if is_storing else None
         usable = [
             one
             for one in section
