@@ -78,7 +78,7 @@ class Schema:
             return Form.STRUCT
         if self.raw.get("additionalProperties"):
             return Form.MAP
-        return Form.RAW
+        return Form.STRUCT if self.name.startswith("io.k8s.api.") else Form.RAW  # without fields
 
     @property
     def go_fields(self) -> Mapping[str, GoField]:
