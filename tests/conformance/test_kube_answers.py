@@ -23,22 +23,15 @@ pytestmark = pytest.mark.slow
 
 RECORDING = Path(__file__).parent / "recorded" / "kube_answers_1_33.json.gz"
 DIFFERENCES = {
-    "*.image = [*]Not Valid![*]": "upstream does not default an invalid image to `Always`",
     "*: without *.0": "upstream has null for an empty list, printed as empty",
     "*: without *Labels.a": "the same for a map",
     "*: without *labels.a": "the same for a map",
     "CustomResourceDefinition *: *spec.versions*": "upstream prints Go structs, or duplicates",
     "CustomResourceDefinition *: without spec": "as above",
-    "Endpoints *: *subsets.0.addresses.0.ip*": "upstream repeats the error",
     "*trategy.type = [*]Not Valid![*]": "upstream prints Go structs, with pointers",
     "Job job: metadata.name = [*]Not Valid![*]": "errors in derived labels are reported once",
-    "LimitRange *: *metadata*": "upstream uses a UID for a missing name",
     "PersistentVolume *: without spec.capacity.storage": "an empty map in a message",
     "Service *: *nodePort*": "our dry run checks node ports, but allocates none",
-    "Service *: without spec.healthCheckNodePort": "as above",
-    "Service headless: spec.clusterIP = [*]Not Valid![*]": "also reports missing ports",
-    "Validating*Policy *: *.expression = [*]Not Valid![*]": "the parser lists what it expected",
-    "ValidatingWebhook*: *clientConfig.service.name*": "upstream swaps name and namespace",
 }
 
 
