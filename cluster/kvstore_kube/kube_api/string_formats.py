@@ -6,7 +6,7 @@ in an IPv4 address, or `3 weeks or so` as a duration.
 
 import ipaddress
 import re
-from calendar import isleap, mdays
+from calendar import monthrange
 from collections.abc import Callable, Mapping
 
 from kvstore_kube.kube_api import names, patterns, release
@@ -46,7 +46,7 @@ def _is_date(text: str) -> bool:
     if found is None:
         return False
     year, month, day = map(int, found.groups())
-    return 1 <= day <= mdays[month] + (found[2] == "02" and isleap(year))
+    return 1 <= day <= monthrange(2000 + year % 400, month)[1]  # Python has no year 0
 
 
 _is_time = _matching(r"([01]\d|2[0-3]):[0-5]\d:[0-5]\d(.\d+)?(z|[+-]\d\d:\d\d)")

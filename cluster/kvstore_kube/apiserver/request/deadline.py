@@ -39,8 +39,9 @@ async def within(
     Raises:
         ApiError: 504.
     """
+    deadline = asyncio.timeout(timeout_s)
     try:
-        async with asyncio.timeout(timeout_s) as deadline:
+        async with deadline:
             return await serving
     except TimeoutError:
         if not deadline.expired():
