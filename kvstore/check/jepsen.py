@@ -15,12 +15,14 @@ from kvstore.check.edn import Edn, Keyword, read_edn
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, MalformedHistory, frozen
 from kvstore.check.micro_operations import micro_operations
+from kvstore.check.models import key_of
 from kvstore.check.wording import short
 
 _OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.REFUSED, "info": Outcome.UNKNOWN}
 _NANOSECONDS = 1e9
 _FUNCTIONS = {"r": "r", "w": "w", "append": "append", "read": "r", "write": "w"}
 """Elle's micro-operations, and those of Knossos' multi-register."""
+_REGISTER = frozenset({"read", "write", "cas"})
 
 
 @dataclass(slots=True)
@@ -33,6 +35,11 @@ class _Entry:
     value: Json
     record: Fields
     time: float = 0.0
+
+    @property
+    def caller(self) -> Hashable:
+        """Examples written by hand omit the process; their operations are paired by function."""
+        return frozen(self.process), self.function if self.process is None else ""
 
 
 def read_jepsen(text: str) -> History:
@@ -62,14 +69,15 @@ def from_jepsen(values: Iterable[Json]) -> History:
         MalformedHistory: they are not a history.
     """
     entries = [_entry(number, record) for number, record in enumerate(_records(values), start=1)]
+    _fill_in_invocations(entries)
     _set_times(entries)
+    _rename_versioned(entries)
     is_keyed = _is_keyed(entries)
     operations: list[Operation] = []
     open_of: dict[Hashable, int] = {}
     nemesis: list[tuple[str, float]] = []
     for entry in entries:
-        # Examples written by hand omit the process; their operations are paired by function.
-        caller = (frozen(entry.process), entry.function if entry.process is None else "")
+        caller = entry.caller
         is_remark = entry.type == "info" and caller not in open_of
         if entry.process == "nemesis" or (is_remark and not isinstance(entry.process, int)):
             nemesis.append((entry.function, entry.time))
@@ -89,6 +97,7 @@ def from_jepsen(values: Iterable[Json]) -> History:
             )
     if any(_is_multi_register(entry.value) for entry in entries):
         operations += _initial_writes(operations)
+    operations += _initial_zeros(operations)
     return History(operations=tuple(operations), bands=tuple(_bands(nemesis)))
 
 
@@ -123,6 +132,8 @@ def _steps(value: Json) -> list[tuple[str, Json, Json]]:
         match item:
             case [str() as function, key, argument] if function in _FUNCTIONS:
                 found.append((function, key, argument))
+            case ["r", key]:  # Elle allows this in an invocation
+                found.append(("r", key, None))
             case _:
                 return []
     return found
@@ -144,18 +155,40 @@ def _is_multi_register(value: Json) -> bool:
     return any(function in {"read", "write"} for function, _, _ in _steps(_keyed_steps(value)[1]))
 
 
+def _pairs(entries: Iterable[_Entry]) -> Iterator[tuple[_Entry, _Entry]]:
+    """Yield each invocation of a client that has a completion, with that completion."""
+    open_of: dict[Hashable, _Entry] = {}
+    for entry in entries:
+        if entry.type == "invoke" and entry.process != "nemesis":
+            open_of[entry.caller] = entry
+        elif entry.caller in open_of:
+            yield open_of.pop(entry.caller), entry
+
+
+def _fill_in_invocations(entries: Sequence[_Entry]) -> None:
+    """As in Knossos, a client may choose what to write after the invocation."""
+    for invocation, completion in _pairs(entries):
+        if invocation.function in {"write", "cas"} and invocation.value is None:
+            invocation.value = completion.value
+
+
+def _rename_versioned(entries: Sequence[_Entry]) -> None:
+    """Keep the register check from the (version, value) pairs of Jepsen's tests of etcd."""
+    reads = (e.value for e in entries if (e.type, e.function) == ("invoke", "read"))
+    if any(isinstance(value, list) and [None, None] in (value, *value[1:]) for value in reads):
+        for entry in entries:
+            if entry.function in _REGISTER:
+                entry.function = f"versioned-{entry.function}"
+
+
 def _set_times(entries: Sequence[_Entry]) -> None:
-    """Use `:time` if all clients have it, else the position. The position also breaks ties."""
-    times = [entry.record.get("time") for entry in entries]
-    is_timed = all(
-        _is_time(time) or entry.process == "nemesis"
-        for entry, time in zip(entries, times, strict=True)
-    )
+    """Use `:time` if it is usable, else the position. The position also breaks ties."""
+    is_timed = _is_timed(entries)
     now = 0.0
-    for place, (entry, time) in enumerate(zip(entries, times, strict=True)):
+    for place, entry in enumerate(entries):
         if not is_timed:
             now = float(place)
-        elif isinstance(time, int | float) and _is_time(time):
+        elif (time := _time_of(entry)) is not None:
             now = time / _NANOSECONDS
         entry.time = now
     previous = -FOREVER
@@ -163,17 +196,32 @@ def _set_times(entries: Sequence[_Entry]) -> None:
         previous = entry.time = max(entry.time, nextafter(previous, FOREVER))
 
 
-def _is_time(value: Json) -> bool:
-    return isinstance(value, int | float) and abs(value) < float_info.max
+def _is_timed(entries: Sequence[_Entry]) -> bool:
+    """Knossos and Elle ignore `:time`, so a completion may just have kept its invocation's."""
+    if any(_time_of(entry) is None and entry.process != "nemesis" for entry in entries):
+        return False
+    durations = [(_time_of(end) or 0) - (_time_of(start) or 0) for start, end in _pairs(entries)]
+    return not durations or (min(durations) >= 0 and max(durations) > 0)
+
+
+def _time_of(entry: _Entry) -> float | None:
+    time = entry.record.get("time")
+    if not isinstance(time, int | float) or time == -1:  # the default in jepsen.history
+        return None
+    return time if abs(time) < float_info.max else None
 
 
 def _is_keyed(entries: Sequence[_Entry]) -> bool:
-    """Whether values are (key, value) pairs: reads have (key, nil), and cas (key, (old, new))."""
+    """Whether values are (key, value) pairs: (key, nil), or (key, (old, new)) for a cas."""
     shapes = []
     for entry in entries:
         match entry.type, entry.function, entry.value:
-            case ("invoke", "read", [_, None]) | ("invoke", "cas", [int() | str(), [_, _]]):
+            case "invoke", "read" | "acquire" | "release", [_, None]:
                 shapes.append(True)
+            case "invoke", "cas", [int() | str(), [_, _]]:
+                shapes.append(True)
+            case "invoke", "read", [_, _]:
+                pass  # Knossos copies the result into the invocation
             case "invoke", "read" | "cas", _:
                 shapes.append(False)
             case _:
@@ -265,18 +313,50 @@ def _initial_writes(operations: Sequence[Operation]) -> list[Operation]:
         for part in micro_operations(operation):
             if not part.is_read:
                 written[part.key] = min(written.get(part.key, FOREVER), operation.returned)
+    return _before(operations, "transaction", [{"ops": steps} for steps in candidates.values()])
+
+
+def _initial_zeros(operations: Sequence[Operation]) -> list[Operation]:
+    """Return writes of 0 for the registers that seem to start with it.
+
+    The initial value is not in the history: Knossos' default is nil, and its own tests use 0. All
+    registers have the same, so a read of nil or a cas from nil rules out 0.
+    """
+    if not {o.kind for o in operations} <= _REGISTER:
+        return []
+    written: dict[str, float] = {}
+    zeros: dict[str, Fields] = {}
+    for operation in sorted(operations, key=lambda o: o.invoked):
+        is_read, key = operation.kind == "read", key_of(operation)
+        if operation.outcome is Outcome.REFUSED or (is_read and operation.completed == FOREVER):
+            continue
+        if operation.kind != "write":
+            seen = frozen(operation.result if is_read else operation.arguments.get("old"))
+            if seen is None:
+                return []
+            if seen == 0 and operation.invoked <= written.get(key, FOREVER):
+                zeros[key] = {"key": key, "value": 0} if key else {"value": 0}
+        if not is_read:
+            written[key] = min(written.get(key, FOREVER), operation.completed)
+    return _before(operations, "write", zeros.values())
+
+
+def _before(
+    operations: Sequence[Operation], kind: str, writes: Iterable[Fields]
+) -> list[Operation]:
+    """Return an operation for each of `writes`, all at one instant before `operations`."""
     start = min((o.invoked for o in operations), default=0.0) - 1
     return [
         Operation(
             index=index,
             client="initial state",
-            kind="transaction",
-            arguments={"ops": steps},
+            kind=kind,
+            arguments=arguments,
             invoked=start,
             returned=start,
             outcome=Outcome.OK,
         )
-        for index, steps in enumerate(candidates.values(), start=len(operations))
+        for index, arguments in enumerate(writes, start=len(operations))
     ]
 
 

@@ -126,6 +126,66 @@ def calls(*done: tuple[object, str, str, str]) -> str:
             id="independent keys without reads",
         ),
         pytest.param(
+            calls((0, "read", "nil", "0"), (0, "cas", "[0 1]", "[0 1]")),
+            "holds",
+            id="a register may start at 0",
+        ),
+        pytest.param(
+            calls((0, "read", "[7 nil]", "[7 nil]"), (0, "read", "[8 nil]", "[8 0]")),
+            "violated",
+            id="registers do not start at both nil and 0",
+        ),
+        pytest.param(
+            calls((0, "read", "nil", "0"), (0, "write", "1", "1"), (0, "read", "nil", "0")),
+            "violated",
+            id="the initial 0 does not come back",
+        ),
+        pytest.param(
+            calls((0, "write", "nil", "3"), (0, "read", "nil", "3")),
+            "holds",
+            id="only the completion has the value written",
+        ),
+        pytest.param(
+            calls(
+                (0, "write", "[7 1]", "[7 1]"),
+                (0, "cas", "[7 [1 2]]", "[7 [1 2]]"),
+                (0, "read", "[7 2]", "[7 2]"),
+            ),
+            "holds",
+            id="independent keys with results in the invocations",
+        ),
+        pytest.param(
+            calls(*((n, "acquire", f"[{n} nil]", f"[{n} nil]") for n in (0, 1))),
+            "holds",
+            id="independent mutexes",
+        ),
+        pytest.param(
+            calls(
+                (0, "write", "[7 [nil 3]]", "[7 [1 3]]"), (0, "read", "[7 [nil nil]]", "[7 [1 3]]")
+            ),
+            "unknown",
+            id="a versioned register",
+        ),
+        pytest.param(
+            calls(
+                (0, "txn", "[[:append :x 1]]", "[[:append :x 1]]"),
+                (0, "txn", "[[:r :x]]", "[[:r :x [1]]]"),
+            ),
+            "holds",
+            id="a read is invoked without a value",
+        ),
+        *(
+            pytest.param(
+                "{:process 0 :type :invoke :f :read :time 1}"
+                "{:process 1 :type :invoke :f :write :value 3 :time 2}"
+                "{:process 1 :type :ok :f :write :value 3 :time 2}"
+                f"{{:process 0 :type :ok :f :read :value 3 :time {time}}}",
+                "holds",
+                id=f"the position counts if a completion has the time {time}",
+            )
+            for time in (1, 0, -1)
+        ),
+        pytest.param(
             calls((0, "add", "7", "7"), (0, "read", "nil", "7")), "unknown", id="a counter"
         ),
         pytest.param(calls((0, "read", "nil", "{0 10}")), "unknown", id="a bank"),
