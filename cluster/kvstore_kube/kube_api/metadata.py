@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from kvstore_kube.kube_api import names, release
+from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     Printed,
@@ -12,6 +12,7 @@ from kvstore_kube.kube_api.field_errors import (
     required,
     too_long,
 )
+from kvstore_kube.kube_api.go_syntax import go_time
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     compact,
@@ -25,7 +26,6 @@ from kvstore_kube.kube_api.resource import Resource
 
 ANNOTATIONS_BYTES_MAX = 256 * 1024
 IMMUTABLE = "field is immutable"
-_STANDARD_FINALIZERS = frozenset({"kubernetes", "orphan", "foregroundDeletion"})
 _UNCHANGEABLE = (
     "name",
     "namespace",
@@ -144,7 +144,7 @@ def _finalizer_errors(finalizers: list[Any], *, is_custom: bool) -> list[FieldEr
     for index, finalizer in enumerate(map(str, finalizers)):
         problems = names.qualified_name(finalizer)
         errors += [invalid(path, finalizer, problem) for problem in problems]
-        if not (is_custom or "/" in finalizer or finalizer in _STANDARD_FINALIZERS):
+        if not (is_custom or "/" in finalizer or finalizer in names.STANDARD_FINALIZERS):
             why = "name is neither a standard finalizer name nor is it fully qualified"
             errors.append(invalid(f"{path}[{index}]", finalizer, why))
     if "foregroundDeletion" in finalizers and "orphan" in finalizers:
@@ -196,11 +196,7 @@ def _printed(value: object) -> object:
     """Format a timestamp as Go prints it; return any other value unchanged."""
     text = str(value)
     is_instant = text.endswith("Z") and text[10:11] == "T"
-    return (
-        Printed(f"{text[:10]} {text[11:-1]} +0000 UTC")
-        if is_instant and not release.since(34)
-        else value
-    )
+    return go_time(text) if is_instant else value
 
 
 def _shortened(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:

@@ -1,4 +1,4 @@
-"""Name validators. Each returns a list of error messages, worded like Kubernetes'."""
+"""Validators of names and small values. Each returns error messages, worded like Kubernetes'."""
 
 import ipaddress
 import re
@@ -16,10 +16,14 @@ _SEARCH_DOMAIN = rf"{_SEARCH_LABEL}(\.{_SEARCH_LABEL})*"
 _QUALIFIED = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _LABEL_VALUE = rf"({_QUALIFIED})?"
 _CONFIG_KEY = r"[-._a-zA-Z0-9]+"
+_C_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
+_TOKEN_S_MIN, _TOKEN_S_MAX = 600, 1 << 32
 
 LABEL_CHARS_MAX = 63
 SUBDOMAIN_CHARS_MAX = 253
 PORT_NAME_CHARS_MAX = 15
+STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
+"""The finalizers whose names need no domain."""
 
 
 def _regex_text(what: str, pattern: str, *examples: str) -> str:
@@ -197,6 +201,26 @@ def port_name(name: str) -> list[str]:
 def port_number(number: int) -> list[str]:
     """Validate a port number."""
     return [] if 0 < number < 1 << 16 else ["must be between 1 and 65535, inclusive"]
+
+
+def token_lifetime(seconds: int) -> list[str]:
+    """Validate the `expirationSeconds` of a service account token."""
+    if seconds < _TOKEN_S_MIN:
+        return ["may not specify a duration less than 10 minutes"]
+    if seconds > _TOKEN_S_MAX:
+        return ["may not specify a duration larger than 2^32 seconds"]
+    return []
+
+
+def c_identifier(name: str) -> list[str]:
+    """Validate a C identifier, the format of a device attribute's name."""
+    if re.fullmatch(_C_IDENTIFIER, name):
+        return []
+    what = (
+        "a valid C identifier must start with alphabetic character or '_', followed by a string"
+        " of alphanumeric characters or '_'"
+    )
+    return [_regex_text(what, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName")]
 
 
 def environment_name(name: str) -> list[str]:

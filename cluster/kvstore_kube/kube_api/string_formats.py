@@ -116,7 +116,7 @@ _has_uri_syntax = _matching(
 
 
 def is_request_uri(text: str) -> bool:
-    """Whether a text is an absolute URI or an absolute path, as Go parses them."""
+    """Whether Go would take a text as the target of a request: `/a` or `scheme:...`."""
     return re.search(r"[\x00-\x1f\x7f]", text) is None and _has_uri_syntax(text)
 
 

@@ -58,3 +58,21 @@ def test_a_terminating_object_accepts_no_new_finalizers() -> None:
 
 def test_a_generated_name_is_truncated_to_fit_its_suffix() -> None:
     assert names.generated("a" * 70, [0, 1, 2, 3, 26]) == "a" * 58 + "bcdf9"
+
+
+def test_a_token_lives_from_ten_minutes_to_2_to_the_32_seconds() -> None:
+    assert [names.token_lifetime(one) for one in (599, 600, 2**32, 2**32 + 1)] == [
+        ["may not specify a duration less than 10 minutes"],
+        [],
+        [],
+        ["may not specify a duration larger than 2^32 seconds"],
+    ]
+
+
+def test_the_error_of_a_bad_c_identifier_has_examples_and_the_pattern() -> None:
+    assert not names.c_identifier("_a1")
+    (problem,) = names.c_identifier("1a")
+    assert problem.endswith(
+        "or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName', regex used for validation is"
+        " '[A-Za-z_][A-Za-z0-9_]*')"
+    )

@@ -3,7 +3,7 @@
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.serviceaccount.tokens import Account
 from kvstore_kube.apiserver.storage.codec import decode
-from kvstore_kube.kube_api import field_errors, release
+from kvstore_kube.kube_api import field_errors, names, release
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import (
     bad_request,
@@ -16,8 +16,6 @@ from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, objec
 from kvstore_kube.kube_api.times import timestamp
 
 LIFETIME_S_DEFAULT = 3600
-LIFETIME_S_MIN = 600
-LIFETIME_S_MAX = 1 << 32
 _GROUP = "authentication.k8s.io"
 _BOUND = {
     ("v1", "Pod"): BY_PLURAL["", "v1", "pods"],
@@ -82,18 +80,9 @@ def _check_account(call: RegistryCall, metadata: JsonObject, uid: str) -> None:
 
 
 def _check(lifetime_s: int) -> None:
-    path = "spec.expirationSeconds"
-    if lifetime_s < LIFETIME_S_MIN:
-        problem = field_errors.invalid(
-            path, lifetime_s, "may not specify a duration less than 10 minutes"
-        )
-    elif lifetime_s > LIFETIME_S_MAX:
-        problem = field_errors.invalid(
-            path, lifetime_s, "may not specify a duration larger than 2^32 seconds"
-        )
-    else:
-        return
-    raise invalid("TokenRequest", _GROUP, "", [problem])
+    if problems := names.token_lifetime(lifetime_s):
+        error = field_errors.invalid("spec.expirationSeconds", lifetime_s, problems[0])
+        raise invalid("TokenRequest", _GROUP, "", [error])
 
 
 async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[str, str]]:

@@ -12,6 +12,7 @@ from kvstore_kube.kube_api.crd.rules import RuleRun
 from kvstore_kube.kube_api.crd.values import value_errors
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, duplicate, invalid
 from kvstore_kube.kube_api.go_syntax import go_printed, go_type, with_go_value
+from kvstore_kube.kube_api.names import STANDARD_FINALIZERS
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, list_at, quoted
 
 _BLOCKING = {
@@ -23,7 +24,6 @@ _BLOCKING = {
 }
 """Errors that prevent the evaluation of CEL rules, which rely on well-typed values."""
 _REPLICAS_MAX = 2**31 - 1
-_STANDARD_FINALIZERS = ("orphan", "foregroundDeletion", "kubernetes")
 
 
 def custom_errors(
@@ -148,7 +148,7 @@ def _repeated(items: list[Any], node: Node, path: str) -> Iterator[FieldError]:
 def finalizer_warnings(obj: JsonObject, old: JsonObject | None) -> list[str]:
     """Warn of new finalizers without a domain, which built-in kinds refuse."""
     added = set(list_at(obj, "metadata", "finalizers"))
-    added -= {*list_at(old, "metadata", "finalizers"), *_STANDARD_FINALIZERS}
+    added -= {*list_at(old, "metadata", "finalizers"), *STANDARD_FINALIZERS}
     return [
         f"metadata.finalizers: {quoted(name)}: prefer a domain-qualified finalizer name"
         f"{' including a path (/)' if '.' in name else ''} to avoid accidental conflicts with"

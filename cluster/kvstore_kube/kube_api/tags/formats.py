@@ -5,7 +5,6 @@ from collections.abc import Mapping
 
 from kvstore_kube.kube_api import names
 
-_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
 _IDENTIFIER_CHARS_MAX = 32
 
 
@@ -47,15 +46,7 @@ def _fully_qualified(name: str) -> list[str]:
         return ["a fully qualified name must be a domain and a name separated by a slash"]
     domain, _, identifier = name.partition("/")
     problems = names.dns_subdomain(domain) if domain else ["prefix must not be empty"]
-    if not identifier:
-        problems.append("name must not be empty")
-    elif not re.fullmatch(_IDENTIFIER, identifier):
-        problems.append(
-            "a valid C identifier must start with alphabetic character or '_', followed by a string"
-            " of alphanumeric characters or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName', regex"
-            f" used for validation is '{_IDENTIFIER}')"
-        )
-    return problems
+    return problems + (names.c_identifier(identifier) if identifier else ["name must not be empty"])
 
 
 def exceeded_bytes_max(name: str, value: str) -> int:

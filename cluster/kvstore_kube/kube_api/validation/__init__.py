@@ -57,6 +57,7 @@ from kvstore_kube.kube_api.validation import (
 )
 from kvstore_kube.kube_api.validation.core import warnings as core_warnings
 from kvstore_kube.kube_api.validation.fields import Field
+from kvstore_kube.kube_api.validation.rules import added
 
 Check = Callable[[JsonObject], list[FieldError]]
 UpdateCheck = Callable[[JsonObject, JsonObject], list[FieldError]]
@@ -138,8 +139,7 @@ def write_warnings(
 
 def _ratcheted(check: Check, new: JsonObject, old: JsonObject) -> list[FieldError]:
     errors = check(new)
-    known = {str(error) for error in check(old)} if errors else set()
-    return [error for error in errors if str(error) not in known]
+    return added(errors, check(old)) if errors else []
 
 
 def _body(obj: JsonObject) -> JsonObject:

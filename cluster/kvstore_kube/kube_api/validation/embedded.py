@@ -7,8 +7,8 @@ from kvstore_kube.kube_api.validation.placement import node_selector_errors, tol
 from kvstore_kube.kube_api.validation.resources import container_name_errors, requirement_errors
 
 
-def check_pod_template(template: Field, old: Field) -> None:
-    """Check a controller's pod template. `old` is the stored one, if any."""
+def check_pod_template(template: Field) -> None:
+    """Check a controller's pod template."""
     template.add(pods.template_errors(template.value or {}, template.path))
 
 

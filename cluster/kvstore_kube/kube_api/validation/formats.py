@@ -4,6 +4,7 @@ import re
 
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.go_syntax import go_int_or_string, go_number
+from kvstore_kube.kube_api.validation.checks import NEGATIVE
 from kvstore_kube.kube_api.validation.fields import Field, reworded
 
 CONDITION_STATUSES = ("False", "True", "Unknown")
@@ -84,7 +85,7 @@ def check_share(share: Field) -> None:
         )
         share.invalid(why, shown_share(share))
     elif share.number < 0:
-        share.invalid("must be greater than or equal to 0")
+        share.invalid(NEGATIVE)
 
 
 def check_at_most_all(share: Field) -> None:

@@ -33,7 +33,7 @@ def _job(new: Field, old: Field) -> None:
     spec, before = new["spec"], old["spec"]
     if not old.is_set or not release.since(37):
         _generated_selector(new, old)
-    _job_spec(spec, before)
+    _job_spec(spec)
     spec["selector"].require_set()
     if spec["selector"].selector():
         check_selected(spec)
@@ -82,7 +82,7 @@ def _is_indexed(spec: Field) -> bool:
     return spec["completionMode"].text == "Indexed"
 
 
-def _job_spec(spec: Field, before: Field) -> None:
+def _job_spec(spec: Field) -> None:
     """Check what a Job shares with the template of a CronJob."""
     spec.non_negative("parallelism", "completions", "activeDeadlineSeconds", "backoffLimit")
     spec.non_negative("ttlSecondsAfterFinished", "backoffLimitPerIndex", "maxFailedIndexes")
@@ -107,7 +107,7 @@ def _job_spec(spec: Field, before: Field) -> None:
     parallelism = spec["parallelism"].number if spec["parallelism"].is_set else 1
     if gang_size.is_set and gang_size.number > parallelism:
         gang_size.invalid(f"must not be greater than parallelism ({parallelism})")
-    check_pod_template(spec["template"], before["template"])
+    check_pod_template(spec["template"])
     restart = spec["template"]["spec"]["restartPolicy"]
     if restart.text in ("", "Always"):
         restart.missing('valid values: "OnFailure", "Never"')
@@ -252,7 +252,7 @@ def _cron_job(new: Field, old: Field) -> None:
         _zone(spec["timeZone"])
     spec["concurrencyPolicy"].one_of(("Allow", "Forbid", "Replace"))
     job = spec["jobTemplate"]["spec"]
-    _job_spec(job, before["jobTemplate"]["spec"])
+    _job_spec(job)
     if job["selector"].is_set:
         job["selector"].invalid(
             "`selector` will be auto-generated", go_selector(job["selector"].value)

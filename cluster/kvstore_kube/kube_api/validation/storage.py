@@ -14,7 +14,6 @@ _MESSAGE_BYTES_MAX = 1024
 _NODE_ID_BYTES_MAX = _REASON_BYTES_MAX = 256
 _HEALTH_CONDITIONS_MAX = 16
 _UPDATE_PERIOD_S_MIN = 10
-_TOKEN_S_MIN, _TOKEN_S_MAX = 600, 1 << 32
 _ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 
 
@@ -171,10 +170,8 @@ def _driver(new: Field, old: Field) -> None:
         lifetime = request["expirationSeconds"]
         if not request["audience"].unique(audiences) or not lifetime.is_set:
             continue
-        if lifetime.number < _TOKEN_S_MIN:
-            lifetime.invalid("may not specify a duration less than 10 minutes")
-        elif lifetime.number > _TOKEN_S_MAX:
-            lifetime.invalid("may not specify a duration larger than 2^32 seconds")
+        for problem in names.token_lifetime(lifetime.number):
+            lifetime.invalid(problem)
     modes = spec["volumeLifecycleModes"]
     for mode in map(modes.holding, modes.items):
         mode.one_of(("Persistent", "Ephemeral"))

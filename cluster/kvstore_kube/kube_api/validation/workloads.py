@@ -62,22 +62,22 @@ def _same_selector(new: Field, old: Field) -> None:
         new["spec"]["selector"].keeps(old["spec"]["selector"], go_selector)
 
 
-def _replicated(spec: Field, old: Field) -> None:
+def _replicated(spec: Field) -> None:
     if _selector(spec, "deployment", "invalid label selector"):
-        check_pod_template(spec["template"], old["spec"]["template"])
+        check_pod_template(spec["template"])
         _runs_forever(spec, "ReplicaSet")
 
 
 def _replica_set(new: Field, old: Field) -> None:
     new["spec"].non_negative("replicas", "minReadySeconds")
-    _replicated(new["spec"], old)
+    _replicated(new["spec"])
     _same_selector(new, old)
 
 
 def _deployment(new: Field, old: Field) -> None:
     spec = new["spec"]
     spec.non_negative("replicas")
-    _replicated(spec, old)
+    _replicated(spec)
     _deployment_strategy(spec["strategy"])
     spec.non_negative("minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
     deadline = spec["progressDeadlineSeconds"]
@@ -118,7 +118,7 @@ def _daemon_set(new: Field, old: Field) -> None:
     if spec["selector"].selector():
         check_selected(spec)
     _not_empty(spec["selector"], "daemonset")
-    check_pod_template(spec["template"], old["spec"]["template"])
+    check_pod_template(spec["template"])
     _runs_forever(spec, "DaemonSet")
     spec.non_negative("minReadySeconds")
     _daemon_strategy(spec["updateStrategy"])
@@ -177,7 +177,7 @@ def _stateful_spec(spec: Field, before: Field, *, has_pods_checked: bool) -> Non
         spec["serviceName"].follows(names.dns_label)
     if _selector(spec, "statefulset", ""):
         if has_pods_checked:
-            check_pod_template(spec["template"].holding(_as_for_pods(spec)), before["template"])
+            check_pod_template(spec["template"].holding(_as_for_pods(spec)))
         check_pod_metadata(spec["template"])
     _runs_forever(spec, "StatefulSet")
 

@@ -13,7 +13,6 @@ _DOCKER_KEYS = {
     "kubernetes.io/dockercfg": ".dockercfg",
     "kubernetes.io/dockerconfigjson": ".dockerconfigjson",
 }
-_STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
 
 
 def _entry(data: Field, key: str) -> Field:
@@ -82,7 +81,7 @@ def _typed_data(new: Field) -> None:
 
 def _finalizer(name: Field) -> None:
     name.follows(names.qualified_name)
-    if "/" not in name.text and name.text not in _STANDARD_FINALIZERS:
+    if "/" not in name.text and name.text not in names.STANDARD_FINALIZERS:
         name.invalid("name is neither a standard finalizer name nor is it fully qualified")
 
 

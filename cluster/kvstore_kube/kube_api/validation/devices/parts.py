@@ -1,6 +1,5 @@
 """Names, lists and small structs that several DRA kinds have."""
 
-import re
 from collections.abc import Callable, Hashable, Iterator
 
 from kvstore_kube.kube_api import names, release
@@ -12,7 +11,6 @@ _POOL_BYTES_MAX = 253
 _IDENTIFIER_BYTES_MAX = 32
 _JSON_BYTES_MAX = 10 << 10
 _BINDING_CONDITIONS_MAX = 4
-_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
 
 
 def items(
@@ -63,12 +61,7 @@ def check_pool_name(name: Field) -> None:
 
 def _identifier(name: Field) -> None:
     name.bytes_max(_IDENTIFIER_BYTES_MAX)
-    if re.fullmatch(_IDENTIFIER, name.text) is None:
-        name.invalid(
-            "a valid C identifier must start with alphabetic character or '_', followed by a string"
-            " of alphanumeric characters or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName', regex"
-            f" used for validation is '{_IDENTIFIER}')"
-        )
+    name.follows(names.c_identifier)
 
 
 def check_attribute_name(name: Field) -> None:

@@ -30,7 +30,6 @@ from kvstore_kube.kube_api.validation.volume_sources import SourceCheck
 CERTIFICATE_PATHS = ("credentialBundlePath", "keyPath", "certificateChainPath")
 _FIELDS = tuple(f"metadata.{one}" for one in ("annotations", "labels", "name", "namespace", "uid"))
 _KEY_TYPES = ("RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")
-_TOKEN_S_MIN = 600
 _CERTIFICATE_S_MIN = 3600
 _DAY_S = 86400
 
@@ -112,10 +111,7 @@ def _files(kind: str, source: JsonObject) -> list[str]:
 
 def _token(source: JsonObject, path: str) -> Errors:
     seconds, where = source.get("expirationSeconds", 0), f"{path}.expirationSeconds"
-    if seconds < _TOKEN_S_MIN:
-        yield invalid(where, seconds, "may not specify a duration less than 10 minutes")
-    if seconds > 1 << 32:
-        yield invalid(where, seconds, "may not specify a duration larger than 2^32 seconds")
+    yield from (invalid(where, seconds, problem) for problem in names.token_lifetime(seconds))
     yield from user_ids(source, path, "user")
 
 
