@@ -8,7 +8,10 @@ The layers, from the top; imports only point down (see the contract in pyproject
     endpoints/           HTTP handlers: resources, subresources, watches, reviews, discovery
     admission/           the admission plugins and their order
     crd_controller       establishes CRDs and serves their resources
+    service_repair       makes the allocated cluster IPs and node ports agree with the Services
     bootstrap            creates the objects that every cluster has
+    stored_release       chooses the release to serve, and records it in the store
+    migration            rewrites the stored objects when the release changes
     registry/            the verbs, written once for all kinds, with a `Strategy` for special ones
     authentication/      identifies the user of a request
     flow_control/        API Priority and Fairness

@@ -24,7 +24,10 @@ inputs, so copy a result before you change it.
     quantity, times, cron_schedule           value types
     patterns, go_syntax                      Go's regular expressions and value formatting
     string_formats                           the `format`s of strings in schemas and in CEL
-    node_selection, volume_claims, disruption, apparmor   pod helpers that components share
+    node_selection, volume_claims, apparmor  helpers for pods, which components share
+    pod_resources, container_restarts        their resources and QoS class; their restart rules
+    disruption                               their DisruptionTarget condition
+    service_types                            what follows from the type of a Service
 
 Start with `objects`, `errors`, `catalogue` and `schema`.
 """

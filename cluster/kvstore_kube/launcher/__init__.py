@@ -1,6 +1,6 @@
 """Sets up and runs the Kubernetes components of a local cluster.
 
-addon             plans the API server process of `kvstore local up --kube`
+companion         plans the API server process of `kvstore local up --kube`
 nodes             plans the other components, for `--nodes`
 supervisor        keeps those components running
 addresses         the IP ranges; `host_network` configures the host for pod namespaces

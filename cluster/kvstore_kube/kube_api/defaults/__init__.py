@@ -1,9 +1,10 @@
 """Defaulting for built-in kinds: one module per topic, one function per kind.
 
-The topics are `pods`, `workloads`, `network`, `storage`, `policy` and `configuration`; `setting`
-has their helpers. These functions mutate an object in place; only `defaulted` copies it first.
-Decoding has already added the structs that are always present. The API server's strategies set the
-values that depend on the cluster: addresses, ports and service accounts.
+The topics are `pods`, `core`, `workloads`, `network`, `storage`, `policy`, `devices` and
+`configuration`; `setting` has their helpers. These functions mutate an object in place; only
+`defaulted` copies it first. Decoding has already added the structs that are always present, and
+`tags.defaults` adds what upstream declares in tags. The API server's strategies set the values
+that depend on the cluster: addresses, ports and service accounts.
 """
 
 from collections.abc import Mapping

@@ -12,6 +12,7 @@ depend on cluster state, such as whether a port is free, belong to the API serve
     webhooks, admission, api_server         webhooks; admission policies; APIServices, flow control
     definitions                             CustomResourceDefinitions, with `kube_api.crd`
     devices, migrations                     resource.k8s.io; StorageVersionMigrations
+    reviews                                 access reviews
     placement, resources, claims, signers   core types that several kinds embed
     volume_sources, rules                   storage drivers; the helpers of those types
     warnings                                what is valid but deprecated or doubtful

@@ -2,6 +2,7 @@
 
 interface        the `Runtime` interface, this kubelet's equivalent of the CRI
 process_runtime  its implementation
+idle_runtime     one that runs nothing, for idle nodes
 sessions         the I/O of exec and attach sessions
 cgroups          CPU and memory limits
 logs             reads container logs

@@ -6,6 +6,7 @@ probes                             probes and lifecycle hooks
 security, profiles                 security contexts; seccomp and AppArmor
 volumes, projections               volumes; those that the kubelet fills from API objects
 updates, resizing, status          what may change, directly and through subresources
+warnings                           what is valid but deprecated or doubtful
 """
 
 from kvstore_kube.kube_api.validation.pods.containers import PROTOCOLS
