@@ -4,7 +4,6 @@ v1 has a single metric, CPU utilization. Other metrics (in an early draft format
 the conditions round-trip as JSON in annotations, so a read-modify-write through v1 loses nothing.
 """
 
-import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -15,6 +14,7 @@ from kvstore_kube.kube_api.objects import (
     list_at,
     member,
     object_at,
+    read_json,
     string_at,
     with_member,
 )
@@ -158,7 +158,7 @@ def _with_annotations(scaler: JsonObject, entries: Mapping[str, JsonValue]) -> J
 def _read(annotations: JsonObject, name: str) -> JsonValue:
     """Return the JSON in an annotation; None if it is invalid."""
     try:
-        return json.loads(annotations.get(name) or "null")
+        return read_json((annotations.get(name) or "null").encode())
     except (ValueError, RecursionError):
         return None
 

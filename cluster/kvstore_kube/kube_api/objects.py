@@ -6,6 +6,7 @@ return an empty value where a field is missing.
 
 import json
 import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Any, NoReturn
@@ -17,16 +18,28 @@ JsonObject = dict[str, Any]
 
 
 _ObjectOf = Callable[[list[tuple[str, Any]]], JsonObject]
+_SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")
+_ESCAPE = re.compile(
+    r"\\\\"
+    r"|\\u(?i:d[89ab][0-9a-f]{2})\\u(?i:d[c-f][0-9a-f]{2})"
+    r"|(?P<lone>\\u(?i:d[89a-f][0-9a-f]{2}))"
+)
+"""An escaped backslash, a surrogate pair, or half of one."""
 
 
 def read_json(data: bytes, *, object_of: _ObjectOf | None = None) -> JsonValue:
     """Parse UTF-8 JSON; `object_of` builds each object from its pairs.
 
+    As in Go, half a surrogate pair becomes U+FFFD: a string with one could not be encoded again.
+
     Raises:
         ValueError: it is malformed, or has a non-finite number, which `json.loads` would accept.
         RecursionError: it is nested too deeply.
     """
-    return _decoder(object_of).decode(data.decode())
+    text = data.decode()
+    if _SURROGATE.search(text):
+        text = _ESCAPE.sub(lambda found: r"\ufffd" if found["lone"] else found[0], text)
+    return _decoder(object_of).decode(text)
 
 
 @cache

@@ -138,3 +138,14 @@ def test_an_object_may_be_nested_400_deep(kube: KubeClient, namespace: str) -> N
     kube.create(path, body)
     kube.patch(f"{path}/a", body, kind="apply-patch+yaml", fieldManager="m")
     assert kube.patch(f"{path}/a", {"revision": 2})["data"] == data
+
+
+def test_text_that_is_not_unicode_is_no_server_error(kube: KubeClient, namespace: str) -> None:
+    path = f"/api/v1/namespaces/{namespace}/configmaps"
+    assert kube.request("POST", path, {"metadata": {"name": "\ud800"}}).code == 422
+    body = {"metadata": {"name": "a"}, "data": {"a": "\ud800"}}
+    made = kube.request("POST", path, body, headers={"User-Agent": "a\xffb"}).json
+    assert (made["data"], made["metadata"]["managedFields"][0]["manager"]) == (
+        {"a": "\ufffd"},
+        "ab",
+    )

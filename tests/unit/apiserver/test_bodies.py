@@ -57,3 +57,18 @@ def test_costly_yaml_is_rejected_before_its_end_is_read(body: bytes, problem: st
 def test_yaml_may_look_like_json(body: bytes, *, has_duplicates: bool) -> None:
     parsed = parse(body, YAML, WIDGET)
     assert (parsed.value, bool(parsed.repeated)) == ({"a": 1}, has_duplicates)
+
+
+@pytest.mark.parametrize(
+    ("escaped", "text"),
+    [
+        (rb"\ud800", "\ufffd"),
+        (rb"\uDC00\uD800x", "\ufffd\ufffdx"),
+        (rb"\ud800\uD83D\ude00", "\ufffd\U0001f600"),
+        (rb"\\ud800", r"\ud800"),
+        (rb"\\\ud800\\udc00", "\\\ufffd\\udc00"),
+    ],
+    ids=range(5),
+)
+def test_half_a_surrogate_pair_is_replaced(escaped: bytes, text: str) -> None:
+    assert parse(b'{"%b": "%b"}' % (escaped, escaped), JSON, WIDGET).value == {text: text}

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from kvstore_kube.apiserver.registry.reading import FORMAT, read_token
-from kvstore_kube.apiserver.request.options import delete_options, list_options
+from kvstore_kube.apiserver.request.options import delete_options, list_options, manager_of
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.times import timestamp
 
@@ -50,3 +50,12 @@ def test_the_revision_in_a_continue_token_is_an_int64() -> None:
 def test_a_time_beyond_the_year_9999_is_clamped() -> None:
     assert timestamp(0) == "1970-01-01T00:00:00Z"
     assert timestamp(float(1 << 62)) == "9999-12-31T23:59:59Z"
+
+
+@pytest.mark.parametrize(
+    ("user_agent", "manager"),
+    [("kubectl/v1.37.0", "kubectl"), ("a\udcff\tb", "ab"), ("x" + "é" * 200, "x" + "é" * 63)],
+    ids=["usual", "unprintable", "long"],
+)
+def test_the_default_field_manager_is_a_valid_one(user_agent: str, manager: str) -> None:
+    assert manager_of(user_agent) == manager

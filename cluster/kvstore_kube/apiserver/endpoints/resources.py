@@ -74,7 +74,6 @@ class ResourceRequest:
     def call(self, write: WriteOptions | None = None) -> RegistryCall:
         """Return the registry call for this request."""
         manager = write.field_manager if write else ""
-        agent = self.http.headers.get("User-Agent", "").partition("/")[0]
         return RegistryCall(
             context=self.context,
             resource=self.resource,
@@ -83,7 +82,9 @@ class ResourceRequest:
             name=self.info.name,
             subresource=self.info.subresource,
             options=write or WriteOptions(),
-            manager=manager or agent or "unknown",
+            manager=manager
+            or options.manager_of(self.http.headers.get("User-Agent", ""))
+            or "unknown",
             is_patch=self.info.verb == "patch",
             warnings=self.warnings,
         )

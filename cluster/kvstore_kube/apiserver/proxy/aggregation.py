@@ -40,7 +40,14 @@ from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, service_unavailable
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    list_at,
+    member,
+    object_at,
+    read_json,
+    string_at,
+)
 from kvstore_kube.kube_api.resource import Kind, Resource, Subresource
 
 logger = logging.getLogger(__name__)
@@ -206,7 +213,7 @@ class Aggregation:
             ):
                 if response.status >= HTTPStatus.MULTIPLE_CHOICES:
                     return _discovery_failure(f"bad status from {url}: {response.status}")
-                return tuple(_resources(group, version, json.loads(await response.read())))
+                return tuple(_resources(group, version, read_json(await response.read())))
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return _discovery_failure(f"failing or missing response from {url}: {error!r}")
 

@@ -243,3 +243,9 @@ def _is_int64(digits: str) -> bool:
 
 def _unparsable(name: str, text: str, why: str) -> ApiError:
     return bad_request(f"unable to parse {name}: strconv.ParseInt: parsing {quoted(text)}: {why}")
+
+
+def manager_of(user_agent: str) -> str:
+    """Return the field manager of a request that names none: the program, made a valid name."""
+    program = "".join(filter(str.isprintable, user_agent.partition("/")[0]))
+    return program.encode()[:FIELD_MANAGER_CHARS_MAX].decode(errors="ignore")

@@ -76,7 +76,7 @@ def parse_response(webhook: JsonObject, request: Request, body: bytes) -> Webhoo
     """
     name, version = string_at(webhook, "name"), _review_version(webhook)
     try:
-        document = json.loads(body)
+        document = read_json(body)
     except (ValueError, RecursionError):
         raise CallFailed("couldn't get version/kind; json parse error") from None
     response = object_at(document, "response")

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 from kvstore_kube.kube_api.decoding import DEPTH_MAX
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, read_json
 
 Path = tuple[str, ...]
 PathSet = frozenset[Path]
@@ -84,7 +84,7 @@ def _collect(node: object, path: Path, found: set[Path]) -> None:
 def _canonical(element: str) -> str:
     """Return an element in one spelling, whoever wrote it."""
     try:
-        item = json.loads(element[2:])
+        item = read_json(element[2:].encode())
         if element[0] == "v" or isinstance(item, dict):
             return element[:2] + go_json(item)
     except RecursionError:

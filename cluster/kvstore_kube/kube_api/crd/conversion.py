@@ -4,11 +4,17 @@ See "Webhook conversion" in the Kubernetes documentation. A webhook may change e
 object's identity: in the metadata, only labels and annotations.
 """
 
-import json
 from collections.abc import Sequence
 
 from kvstore_kube.kube_api.metadata import label_errors
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    list_at,
+    member,
+    object_at,
+    read_json,
+    string_at,
+)
 
 GROUP = "apiextensions.k8s.io"
 REVIEW_VERSIONS = ("v1", "v1beta1")
@@ -44,7 +50,7 @@ def converted(sent: JsonObject, body: bytes) -> list[JsonObject]:
     """
     request = sent["request"]
     try:
-        document = json.loads(body)
+        document = read_json(body)
     except (ValueError, RecursionError) as error:
         raise ConversionFailed(f"couldn't get version/kind; json parse error: {error}") from None
     response = member(document, "response")
