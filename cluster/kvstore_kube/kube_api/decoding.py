@@ -17,18 +17,20 @@ from itertools import islice
 from typing import Any
 
 from kvstore_kube.kube_api.errors import Undecodable, unrecognized
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, read_json
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, member, read_json, without_member
 from kvstore_kube.kube_api.quantity import QuantityError, canonical
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import Form, Schema
 
 DEPTH_MAX = 500
+"""How deeply an object may be nested; the recursive functions of this package rely on it."""
+MANAGED_DEPTH_MAX = DEPTH_MAX + 5
+"""The same with its managedFields, which mirror it four levels down, with `{}` for a scalar."""
 RECURSION_LIMIT = 10 * DEPTH_MAX
 """What `sys.setrecursionlimit` needs for objects of that depth."""
 _TOTAL_DEPTH_MAX = 10_000_000
 """The limit on the sum of all values' depths, which is what their field paths take in memory."""
 _DUPLICATES_MAX = 100
-"""How deeply an object may be nested; the recursive functions of this package rely on it."""
 
 
 class _Duplicated(dict[str, Any]):
@@ -95,12 +97,21 @@ def _joined(path: str, name: str) -> str:
 def check_depth(value: JsonValue, kind: str) -> None:
     """Reject an object that is nested too deeply for the recursive functions of this package.
 
+    Its managedFields are measured apart: the server adds them, and the object must stay updatable.
+
     Raises:
         ApiError: 400.
     """
+    if managed := member(value, "metadata", "managedFields"):
+        _check_levels({"metadata": {"managedFields": managed}}, kind, MANAGED_DEPTH_MAX)
+        value = without_member(value, ("metadata", "managedFields"))
+    _check_levels(value, kind, DEPTH_MAX)
+
+
+def _check_levels(value: JsonValue, kind: str, depth_max: int) -> None:
     level: list[Any] = [value]
     total = 0
-    for depth in range(1, DEPTH_MAX + 1):
+    for depth in range(1, depth_max + 1):
         total += depth * sum(len(one) for one in level if isinstance(one, dict | list))
         if total > _TOTAL_DEPTH_MAX:
             break

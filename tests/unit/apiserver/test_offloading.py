@@ -7,7 +7,7 @@ import pytest
 
 from kvstore_kube.apiserver.request import bodies, offloading
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML, JSON, JSON_PATCH, YAML
-from kvstore_kube.kube_api.decoding import check_depth
+from kvstore_kube.kube_api.decoding import DEPTH_MAX, check_depth
 from kvstore_kube.kube_api.errors import ApiError
 
 
@@ -44,3 +44,18 @@ def test_an_object_cannot_be_both_very_deep_and_very_wide() -> None:
         value = [value]
     with pytest.raises(ApiError, match="exceeded max depth"):
         check_depth(value, "Widget")
+
+
+def test_the_deepest_object_is_still_accepted_with_its_managed_fields() -> None:
+    value: object = 1
+    fields: object = {}
+    for _ in range(DEPTH_MAX - 1):
+        value, fields = {"a": value}, {"f:a": fields}
+
+    def widget(spec: object, owned: object) -> object:
+        return {"metadata": {"managedFields": [{"fieldsV1": {"f:spec": owned}}]}, "spec": spec}
+
+    check_depth(widget(value, fields), "Widget")
+    for deeper in (widget([value], fields), widget(value, {"f:a": fields})):
+        with pytest.raises(ApiError, match="exceeded max depth"):
+            check_depth(deeper, "Widget")

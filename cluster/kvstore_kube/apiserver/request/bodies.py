@@ -12,7 +12,12 @@ from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.request import offloading
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML, JSON, JSON_PATCH, PROTOBUF, YAML
 from kvstore_kube.kube_api import protobuf
-from kvstore_kube.kube_api.decoding import DEPTH_MAX, check_depth, field_problems, parse_json
+from kvstore_kube.kube_api.decoding import (
+    MANAGED_DEPTH_MAX,
+    check_depth,
+    field_problems,
+    parse_json,
+)
 from kvstore_kube.kube_api.errors import (
     ApiError,
     Undecodable,
@@ -114,7 +119,7 @@ def parse_yaml(body: bytes, kind: str) -> tuple[JsonObject, str]:
     if (value := _plain_json(body, kind)) is not None:
         return value, ""
     try:
-        check_size(body, depth_max=DEPTH_MAX)
+        check_size(body, depth_max=MANAGED_DEPTH_MAX)
         value, repeated = read_yaml(body)
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError, ValueError) as error:
         raise unrecognized(kind, f"error converting YAML to JSON: {error}") from None
