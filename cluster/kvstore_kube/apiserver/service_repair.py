@@ -55,6 +55,8 @@ class ServiceRepair:
                 await self.run_round()
             except RpcError as failure:
                 logger.warning("repairing Services failed", extra={"failure": str(failure)})
+            except Exception:  # a value that cannot be decoded must not stop the server
+                logger.exception("repairing Services failed")
 
     async def run_round(self) -> None:
         """Compare allocations and Services once."""

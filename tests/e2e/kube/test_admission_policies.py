@@ -233,3 +233,33 @@ def test_mutating_policies_change_an_object_and_are_reinvoked(
     finally:
         for one in created:
             kube.request("DELETE", one)
+
+
+def test_a_mutation_may_rename_a_new_object_but_not_move_it(
+    kube: KubeClient, namespace: str
+) -> None:
+    here = {"matchLabels": {"kubernetes.io/metadata.name": namespace}}
+    rule = ALL | {"operations": ["CREATE"], "resources": ["configmaps"]}
+    patch = "[JSONPatch{op: 'add', path: '/metadata/' + object.data.field, value: 'other'}]"
+    policy = {
+        "matchConstraints": {"resourceRules": [rule], "namespaceSelector": here},
+        "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": patch}}],
+        "reinvocationPolicy": "Never",
+    }
+    specs = {"policies": policy, "policybindings": {"policyName": namespace}}
+    for kind, spec in specs.items():
+        body = {"metadata": {"name": namespace}, "spec": spec}
+        kube.create(f"{ADMISSION}/mutatingadmission{kind}", body)
+    try:
+        kube.get(f"{ADMISSION}/mutatingadmissionpolicybindings")  # waits for the server's cache
+        path = f"/api/v1/namespaces/{namespace}/configmaps"
+        renamed, moved, kept = (
+            kube.request("POST", path, {"metadata": {"name": field}, "data": {"field": field}})
+            for field in ("name", "namespace", "uid")
+        )
+        assert kube.get(f"{path}/other") == renamed.json
+        assert moved.code == HTTPStatus.BAD_REQUEST
+        assert kept.json["metadata"]["uid"] != "other"
+    finally:
+        for kind in specs:
+            kube.request("DELETE", f"{ADMISSION}/mutatingadmission{kind}/{namespace}")

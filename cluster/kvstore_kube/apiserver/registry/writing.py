@@ -115,11 +115,13 @@ async def _create_once(
     if is_generated:  # plugins see a generated name only after mutating admission
         del obj["metadata"]["name"]
         attributes.name = string_at(obj, "metadata", "generateName")
+    identity = {name: metadata[name] for name in ("uid", "creationTimestamp")}
     await context.mutate(attributes)
     if is_generated:
         call.name = attributes.name = string_at(obj, "metadata", "name") or call.name
-        obj["metadata"] = {"name": call.name} | obj["metadata"]
+        obj["metadata"] = {"name": call.name} | object_at(obj, "metadata")
     if attributes.mutation_results:
+        _follow_mutation(call, obj, identity)
         obj = rules.defaulted(resource, obj)
     _drop_repeated_owners(call, obj, is_admitted=True)
     await call.computed(lambda: rules.drop_disabled(resource, obj, None))
@@ -134,6 +136,14 @@ async def _create_once(
     call.warnings += write_warnings(resource.gvk, obj, None)
     await context.validate(attributes)
     return await _insert(call, obj)
+
+
+def _follow_mutation(call: RegistryCall, obj: JsonObject, identity: JsonObject) -> None:
+    """Keep a new object and its key in agreement. A mutation may rename it, but not move it."""
+    call.check_namespace(obj)
+    obj["metadata"] = object_at(obj, "metadata") | identity
+    _put_in_namespace(call, obj["metadata"])
+    call.name = string_at(obj, "metadata", "name")
 
 
 async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
@@ -205,10 +215,11 @@ async def update(
                 " was found"
             )
         object_at(result, "metadata").pop("resourceVersion", None)
+        name = call.name
         try:
             return await create(call, result, owns=owns)
         except ApiError as error:
-            if error.reason != "AlreadyExists":
+            if error.reason != "AlreadyExists" or call.name != name:
                 raise  # AlreadyExists: it was created concurrently, so retry as an update
 
 
@@ -311,9 +322,8 @@ async def _replace(
         revision = await context.store.update(
             call.key, stored_bytes(new), seen=current.revision, ttl_s=strategy.ttl_s
         )
-    except Modified as newer:
-        kept = None if newer.current is None else decode(newer.current.value)
-        await strategy.release(call, new, kept or old)
+    except Modified:
+        await strategy.release(call, new, old)  # what `old` had may be another object's by now
         raise
     except RpcError as failure:
         if is_too_large(failure):
