@@ -3,6 +3,7 @@
 import gzip
 import json
 from collections.abc import Iterator
+from http.client import IncompleteRead
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
@@ -37,6 +38,13 @@ class Mirror(BaseHTTPRequestHandler):
             self.send_response(200)
             self.end_headers()
             self.wfile.write(json.dumps(sorted(map(str.lower, self.headers))).encode())
+            return
+        if self.path.startswith("/broken/"):
+            self.send_response(200)
+            self.send_header("Content-Type", self.path.removeprefix("/broken/"))
+            self.send_header("Transfer-Encoding", "chunked")
+            self.end_headers()
+            self.wfile.write(b"4\r\npart\r\n")
             return
         if self.path != "/page":
             self._respond()
@@ -150,6 +158,12 @@ def test_an_unreachable_backend_is_reported(
     refused = kube.request("GET", f"{there}/{path}")
     assert refused.code == code
     assert why in refused.json["message"]
+
+
+def test_a_response_that_breaks_off_does_not_look_complete(kube: KubeClient, there: str) -> None:
+    assert kube.request("GET", f"{there}/pods/web/proxy/broken/text/html").code == 503
+    with pytest.raises(IncompleteRead):
+        kube.request("GET", f"{there}/pods/web/proxy/broken/text/plain")
 
 
 def test_html_links_are_rewritten_to_use_the_proxy(kube: KubeClient, there: str) -> None:

@@ -94,8 +94,10 @@ async def forwarded(
             async for chunk in found.content.iter_chunked(CHUNK_BYTES):
                 await response.write(chunk)
     except aiohttp.ClientError as error:
-        if response is None:
+        if response is None or not response.prepared:
             raise _unreachable(error) from error
+        if request.transport is not None:
+            request.transport.close()  # the client must not take the part for the whole
     assert response is not None, "prepared or raised"
     return response
 
