@@ -23,6 +23,7 @@ from kvstore_kube.apiserver.filters.facts import (
 )
 from kvstore_kube.apiserver.request import bodies
 from kvstore_kube.apiserver.request.negotiation import PROTOBUF, YAML, content_type
+from kvstore_kube.apiserver.request.offloading import computed
 from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api.errors import ApiError, internal
 from kvstore_kube.kube_api.objects import (
@@ -34,6 +35,7 @@ from kvstore_kube.kube_api.objects import (
     read_json,
     string_at,
 )
+from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.times import micro_timestamp
 
 logger = logging.getLogger(__name__)
@@ -154,11 +156,8 @@ class Audit(Filter):
         media_type = content_type(http.headers.get("Content-Type", ""))
         with suppress(ApiError, ValueError, RecursionError, ConnectionError):  # it has an answer
             body = await http.read()
-            if media_type == PROTOBUF:
-                return bodies.parse(body, PROTOBUF, resource.gvk).value
-            if media_type.endswith("yaml"):
-                return bodies.parse(body, YAML, resource.gvk).value
-            return read_json(body)
+            size_bytes = await bodies.weigh(body, media_type)
+            return await computed(size_bytes, lambda: _parsed(body, media_type, resource.gvk))
         return None
 
     def _log(
@@ -182,6 +181,14 @@ class Audit(Filter):
             logger.error("an audit event was not written", extra=about)  # noqa: TRY400  # no trace
             return False
         return True
+
+
+def _parsed(body: bytes, media_type: str, kind: Kind) -> JsonValue:
+    if media_type == PROTOBUF:
+        return bodies.parse(body, PROTOBUF, kind).value
+    if media_type.endswith("yaml"):
+        return bodies.parse(body, YAML, kind).value
+    return read_json(body)
 
 
 def _event(
