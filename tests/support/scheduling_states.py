@@ -12,6 +12,7 @@ from random import Random
 from typing import TypeVar
 
 from kvstore_kube.apiserver.registry.strategies.pods import compare_label_keys
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject
 from tests.support.kube_objects import node, pod
 
@@ -81,8 +82,9 @@ def drawn_state(seed: int) -> State:
         one["status"] = {"startTime": f"2026-01-01T00:00:{second:02}Z"}
     state = State(nodes, placed, _pod(rng, f"pod-{seed}"))
     state.pod["spec"]["priority"] = rng.one((0, 5, 100))
-    for one in (*placed, state.pod):
-        compare_label_keys(one)  # as an API server does on admission
+    with release.serve(release.Release(33)):  # that of the recording
+        for one in (*placed, state.pod):
+            compare_label_keys(one)  # as an API server does on admission
     return state
 
 

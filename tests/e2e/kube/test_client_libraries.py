@@ -156,7 +156,7 @@ def test_kr8s_creates_labels_and_deletes(kubeconfig: Path) -> None:
         """,
         kubeconfig,
     )
-    assert printed == "Pending {'tier': 'test'}\n['one']\nFalse 33\n"
+    assert printed == "Pending {'tier': 'test'}\n['one']\nFalse 37\n"
 
 
 OPERATOR = """

@@ -157,7 +157,7 @@ def ephemeral_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
     for container in list_at(former_spec(old), "ephemeralContainers"):
         name = string_at(container, "name")
         if not equivalent(kept.get(name), container):
-            deed = "changed" if name in kept else "removed"
-            why = f"existing ephemeral containers {quoted(name)} may not be {deed}\n"
+            deed = "changed" if name in kept else "removed\n"
+            why = f"existing ephemeral containers {quoted(name)} may not be {deed}"
             errors.append(forbidden("spec.ephemeralContainers", why))
     return errors
