@@ -298,7 +298,10 @@ def table(real: Metrics, own: Metrics) -> str:
 def built(*programs: str) -> Path | None:
     """Return the directory of the Kubernetes binaries, or None if they cannot be built."""
     script = Path(__file__).parents[1] / "tools" / "build_kubernetes.sh"
-    done = subprocess.run([str(script), *programs], check=False, stdout=subprocess.PIPE, text=True)
+    environment = os.environ | {"KUBERNETES_VERSION": "1.37.2"}  # ours serves 1.37 by default
+    done = subprocess.run(
+        [str(script), *programs], check=False, stdout=subprocess.PIPE, text=True, env=environment
+    )
     return Path(done.stdout.strip()) if done.returncode == 0 else None
 
 
