@@ -1,7 +1,8 @@
 """The configuration of an API server."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -10,6 +11,8 @@ from kvstore_kube.kube_api import feature_gates, runtime_config
 from kvstore_kube.kube_api.release import Release, ReleaseError
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
+FORMER_MINOR = 33
+"""The only release that kvstore 0.1 served. It ignored `--feature-gates` and `--runtime-config`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,6 +85,8 @@ class Config:
     """The release to serve. None means that of the stored cluster, or the default for a new one."""
     feature_gates: Mapping[str, bool] = field(default_factory=dict)
     runtime_config: Mapping[str, bool] = field(default_factory=dict)
+    tolerates_former_settings: bool = False
+    """Whether gates and APIs that 1.33 knows are ignored, not refused, if they cannot be set."""
     warnings: Sequence[str] = ()
     """Warnings about settings that are ignored, for the log and for clients."""
 
@@ -91,15 +96,36 @@ class Config:
         Raises:
             ReleaseError: it cannot be served with the configured gates and APIs.
         """
-        chosen = Release(minor, feature_gates.overrides(minor, self.feature_gates))
-        return runtime_config.configured(chosen, self.runtime_config)
+        gates, apis = self._settings(minor)
+        chosen = Release(minor, feature_gates.overrides(minor, gates))
+        return runtime_config.configured(chosen, apis)
+
+    def _settings(self, minor: int) -> tuple[Mapping[str, bool], Mapping[str, bool]]:
+        """Return the feature gates and the APIs, without those that are ignored."""
+        if not self.tolerates_former_settings:
+            return self.feature_gates, self.runtime_config
+        check_apis = partial(runtime_config.configured, Release(minor))
+        return (
+            _usable(
+                self.feature_gates, partial(feature_gates.overrides, minor), feature_gates.is_known
+            ),
+            _usable(self.runtime_config, check_apis, runtime_config.has_known_group),
+        )
 
     def all_warnings(self, chosen: Release) -> list[str]:
         """Return a warning for each setting that does less than it does in kube-apiserver."""
+        gates, apis = self._settings(chosen.minor)
+        ignored = ",".join(
+            f"{name}={str(is_on).lower()}"
+            for name, is_on in {**self.feature_gates, **self.runtime_config}.items()
+            if name not in gates and name not in apis
+        )
+        why = f"kvstore IGNORES these settings, which it cannot apply to Kubernetes {chosen}"
         return [
             *self.warnings,
+            *([f"{why}: {ignored}"] if ignored else []),
             *feature_gates.warnings(chosen),
-            *runtime_config.warnings(chosen, self.runtime_config),
+            *runtime_config.warnings(chosen, apis),
         ]
 
     def problems(self) -> list[str]:
@@ -132,3 +158,28 @@ class Config:
         except ReleaseError as error:
             return [str(error)]
         return []
+
+
+def _usable(
+    wanted: Mapping[str, bool],
+    check: Callable[[Mapping[str, bool]], object],
+    is_known: Callable[[str, int], bool],
+) -> Mapping[str, bool]:
+    """Return `wanted` without the settings of 1.33 that make `check` raise a ReleaseError."""
+
+    def passes(settings: Mapping[str, bool]) -> bool:
+        try:
+            check(settings)
+        except ReleaseError:
+            return False
+        return True
+
+    if passes(wanted):
+        return wanted
+    kept: dict[str, bool] = {}
+    # One at a time, and again from the start, since a setting may depend on a later one.
+    while more := next(
+        (one for one in wanted if one not in kept and passes(kept | {one: wanted[one]})), None
+    ):
+        kept[more] = wanted[more]
+    return {one: on for one, on in wanted.items() if one in kept or not is_known(one, FORMER_MINOR)}

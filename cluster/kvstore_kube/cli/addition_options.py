@@ -23,9 +23,7 @@ _FOR_TESTS: Mapping[str, Mapping[str, Any]] = {
     },
     "idle-nodes": {
         "type": click.IntRange(0, 256),
-        "default": 1,
-        "show_default": True,
-        "help": "Number of nodes for --workloads.",
+        "help": "Number of nodes for --workloads. Default: 1.",
     },
     "faults": {**_SWITCH, "help": "Let admins inject faults with `kvstore kube faults`."},
     "report": {**_SWITCH, "help": "Record what clients do, for `kvstore kube report`."},
@@ -36,7 +34,7 @@ _FOR_TESTS: Mapping[str, Mapping[str, Any]] = {
 }
 _FOR_AUDIT: Mapping[str, Mapping[str, Any]] = {
     "audit-policy-file": {
-        "type": click.Path(exists=True, dir_okay=False, path_type=Path),
+        "metavar": "FILE",  # not a click.Path, since an empty value means none
         "help": "Policy (audit.k8s.io/v1) that says which requests are logged.",
     },
     "audit-log-path": {"help": "File for the audit log; - is standard output."},
@@ -92,8 +90,15 @@ def additions(flags: Mapping[str, Any]) -> Additions:
     """Return what the options switch on.
 
     Raises:
-        click.UsageError: the audit policy is invalid, or the report's directory is missing.
+        click.UsageError: the audit policy is invalid, the report's directory is missing, or there
+            are nodes without workloads.
     """
+    nodes = flags["idle_nodes"]
+    if nodes is not None and flags["workloads"] is None:
+        raise click.UsageError(
+            "--idle-nodes requires --workloads"
+            f" (for envtest, {ENVIRONMENT_PREFIX}WORKLOADS=1; for KubeCluster, workloads=True)"
+        )
     if (report_file := flags["report_file"]) is not None and not report_file.parent.is_dir():
         raise click.UsageError(f"--report-file: {report_file.parent} is not a directory")
     return Additions(
@@ -102,20 +107,20 @@ def additions(flags: Mapping[str, Any]) -> Additions:
         has_report=bool(flags["report"]),
         report_file=report_file,
         collects_garbage=bool(flags["garbage_collection"]),
-        idle_nodes=flags["idle_nodes"] if flags["workloads"] else None,
+        idle_nodes=(1 if nodes is None else nodes) if flags["workloads"] else None,
     )
 
 
 def _audit_log(flags: Mapping[str, Any]) -> AuditLog | None:
     path, policy_file = flags["audit_log_path"], flags["audit_policy_file"]
-    if policy_file is None:
+    if not policy_file:
         if path:  # kube-apiserver starts too
             click.echo("--audit-log-path has no effect without --audit-policy-file", err=True)
         return None
     from kvstore_kube.apiserver.filters import audit_file, audit_policy
 
     try:
-        policy = audit_policy.parse(policy_file.read_bytes())
+        policy = audit_policy.parse(Path(policy_file).read_bytes())
     except (audit_policy.InvalidPolicy, OSError) as error:
         raise click.UsageError(f"--audit-policy-file: {policy_file}: {error}") from None
     if not path:

@@ -124,7 +124,7 @@ _count = click.IntRange(min=0)
     help="Disable authentication and authorization, and allow serving without TLS.",
 )
 @request_options.options
-@release_options.options
+@release_options.options(accepts_former=False)
 @addition_options.options(reads_environment=False)
 def apiserver(  # noqa: PLR0913  # one parameter per flag
     *,

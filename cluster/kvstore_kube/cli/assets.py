@@ -1,5 +1,6 @@
 """`kvstore kube assets`: replacements for the binaries that envtest would download."""
 
+import re
 from pathlib import Path
 
 import click
@@ -31,8 +32,8 @@ def _version(
     "--version",
     metavar="VERSION",
     callback=_version,
-    help=f"Kubernetes release to serve, {release_options.RANGE}. Default: the newest;"
-    " for setup-envtest, all.",
+    help=f"Kubernetes release to serve, {release_options.RANGE}. Default: the newest,"
+    " or that in a --dir named like 1.33.0-linux-amd64; for setup-envtest, all.",
 )
 @click.option("--setup-envtest", is_flag=True, help="Write to setup-envtest's default directory.")
 @click.option(
@@ -59,7 +60,7 @@ def assets(
         if store is not None:
             _fill(store.absolute(), [version] if version else [(one, 0) for one in release.MINORS])
             return
-        minor = version[0] if version else None
+        minor = version[0] if version else _minor_in_name(directory)
         folder = (directory or envtest_programs.default_folder(minor)).absolute()
         envtest_programs.write(folder, minor)
     except OSError as error:
@@ -69,6 +70,12 @@ def assets(
             f"{where}: {error.strerror}; choose another directory with {flag}"
         ) from error
     click.echo(folder)
+
+
+def _minor_in_name(directory: Path | None) -> int | None:
+    """Return the release that tools expect in a directory such as `k8s/1.33.0-linux-amd64`."""
+    found = re.fullmatch(r"1\.([0-9]{2})\.[0-9]+-\w+-\w+", directory.name if directory else "")
+    return int(found[1]) if found and int(found[1]) in release.MINORS else None
 
 
 def _fill(store: Path, versions: list[tuple[int, int]]) -> None:

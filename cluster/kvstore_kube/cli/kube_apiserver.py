@@ -13,6 +13,7 @@ import click
 
 from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import (
+    FORMER_MINOR,
     ISSUER,
     AggregatorFiles,
     Config,
@@ -176,7 +177,7 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     help="Added to --max-requests-inflight. If both are 0, there is no limit.",
 )
 @request_options.options
-@release_options.options
+@release_options.options(accepts_former=True)
 @addition_options.options(reads_environment=True)
 @click.option(
     "--version",
@@ -217,6 +218,14 @@ def _without_effect(flags: Mapping[str, Any]) -> Iterable[str]:
     for name in sorted(flags["disable_admission_plugins"]):
         if name in ALWAYS_ON:
             yield f"--disable-admission-plugins={name}"
+
+
+def _warnings(flags: Mapping[str, Any]) -> Iterable[str]:
+    for flag in _without_effect(flags):
+        if flag in PROTECTIONS:
+            yield f"kvstore ignores {flag}, which gives NO PROTECTION: {PROTECTIONS[flag]}"
+    if (minor := flags["emulated_version"] or FORMER_MINOR) < FORMER_MINOR:
+        yield f"kvstore does NOT EMULATE Kubernetes 1.{minor}, and serves 1.{FORMER_MINOR}"
 
 
 def _config(flags: Mapping[str, Any]) -> Config:
@@ -273,12 +282,10 @@ def _config(flags: Mapping[str, Any]) -> Config:
         allows_all=_ALWAYS_ALLOW in modes,
         accepts_anonymous=flags["anonymous_auth"],
         **request_options.settings(flags),
-        warnings=[
-            f"kvstore ignores {flag}, which gives NO PROTECTION: {PROTECTIONS[flag]}"
-            for flag in _without_effect(flags)
-            if flag in PROTECTIONS
-        ],
+        warnings=list(_warnings(flags)),
         **release_options.settings(flags),
+        # A command line that names a later release was not written for kvstore 0.1.
+        tolerates_former_settings=(flags["emulated_version"] or 0) <= FORMER_MINOR,
         disabled_plugins=flags["disable_admission_plugins"],
     )
 

@@ -70,6 +70,11 @@ def overrides(minor: int, wanted: Mapping[str, bool]) -> frozenset[tuple[str, bo
     return changed
 
 
+def is_known(gate: str, minor: int) -> bool:
+    """Whether a release's kube-apiserver knows a name in `--feature-gates`."""
+    return gate in _STAGES or gate in _UNLISTED or gate in release.table("gates", minor)
+
+
 def _unmet_dependencies(chosen: Release) -> Iterator[str]:
     for gate, about in release.table("gates", chosen.minor).items():
         off = " ".join(other for other in about.split()[1:] if not chosen.enabled(other))

@@ -59,6 +59,13 @@ def warnings(chosen: Release, wanted: Mapping[str, bool]) -> Iterator[str]:
         yield f"kvstore does NOT SERVE these APIs of --runtime-config: {','.join(missing)}"
 
 
+def has_known_group(key: str, minor: int) -> bool:
+    """Whether a key is a wildcard, or names something in one of a release's API groups."""
+    group, slash, _ = _normalized(key).partition("/")
+    groups = {path.partition("/")[0] for path in _paths(minor)}
+    return bool(slash) and group in {"api", *_FORMER_GROUPS, *groups}
+
+
 def _normalized(key: str) -> str:
     return "/v1" if key in ("v1", "api/v1", "v1/") else key
 

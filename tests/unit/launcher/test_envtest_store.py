@@ -47,3 +47,9 @@ def test_only_the_program_for_envtest_reads_the_environment(
     stand_in = kube_apiserver.make_context("", flags).params
     assert addition_options.additions(stand_in) == Additions(has_report=True, idle_nodes=3)
     assert addition_options.additions(apiserver.make_context("", []).params) == Additions()
+
+
+def test_idle_nodes_need_workloads() -> None:
+    result = CliRunner().invoke(apiserver, ["--insecure", "--idle-nodes=3"])
+    assert result.exit_code == 2
+    assert "--idle-nodes requires --workloads" in result.output
