@@ -3,7 +3,7 @@
 import json
 import logging
 
-from kvstore_kube.apiserver.config import Config
+from kvstore_kube.apiserver.config import FORMER_MINOR, Config
 from kvstore_kube.apiserver.migration import migrate
 from kvstore_kube.apiserver.storage.store import Exists, Modified, Store, Stored
 from kvstore_kube.kube_api import release
@@ -13,14 +13,13 @@ logger = logging.getLogger(__name__)
 
 KEY = "kvstore.release"
 """The key below the root. No resource's prefix is a prefix of it, and its value is an object."""
-UNRECORDED_MINOR = 33
-"""The release of a cluster that was created before releases were recorded."""
 
 
 async def settle(store: Store, config: Config) -> Release:
     """Return the configured release, else the cluster's, else the default; and record it.
 
-    If that changes the cluster's release, its objects are migrated first.
+    If that changes the cluster's release, its objects are migrated first. So are those of a
+    cluster without a record, since kvstore 0.1 lacked some of 1.33's defaults.
 
     Raises:
         ReleaseError: the release cannot be served with the configured gates and APIs.
@@ -33,7 +32,10 @@ async def settle(store: Store, config: Config) -> Release:
         if before not in (None, chosen.minor):
             logger.warning("changing the cluster's release to %s", chosen)
             with release.serve(chosen):
-                await migrate(store, config.root)
+                await migrate(store, config.root, may_drop=True)
+        elif before is not None and stored is None:
+            with release.serve(chosen):  # a later kube-apiserver may have written it
+                await migrate(store, config.root, may_drop=False)
         value = json.dumps({"release": str(chosen)}).encode()
         try:
             if stored is None:
@@ -49,7 +51,7 @@ async def _recorded(store: Store, config: Config, stored: Stored | None) -> int 
     """Return the cluster's release: None for a new cluster, and 0 for one that is not supported."""
     if stored is None:
         is_new = await store.get(f"{config.root}namespaces/default") is None
-        return None if is_new else UNRECORDED_MINOR
+        return None if is_new else FORMER_MINOR
     try:
         return release.minor_of(json.loads(stored.value)["release"])
     except (ValueError, LookupError, TypeError, AttributeError) as error:

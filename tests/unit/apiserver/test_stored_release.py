@@ -9,6 +9,7 @@ import pytest
 from kvstore_kube.apiserver.config import Config
 from kvstore_kube.apiserver.storage.store import Page, Store, Stored
 from kvstore_kube.apiserver.stored_release import settle
+from kvstore_kube.controllers.workloads.revisions import data_of
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.release import ReleaseError
 
@@ -47,10 +48,31 @@ def test_a_cluster_without_a_record_is_1_33_and_an_upgrade_migrates_its_objects(
     template = {"metadata": {"creationTimestamp": None}, "spec": {"containers": []}}
     stored = json.dumps({"metadata": {"name": "a"}, "template": template}).encode()
     store = FakeStore({NAMESPACE: b"k8s\0 is not JSON", TEMPLATE: stored})
-    assert (store.start(), store[TEMPLATE]) == (33, stored)
+    assert store.start() == 33
+    assert json.loads(store[TEMPLATE])["template"]["metadata"] == {"creationTimestamp": None}
     assert store.start(minor=37) == 37
     assert json.loads(store[TEMPLATE])["template"]["metadata"] == {}
     assert store[NAMESPACE] == b"k8s\0 is not JSON"
+
+
+def test_a_cluster_without_a_record_gets_new_defaults_in_all_copies_of_a_template() -> None:
+    template = {"spec": {"containers": [{"name": "c", "resources": {"limits": {"cpu": "100u"}}}]}}
+    owners = [{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "a", "uid": "1"}]
+    objects = {
+        "/registry/daemonsets/default/a": {"spec": {"template": template}},
+        "/registry/controllerrevisions/default/a": {
+            "metadata": {"ownerReferences": owners},
+            "data": {"spec": {"template": template | {"$patch": "replace"}}},
+        },
+        TEMPLATE: {"template": {"spec": {"hostnameOverride": "of-1-34"}}},
+    }
+    store = FakeStore({key: json.dumps(one).encode() for key, one in objects.items()})
+    store[NAMESPACE] = b"{}"
+    assert store.start() == 33
+    owner, revision, later = (json.loads(store[key]) for key in objects)
+    assert owner["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["cpu"] == "1m"
+    assert json.dumps(revision["data"]) == json.dumps(data_of(owner))
+    assert later == objects[TEMPLATE]
 
 
 @pytest.mark.parametrize("value", [b'{"release": "1.99"}', b"[]", b"\xff"])
