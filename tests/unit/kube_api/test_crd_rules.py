@@ -142,9 +142,21 @@ def test_a_violation_in_an_unchanged_value_is_only_a_warning() -> None:
 
 
 def test_a_stored_rule_that_does_not_compile_refuses_only_changes() -> None:
-    spec = ruled(NUMBER, "self == '3'")
+    spec = ruled(NUMBER, "self > 0 || 3 == '3'")
     assert "rule compile error: compilation failed" in violations(spec, 1)[0]
     assert not violations(spec, 1, 1)
+
+
+def test_a_stored_rule_that_does_not_fit_the_schemas_types_still_decides() -> None:
+    spec = ruled({"type": "number"}, "self != 3")
+    assert [len(violations(spec, value)) for value in (1.5, 3)] == [0, 1]
+
+
+def test_rules_that_cost_too_much_refuse_only_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rules, "COST_BUDGET", 5)
+    spec = struct(a=ruled(NUMBERS, UNIQUE), b=NUMBER)
+    old = {"a": [1, 2, 3], "b": 1}
+    assert [len(violations(spec, old | {"b": b}, old)) for b in (1, 2)] == [0, 1]
 
 
 def test_no_rule_runs_after_the_budget_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:

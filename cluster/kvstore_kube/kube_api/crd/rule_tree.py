@@ -12,6 +12,7 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string
 VALIDATIONS = "x-kubernetes-validations"
 _STEP = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\[abfnrtv'\\])*+)'\]")
 _CONTROLS = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+_UNTYPED = Environment({"self": types.DYN, "oldSelf": types.DYN})
 
 
 @dataclass(slots=True)
@@ -38,6 +39,14 @@ class Rule:
         if is_stored:
             self._stored = program
         return program
+
+    def untyped_program(self) -> Program | None:
+        """Compile the rule without the schema's types, as kvstore 0.1 did; None if that fails."""
+        try:
+            program = compile_expression(self.text, _UNTYPED, is_stored=True)
+        except CompileError:
+            return None
+        return program if program.returns(types.BOOL, is_stored=True) else None
 
     def message_program(self, *, is_stored: bool) -> Program | None:
         """Compile the rule's messageExpression, if it has one; raises as `program` does."""

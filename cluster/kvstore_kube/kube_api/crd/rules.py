@@ -58,9 +58,12 @@ class RuleRun:
         """Evaluate the rules in and below `tree`. Transition rules need an old value."""
         if self._budget < 0:
             return
+        place = _Place(value, old, path, (value, old) if ratchets else _NEVER)
         try:
-            self._walk(_Place(value, old, path, (value, old) if ratchets else _NEVER), tree)
+            self._walk(place, tree)
         except _Stopped:
+            if _is_as_stored(place, tree):
+                self.ratcheted.append(self.errors.pop())
             self._budget = -1
 
     def _walk(self, place: _Place, tree: RuleTree) -> None:
@@ -94,8 +97,10 @@ class RuleRun:
             try:
                 program = rule.program(is_stored=True)
             except CompileError as error:
-                self._uncompiled(place, tree, error)
-                continue
+                untyped = self._uncompiled(place, tree, rule, error)
+                if untyped is None:
+                    continue
+                program = untyped
             seen = variables
             if "oldSelf" in program.variables:
                 if has_old:
@@ -112,16 +117,19 @@ class RuleRun:
                 is_old = "oldSelf" not in program.variables and is_unchanged(*place.nearest)
                 (self.ratcheted if is_old else self.errors).append(broken)
 
-    def _uncompiled(self, place: _Place, tree: RuleTree, error: CompileError) -> None:
-        """Report a stored rule that does not compile; it was stored before rules had types.
-
-        Unlike upstream, this ratchets, so that an object's finalizers can still be removed.
-        """
-        value, old = place.nearest
-        if tree.is_root and isinstance(old, dict):
-            value, old = ({**one, "metadata": None} for one in (value, old))
+    def _uncompiled(
+        self, place: _Place, tree: RuleTree, rule: Rule, error: CompileError
+    ) -> Program | None:
+        """Return a program for a rule that was stored before rules had types, or report it."""
         failure = _failure(place, tree, f"rule compile error: {error}")
-        (self.ratcheted if is_unchanged(value, old) else self.errors).append(failure)
+        if _is_as_stored(place, tree):
+            self.ratcheted.append(failure)
+            return None
+        # The defaults of a CRD that is being written are never ratcheted, and get no fallback.
+        program = None if place.nearest is _NEVER else rule.untyped_program()
+        if program is None:
+            self.errors.append(failure)
+        return program
 
     def _stop(self, place: _Place, tree: RuleTree, why: str) -> NoReturn:
         self.errors.append(_failure(place, tree, why))
@@ -165,6 +173,18 @@ class RuleRun:
             why = f"{_NO_FURTHER} due to call cost exceeds limit for messageExpression: {text}"
             self._stop(place, tree, why)
         return message_of(value) or fallback
+
+
+def _is_as_stored(place: _Place, tree: RuleTree) -> bool:
+    """Whether a value is unchanged, apart from metadata.
+
+    Unlike upstream, rules that do not compile or cost too much then ratchet: kvstore 0.1 stored
+    objects under such rules, and their finalizers must remain removable.
+    """
+    value, old = place.nearest
+    if tree.is_root and isinstance(old, dict):
+        value, old = ({**one, "metadata": None} for one in (value, old))
+    return is_unchanged(value, old)
 
 
 def _failure(place: _Place, tree: RuleTree, why: str) -> FieldError:
