@@ -73,6 +73,9 @@ def test_a_cluster_without_a_record_gets_new_defaults_in_all_copies_of_a_templat
     assert owner["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["cpu"] == "1m"
     assert json.dumps(revision["data"]) == json.dumps(data_of(owner))
     assert later == objects[TEMPLATE]
+    assert store.start(minor=37) == 37
+    owner, revision, _ = (json.loads(store[key]) for key in objects)
+    assert json.dumps(revision["data"]) == json.dumps(data_of(owner))
 
 
 @pytest.mark.parametrize("value", [b'{"release": "1.99"}', b"[]", b"\xff"])
