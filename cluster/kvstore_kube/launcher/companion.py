@@ -4,7 +4,10 @@ import shlex
 import sys
 from pathlib import Path
 
+import click
+
 from kvstore.local.companion import Place, Plan
+from kvstore_kube.kube_api import release
 from kvstore_kube.launcher import kubeconfig, pki
 from kvstore_kube.launcher.addresses import Addresses, Network
 
@@ -44,9 +47,17 @@ def kubeconfig_of(directory: Path) -> Path:
 
 
 def plan(place: Place) -> Plan:
-    """Create the keys and the kubeconfig, and return the plan for starting the API server."""
+    """Create the keys and the kubeconfig, and return the plan for starting the API server.
+
+    Raises:
+        click.ClickException: the release is not supported.
+    """
     port = port_of(place.base_port)
     version = place.options.get("kube-version")
+    try:
+        minor = release.minor_of(version) if version else None
+    except release.ReleaseError as error:
+        raise click.ClickException(f"--kube-version: {error}") from None
     addresses = Addresses(place.base_port, Network(place.argument or Network.LOOPBACK))
     files, ca = pki.ensure(place.directory / DIRECTORY, names(addresses))
     path = kubeconfig_of(place.directory)
@@ -98,7 +109,7 @@ def plan(place: Place) -> Plan:
             f"--requestheader-client-ca-file={front.certificate}",
             f"--service-account-key-file={files.signing_key}",
             f"--service-cluster-ip-range={addresses.service_range}",
-            *([f"--emulated-version={version}"] if version else []),
+            *([f"--emulated-version=1.{minor}"] if minor else []),
         ),
         log_file=place.directory / DIRECTORY / "apiserver.log",
         announcement=(

@@ -70,7 +70,7 @@ class KubeCluster:
             "--report": report,
         }
         if version:
-            flags = (f"--emulated-version=1.{release.minor_of(version)}", *flags)
+            flags = (f"--emulated-version=1.{release.minor_of(str(version))}", *flags)
         self.directory = Path(tempfile.mkdtemp(prefix="kvstore-kube-"))
         self._store = Cluster(1, program=program)
         self._flags = (*(f"{flag}=true" for flag, is_on in switches.items() if is_on), *flags)
