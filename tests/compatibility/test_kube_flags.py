@@ -63,3 +63,8 @@ def test_a_directory_that_is_named_for_a_release_serves_it(tmp_path: Path) -> No
     folder = tmp_path / "1.33.0-linux-amd64"
     assert CliRunner().invoke(assets, ["--dir", str(folder)]).exit_code == 0
     assert "--emulated-version=1.33 " in (folder / "kube-apiserver").read_text()
+
+
+def test_a_request_timeout_of_zero_means_the_default(configs: list[Config]) -> None:
+    run("--request-timeout=0")
+    assert [(one.request_timeout_s, one.problems()) for one in configs] == [(60, [])]

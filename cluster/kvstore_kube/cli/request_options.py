@@ -8,6 +8,9 @@ import click
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, NEVER_ON, OPTIONAL, PLUGINS
 from kvstore_kube.kube_api.times import duration_s
 
+_DEFAULT_TIMEOUT_S = 60
+"""Also for `--request-timeout=0`, which kube-apiserver accepts."""
+
 
 def plugin_names(_: click.Context, flag: click.Parameter, values: Iterable[str]) -> frozenset[str]:
     """Convert the values of an option that lists admission plugins."""
@@ -24,7 +27,7 @@ def options(command: Callable[..., None]) -> Callable[..., None]:
         "--request-timeout",
         type=duration_s,
         metavar="DURATION",
-        default="1m0s",
+        default=f"{_DEFAULT_TIMEOUT_S}s",
         show_default=True,
         help="Longest that a request may take. Watches, logs, exec and proxies are exempt.",
     )(command)
@@ -47,6 +50,6 @@ def settings(flags: Mapping[str, Any]) -> dict[str, Any]:
             err=True,
         )
     return {
-        "request_timeout_s": flags["request_timeout"],
+        "request_timeout_s": flags["request_timeout"] or _DEFAULT_TIMEOUT_S,
         "enabled_plugins": flags["enable_admission_plugins"],
     }

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the option that chooses the release."""
     about = "Kubernetes release of the kube_cluster fixture, such as 1.35 (default: the newest)"
-    parser.getgroup("kvstore").addoption("--kube-version", metavar="VERSION", help=about)
-    parser.addini("kube_version", about)
+    parser.getgroup("kvstore").addoption("--kvstore-kube-version", metavar="VERSION", help=about)
+    parser.addini("kvstore_kube_version", about)
 
 
 @pytest.fixture(scope="session")
@@ -36,7 +36,9 @@ def kube_cluster(
 
     used = {name for item in request.session.items for name in getattr(item, "fixturenames", ())}
     needed = {"faults": "kube_faults" in used, "report": "kube_report" in used}
-    version = request.config.getoption("kube_version") or request.config.getini("kube_version")
+    version = request.config.getoption("kvstore_kube_version") or request.config.getini(
+        "kvstore_kube_version"
+    )
     with KubeCluster(**{"version": version, **needed, **kube_cluster_options}) as cluster:
         yield cluster
 
