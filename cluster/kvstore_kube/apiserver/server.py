@@ -304,7 +304,7 @@ class ApiServer:
             if served.has_version(info.group, info.version):
                 raise resource_not_found()
             return await self._serve_aggregated(request, info, user)
-        check_route(info, resource)
+        check_route(request.method, info, resource)
         routed = ResourceRequest(
             http=request,
             info=info,

@@ -26,6 +26,15 @@ from kvstore_kube.kube_api.resource import Resource
 
 ANNOTATIONS_BYTES_MAX = 256 * 1024
 IMMUTABLE = "field is immutable"
+SERVER_FIELDS = (
+    "uid",
+    "selfLink",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+)
+"""What a create ignores."""
+_EMPTY = "must not be empty"
 _UNCHANGEABLE = (
     "name",
     "namespace",
@@ -95,16 +104,7 @@ def _owner_errors(owners: list[Any]) -> list[FieldError]:
     path = "metadata.ownerReferences"
     errors = []
     for index, owner in enumerate(owners):
-        if not string_at(owner, "apiVersion").rpartition("/")[2]:
-            errors.append(
-                invalid(f"{path}[{index}].apiVersion", string_at(owner, "apiVersion"),
-                        "version must not be empty")
-            )  # fmt: skip
-        errors += [
-            invalid(f"{path}[{index}].{field}", "", "must not be empty")
-            for field in ("kind", "name", "uid")
-            if not string_at(owner, field)
-        ]
+        errors += _reference_errors(f"{path}[{index}]" if release.since(37) else path, owner)
     controllers = [owner for owner in owners if member(owner, "controller") is True]
     if len(controllers) > 1:
         first, second = (Printed(_shown(owner)) for owner in controllers[:2])
@@ -116,6 +116,22 @@ def _owner_errors(owners: list[Any]) -> list[FieldError]:
                 f" for {first} and {second}",
             )
         )
+    return errors
+
+
+def _reference_errors(path: str, owner: Any) -> list[FieldError]:
+    errors = []
+    api_version, is_new = string_at(owner, "apiVersion"), release.since(37)
+    if is_new and not api_version:
+        errors.append(required(f"{path}.apiVersion", _EMPTY))
+    elif not api_version.rpartition("/")[2]:
+        why = "must be <group>/<version> or <version>" if is_new else f"version {_EMPTY}"
+        errors.append(invalid(f"{path}.apiVersion", api_version, why))
+    for field in ("kind", "name", "uid"):
+        if not string_at(owner, field):
+            why = _EMPTY if release.since(34) else f"{field} {_EMPTY}"
+            place = f"{path}.{field}"
+            errors.append(required(place, why) if is_new else invalid(place, "", why))
     return errors
 
 

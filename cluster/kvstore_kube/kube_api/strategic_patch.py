@@ -11,6 +11,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
 from kvstore_kube.kube_api.errors import ApiError, bad_request
+from kvstore_kube.kube_api.go_syntax import go_printed
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact
 from kvstore_kube.kube_api.schema import ANYTHING, Form, Schema
 
@@ -78,7 +79,7 @@ def _merged(target: JsonValue, patch: JsonValue, schema: Schema) -> JsonValue:
     if isinstance(target, list) and isinstance(patch, list):
         if "merge" in schema.patch_strategies:
             return _merged_list(target, patch, schema)
-        return _without_directives(patch)
+        return patch  # its directives are unknown fields
     return _without_directives(patch)
 
 
@@ -167,7 +168,9 @@ def _with_directives_done(
 
 def _key_of(element: JsonValue, key: str) -> JsonValue:
     if not isinstance(element, dict) or key not in element:
-        raise bad_request(f"map: {compact(element)} does not contain declared merge key: {key}")
+        raise ApiError(
+            500, "", f"map: {go_printed(element)} does not contain declared merge key: {key}"
+        )
     return element[key]
 
 

@@ -71,6 +71,7 @@ def _replay(arguments: argparse.Namespace, directory: Path) -> int:
         return bool(is_sampled and match.search(step.what))
 
     with runs.our_server(minor, directory) as client:
+        runs.wait_for_bootstrap(client)
         results = list(runs.replay(client, sections, is_wanted))
     if arguments.write_excerpt:
         steps.write(excerpt.FILE, minor, excerpt.excerpt(results))

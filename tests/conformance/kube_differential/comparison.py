@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from tests.conformance.kube_differential.client import BLOCKED, succeeded
+from tests.conformance.kube_differential.client import BLOCKED, NO_RESPONSE, succeeded
 from tests.conformance.kube_differential.steps import Outcome, Step
 
 CLASSES = {
@@ -17,6 +17,7 @@ CLASSES = {
     "blocked": "not sent, since we refused to store the object",
     "object": "another object",
     "causes": "other fields or types of errors",
+    "panic": "we refuse, upstream panics and sends no response",
     "message": "another message",
     "warnings": "other warnings",
 }
@@ -53,7 +54,7 @@ class Result:
     @property
     def agrees(self) -> bool:
         """Whether the verdict, the object and the causes are the same."""
-        return not self.differs_in(*VERDICT_OR_OBJECT, "causes")
+        return not self.differs_in(*VERDICT_OR_OBJECT, "causes", "panic")
 
 
 def compare(expected: Outcome, actual: Outcome) -> list[Difference]:
@@ -82,6 +83,8 @@ def compare(expected: Outcome, actual: Outcome) -> list[Difference]:
 def _verdict(expected: Outcome, actual: Outcome) -> Difference:
     if actual["code"] == BLOCKED:
         category, path = "blocked", ""
+    elif expected["code"] == NO_RESPONSE and 400 <= actual["code"] < 500:
+        category, path = "panic", _first_cause(actual)
     elif succeeded(expected) == succeeded(actual):
         category, path = "code", f"{actual['code']} for {expected['code']} {_first_cause(expected)}"
     elif succeeded(expected):

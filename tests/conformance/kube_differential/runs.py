@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from random import Random
 
+from kvstore_kube.kube_api import default_levels
 from tests.conformance.kube_differential import reads
 from tests.conformance.kube_differential.client import BLOCKED, Client
 from tests.conformance.kube_differential.comparison import Result, compare
@@ -42,6 +43,13 @@ def our_server(minor: int, directory: Path) -> Iterator[Client]:
         _server(program, store, directory, f"--emulated-version=1.{minor}") as client,
     ):
         yield client
+
+
+def wait_for_bootstrap(client: Client) -> None:
+    """Wait for the last of the objects that our server creates after it has become ready."""
+    *_, last = default_levels.objects()
+    plural = f"{last['kind'].lower()}s"
+    client.get(f"/apis/{last['apiVersion']}/{plural}/{last['metadata']['name']}")
 
 
 @contextlib.contextmanager

@@ -61,7 +61,7 @@ def test_the_path_of_a_proxied_request_is_kept() -> None:
 def status_of(method: str, path: str) -> int:
     info = read(method, f"/api/v1/{path}", {})
     try:
-        check_route(info, BY_PLURAL["", "v1", info.resource])
+        check_route(method, info, BY_PLURAL["", "v1", info.resource])
     except ApiError as error:
         return error.code
     return 200

@@ -87,10 +87,11 @@ class Presenter:
             items = [encode(self._partial(self.served(entry))) for entry in entries]
             kind = "PartialObjectMetadataList"
             return list_bytes(kind, self.meta_api_version, meta.to_json(), items)
+        always = {"continue": ""} if self.resource.is_custom else {}
         return list_bytes(
             self.resource.list_kind,
             self.resource.api_version,
-            meta.to_json(),
+            always | meta.to_json(),
             [self._item(entry) for entry in entries],
         )
 

@@ -31,14 +31,17 @@ from kvstore_kube.apiserver.request.options import (
     write_options,
 )
 from kvstore_kube.apiserver.request.user import User
+from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.errors import (
+    ApiError,
+    Undecodable,
     bad_request,
     definition_terminating,
     method_not_allowed,
     success,
 )
-from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Kind, Resource
 
 DELETE_OPTIONS = Kind("", "v1", "DeleteOptions")
@@ -349,7 +352,7 @@ async def deletion(request: ResourceRequest) -> DeleteOptions:
     """Return the options of a delete, from its query and body.
 
     Raises:
-        ApiError: 400, 422.
+        ApiError: 400, 422, 500.
     """
     body = await request.body()
     value: JsonObject = {}
@@ -357,13 +360,24 @@ async def deletion(request: ResourceRequest) -> DeleteOptions:
         media_type = content_type(request.http.headers.get("Content-Type", ""))
         size_bytes = await bodies.weigh(body, media_type)
         parsed = await computed(size_bytes, lambda: bodies.parse(body, media_type, DELETE_OPTIONS))
-        value = parsed.value
-        if value.get("kind") not in (None, "", "DeleteOptions"):
-            raise bad_request(f'no kind "{value["kind"]}" is registered for DeleteOptions')
-        if value:
-            value, _ = rules.shape_of(DELETE_OPTIONS)(value)
+        value = parsed.value and _decoded_options(parsed.value)
     query = request.http.query
     return delete_options(query, query.getall("dryRun", []), value)
+
+
+def _decoded_options(value: JsonObject) -> JsonObject:
+    """Decode DeleteOptions, which may have any API group."""
+    api_version, kind = string_at(value, "apiVersion"), string_at(value, "kind")
+    if api_version.count("/") > 1:
+        why = f"unexpected GroupVersion string: {api_version}"
+    elif kind not in ("", DELETE_OPTIONS.kind):
+        why = f'no kind "{kind}" is registered for version "{api_version}"'
+    else:
+        try:
+            return rules.shape_of(DELETE_OPTIONS)(value)[0]
+        except Undecodable as error:
+            why = error.why
+    raise bad_request(why) if release.since(35) else ApiError(500, "", why)
 
 
 async def _delete_collection(request: ResourceRequest) -> web.StreamResponse:

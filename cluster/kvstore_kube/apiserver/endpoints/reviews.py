@@ -16,6 +16,7 @@ from kvstore_kube.apiserver.serviceaccount.tokens import BadToken
 from kvstore_kube.kube_api.access_selectors import evaluation_error
 from kvstore_kube.kube_api.errors import bad_request, invalid, method_not_allowed
 from kvstore_kube.kube_api.go_fields import zero_metadata
+from kvstore_kube.kube_api.metadata import SERVER_FIELDS
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.validation.reviews import review_errors
 
@@ -54,7 +55,9 @@ class Reviews:
         form = form_of(request.http.headers.get("Accept", ""), has_rows=False)
         call = request.write_call()
         review = await request.object(call)
-        metadata: JsonObject = zero_metadata() | object_at(review, "metadata")
+        sent = object_at(review, "metadata")
+        metadata = zero_metadata() | {k: v for k, v in sent.items() if k not in SERVER_FIELDS}
+        review["metadata"] = metadata
         if request.resource.plural.endswith(_ACCESS):
             call.check_namespace(review)
             if problems := review_errors(request.resource.kind, review, request.info.namespace):

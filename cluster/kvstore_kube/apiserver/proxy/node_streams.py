@@ -45,9 +45,10 @@ async def run_command(request: ResourceRequest) -> web.StreamResponse:
         ApiError: 400, 404, or the kubelet's error.
     """
     commands = [("command", one) for one in request.http.query.getall("command", [])]
+    pod = await _pod(request)
     if not commands:
         raise bad_request("you must specify at least one command for the container")
-    return await _in_container(request, "exec", commands)
+    return await _in_container(request, pod, "exec", commands)
 
 
 async def attach(request: ResourceRequest) -> web.StreamResponse:
@@ -56,7 +57,7 @@ async def attach(request: ResourceRequest) -> web.StreamResponse:
     Raises:
         ApiError: 400, 404, or the kubelet's error.
     """
-    return await _in_container(request, "attach", [])
+    return await _in_container(request, await _pod(request), "attach", [])
 
 
 async def port_forward(request: ResourceRequest) -> web.StreamResponse:
@@ -72,14 +73,15 @@ async def port_forward(request: ResourceRequest) -> web.StreamResponse:
     return await _pass_on(request, pod, path, ports)
 
 
-async def _in_container(request: ResourceRequest, action: str, query: Query) -> web.StreamResponse:
+async def _in_container(
+    request: ResourceRequest, pod: JsonObject, action: str, query: Query
+) -> web.StreamResponse:
     parameters = request.http.query
     wanted = [
         (theirs, "1") for ours, theirs in _STREAMS.items() if is_true(parameters.get(ours, ""))
     ]
     if not {"input", "output", "error"} & {name for name, _ in wanted}:
         raise bad_request("you must specify at least 1 of stdin, stdout, stderr")
-    pod = await _pod(request)
     container = chosen_container(pod, parameters.get("container", ""))
     path = f"/{action}/{request.info.namespace}/{request.info.name}/{container}"
     return await _pass_on(request, pod, path, [*query, *wanted])

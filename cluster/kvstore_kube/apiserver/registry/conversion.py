@@ -22,6 +22,8 @@ _EVENT_FIELDS = {
     "reportingController": "reportingComponent",
 }
 """Fields of events.k8s.io/v1 that have other names in core/v1."""
+_ALWAYS_IN_CORE = ("reportingComponent", "reportingInstance")
+"""Fields that only core/v1 prints when they are empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +48,13 @@ def _renamed(obj: JsonObject, names: Mapping[str, str], api_version: str) -> Jso
 
 
 def _event_to_stored(event: JsonObject) -> JsonObject:
-    return _renamed(event, _EVENT_FIELDS, "v1")
+    stored = _renamed(event, _EVENT_FIELDS, "v1")
+    return stored | {name: stored.get(name, "") for name in _ALWAYS_IN_CORE}
 
 
 def _event_to_served(event: JsonObject) -> JsonObject:
     names = {stored: served for served, stored in _EVENT_FIELDS.items()}
+    event = {name: one for name, one in event.items() if one or name not in _ALWAYS_IN_CORE}
     return _renamed(event, names, "events.k8s.io/v1")
 
 

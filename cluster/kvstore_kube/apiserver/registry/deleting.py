@@ -56,10 +56,11 @@ async def _delete_seen(
     _set_policy_finalizers(call, options, obj)
     marked = _marked(call, options, obj)
     if is_finalized(call, marked):
+        last = marked if strategy.is_deleted_as_marked else obj
         if options.is_dry_run:
-            return with_revision(marked, current.revision), True
+            return with_revision(last, current.revision), True
         revision = await uninterrupted(call, _remove(call, obj, seen=current.revision))
-        return with_revision(marked if strategy.is_deleted_as_marked else obj, revision), True
+        return with_revision(last, revision), True
     value = stored_bytes(marked)
     if options.is_dry_run or value == stored_bytes(decode(current.value)):
         return with_revision(marked, current.revision), False

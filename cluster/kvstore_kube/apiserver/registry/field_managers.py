@@ -71,6 +71,17 @@ def _built_in(
     return rules.served_form(after, stored), rules.schema(after)
 
 
+def owned_by_create(call: RegistryCall, new: JsonObject, old: JsonObject | None) -> JsonObject:
+    """Like `rules.owned_by_update`, without the managers sent for versions that do not exist."""
+
+    def convert(obj: JsonObject, api_version: str) -> tuple[JsonObject, Schema] | None:
+        versions = call.context.resources.versions(call.resource)
+        is_known = any(one.api_version == api_version for one in versions)
+        return (obj, rules.schema(call.resource)) if is_known else None
+
+    return rules.owned_by_update(call, new, old, None if call.resource.is_custom else convert)
+
+
 async def owned_by_update(call: RegistryCall, new: JsonObject, old: JsonObject) -> JsonObject:
     """Like `rules.owned_by_update`, comparing in the version of each manager."""
     if call.subresource == "scale" and not scaling.is_tracked(call.resource, old):

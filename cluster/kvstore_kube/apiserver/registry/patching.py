@@ -25,6 +25,7 @@ from kvstore_kube.kube_api.errors import (
     bad_patch,
     bad_request,
     invalid_options,
+    name_missing,
     unsupported_media_type,
 )
 from kvstore_kube.kube_api.field_errors import forbidden, required
@@ -125,6 +126,8 @@ def patcher(call: RegistryCall, patch: Patch, target: Target) -> PatchFunction:
         patched = _applied(obj, patch, target.schema)
         if not isinstance(patched, dict):
             raise bad_request("a patch must leave an object")
+        if not call.resource.is_custom:
+            patched = _with_type(call, patched, patch, target.kind)
         try:
             result = _decoded(call, patched, target)
         except Undecodable as error:
@@ -135,6 +138,22 @@ def patcher(call: RegistryCall, patch: Patch, target: Target) -> PatchFunction:
         return result
 
     return apply
+
+
+def _with_type(call: RegistryCall, patched: JsonObject, patch: Patch, kind: Kind) -> JsonObject:
+    """Check the apiVersion and kind of a patched built-in object; a strategic patch has no say."""
+    head = {"apiVersion": kind.api_version, "kind": kind.kind}
+    if not all(isinstance(patched.get(name), str | None) for name in head):
+        raise bad_patch(compact(patched), "apiVersion and kind must be strings")
+    if patch.media_type == STRATEGIC_PATCH:
+        return patched | head
+    api_version, name = patched.get("apiVersion"), patched.get("kind") or kind.kind
+    if name != kind.kind or (api_version and api_version != kind.api_version):
+        why = f'no kind "{name}" is registered for version "{api_version}"'
+        raise bad_patch(compact(patched), why)
+    if not api_version:  # kube-apiserver then decodes into a type without `metadata`
+        raise name_missing(call.name)
+    return patched
 
 
 ApplyFunction = Callable[[JsonObject | None, Convert | None], JsonObject]

@@ -25,6 +25,7 @@ def scale_of(resource: Resource, obj: JsonObject) -> JsonObject:
     """Return the Scale of an object."""
     metadata = obj["metadata"]
     paths = paths_of(resource)
+    replicas = integer_at(obj, *paths.spec_replicas)
     status: JsonObject = {"replicas": integer_at(obj, *paths.status_replicas)}
     if text := _selector(resource, paths, obj):
         status["selector"] = text
@@ -32,7 +33,7 @@ def scale_of(resource: Resource, obj: JsonObject) -> JsonObject:
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": {name: metadata[name] for name in _KEPT if name in metadata},
-        "spec": {"replicas": integer_at(obj, *paths.spec_replicas)},
+        "spec": {"replicas": replicas} if replicas else {},
         "status": status,
     }
 

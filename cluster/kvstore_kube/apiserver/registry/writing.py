@@ -20,6 +20,7 @@ from kvstore_kube.apiserver.storage.store import Exists, Modified, RpcError, Sto
 from kvstore_kube.kube_api.errors import ApiError, already_exists, invalid
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, printed
 from kvstore_kube.kube_api.metadata import (
+    SERVER_FIELDS,
     distinct_owners,
     kept_metadata,
     metadata_errors,
@@ -38,13 +39,6 @@ from kvstore_kube.kube_api.validation import write_warnings
 
 CREATE_ATTEMPTS = 8
 """How many random names to try for an object with `generateName`."""
-_SERVER_FIELDS = (
-    "deletionTimestamp",
-    "deletionGracePeriodSeconds",
-    "selfLink",
-    "resourceVersion",
-    "uid",
-)
 
 Change = Callable[[JsonObject], Awaitable[JsonObject]]
 """Takes a copy of the stored object, and returns the new one."""
@@ -98,8 +92,10 @@ async def _create_once(
     context, resource = call.context, call.resource
     strategy = strategy_of(resource)
     metadata = obj["metadata"]
-    for name in _SERVER_FIELDS:
+    for name in SERVER_FIELDS:
         metadata.pop(name, None)
+    if not call.options.is_dry_run:
+        metadata.pop("resourceVersion", None)
     metadata["uid"] = context.uid()
     metadata["creationTimestamp"] = context.now()
     if resource.tracks_generation:
@@ -109,7 +105,7 @@ async def _create_once(
     call.name = string_at(metadata, "name")
     if resource.has_status and not strategy.keeps_status_on_create:
         obj.pop("status", None)
-    owned = owns or rules.owned_by_update
+    owned = owns or field_managers.owned_by_create
     obj = await call.computed(lambda: owned(call, rules.defaulted(resource, obj), None))
     attributes = call.attributes(Operation.CREATE, obj)
     if is_generated:  # plugins see a generated name only after mutating admission

@@ -7,11 +7,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import unquote
 
-from kvstore_kube.kube_api.errors import ApiError, method_not_allowed, resource_not_found
+from kvstore_kube.kube_api.errors import (
+    ApiError,
+    bad_request,
+    method_not_allowed,
+    resource_not_found,
+)
 from kvstore_kube.kube_api.field_selectors import METADATA_NAME, parse_field_selector
 from kvstore_kube.kube_api.resource import Resource
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+_PATH_VERBS = frozenset({"proxy", "watch"})
+"""Prefixes of a path that are the verb to authorize, whatever the method."""
 _NAMESPACE_SUBRESOURCES = frozenset({"status", "finalize"})
 _COLLECTION_VERBS = {"get": "list", "delete": "deletecollection"}
 
@@ -50,13 +57,13 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
         group, version, rest = segments[1], segments[2], segments[3:]
     else:
         return RequestInfo(verb=method.lower(), path=unquote(raw_path))
-    is_watch = rest[0] == "watch" and len(rest) > 1
-    if is_watch:
-        rest = rest[1:]
+    path_verb = rest.pop(0) if rest[0] in _PATH_VERBS and len(rest) > 1 else ""
+    if len(rest) == 2 and raw_path.endswith(f"/namespaces//{rest[1]}"):  # noqa: PLR2004
+        rest.insert(1, "")  # all namespaces
     length = len(rest)
     namespace, rest = _namespace_and_rest(rest)
     resource, name, subresource, *more = [*rest, "", "", ""]
-    verb = _verb(method, query, has_name=bool(name), is_watch=is_watch)
+    verb = path_verb or _verb(method, query, has_name=bool(name))
     return RequestInfo(
         verb=verb,
         path=unquote(raw_path),
@@ -72,17 +79,32 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
     )
 
 
-def check_route(info: RequestInfo, resource: Resource) -> None:
-    """Reject a path that is not valid for the resource.
+def check_route(method: str, info: RequestInfo, resource: Resource) -> None:
+    """Reject a path or a method that is not valid for the resource.
 
     Authorization uses the namespace in the path. If that could differ from the object's scope,
     permissions in one namespace would extend to cluster-scoped resources.
 
     Raises:
-        ApiError: 404; 405 for a write across all namespaces.
+        ApiError: 400, 404, 405.
     """
+    _check_scope(info, resource)
+    is_built_in = not resource.is_custom
+    if is_built_in and (info.verb == "proxy" or (info.name and "get" not in resource.verbs)):
+        raise resource_not_found()
+    if info.verb == "watch" and method != "GET":
+        raise method_not_allowed()
+    if is_built_in and method == "HEAD" and info.subresource != "proxy":
+        raise method_not_allowed()
+    if info.verb in {"update", "patch"} and not info.name:
+        raise method_not_allowed() if is_built_in else bad_request("name must be provided")
+
+
+def _check_scope(info: RequestInfo, resource: Resource) -> None:
     has_surplus = bool(info.rest) and info.subresource != "proxy"
     if has_surplus or "/" in info.name or "/" in info.namespace:
+        raise resource_not_found()
+    if info.is_in_namespace and not info.namespace and info.verb not in {"list", "watch"}:
         raise resource_not_found()
     if info.is_in_namespace == resource.is_namespaced:
         return
@@ -100,11 +122,9 @@ def _namespace_and_rest(rest: list[str]) -> tuple[str, list[str]]:
     return rest[1], rest[2:]
 
 
-def _verb(method: str, query: Mapping[str, str], *, has_name: bool, is_watch: bool) -> str:
+def _verb(method: str, query: Mapping[str, str], *, has_name: bool) -> str:
     verb = _VERBS.get(method, "get" if method in {"GET", "HEAD"} else method.lower())
-    if verb == "get" and (is_watch or is_true(query.get("watch", ""))) and not has_name:
-        return "watch"
-    if verb == "get" and is_watch:
+    if verb == "get" and is_true(query.get("watch", "")) and not has_name:
         return "watch"
     return verb if has_name else _COLLECTION_VERBS.get(verb, verb)
 

@@ -26,6 +26,7 @@ def _custom_resource_definition(obj: JsonObject) -> None:
     stored = [version.get("name") for version in each(spec, "versions") if version["storage"]]
     unknown = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
     default(obj, status=unknown | {"storedVersions": stored[:1]})
+    obj["status"]["storedVersions"] = obj["status"].get("storedVersions") or stored[:1]
 
 
 def _flow_schema(obj: JsonObject) -> None:
