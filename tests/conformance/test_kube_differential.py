@@ -42,6 +42,8 @@ CREATED = {"code": 201, "object": {"ports": [{"name": "a"}, {"name": "b"}]}}
             CREATED | {"object": {"ports": [{"name": "b"}, {"name": "a"}]}},
             [("object", "ports (order)")],
         ),
+        ({"code": 0}, INVALID, [("panic", "a FieldValueInvalid")]),
+        ({"code": 0}, CREATED, [("accepted", "")]),
         (INVALID, INVALID | {"causes": []}, [("causes", "-a FieldValueInvalid")]),
         (INVALID, INVALID | {"message": "b"}, [("message", "a FieldValueInvalid")]),
         (CREATED, CREATED | {"warnings": ['299 - "a: b"']}, [("warnings", "a")]),

@@ -10,7 +10,6 @@ from typing import Any
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
-    compact,
     list_at,
     member,
     object_at,
@@ -82,6 +81,14 @@ _REQUIRED_IN_DRAFT = {
     ("External", "currentValue"),
 }
 """Quantities that the draft format requires; "0" stands for a missing one."""
+_ORDER = """
+    type kind name target metricName metricSelector targetValue currentValue
+    targetAverageUtilization targetAverageValue currentAverageUtilization currentAverageValue
+    selector matchLabels status lastTransitionTime reason message
+    ScaleUp StabilizationWindowSeconds SelectPolicy Type Value
+"""
+_RANKS = {name: rank for rank, name in enumerate(_ORDER.split())}
+"""The fields that come before the others in an annotation."""
 
 
 def to_stored(scaler: JsonObject) -> JsonObject:
@@ -151,8 +158,20 @@ def _with_annotations(scaler: JsonObject, entries: Mapping[str, JsonValue]) -> J
     annotations = {
         k: v for k, v in (metadata.pop("annotations", None) or {}).items() if k not in ours
     }
-    annotations |= {name: compact(value) for name, value in entries.items() if value}
+    annotations |= {name: _as_in_go(value) for name, value in entries.items() if value}
     return scaler | {"metadata": metadata | ({"annotations": annotations} if annotations else {})}
+
+
+def _as_in_go(value: JsonValue) -> str:
+    """Return JSON with the keys in the order of Go's structs; those of maps are sorted."""
+
+    def ordered(one: JsonValue) -> JsonValue:
+        if isinstance(one, dict):
+            names = sorted(one, key=lambda name: (_RANKS.get(name, len(_RANKS)), name))
+            return {name: ordered(one[name]) for name in names}
+        return [ordered(item) for item in one] if isinstance(one, list) else one
+
+    return json.dumps(ordered(value), separators=(",", ":"), ensure_ascii=False)
 
 
 def _read(annotations: JsonObject, name: str) -> JsonValue:

@@ -20,7 +20,7 @@ from kvstore_kube.kube_api.errors import Undecodable, unrecognized
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, member, read_json, without_member
 from kvstore_kube.kube_api.quantity import QuantityError, canonical
 from kvstore_kube.kube_api.resource import Kind
-from kvstore_kube.kube_api.schema import Form, Schema
+from kvstore_kube.kube_api.schema import OBJECT_META, Form, Schema
 
 DEPTH_MAX = 500
 """How deeply an object may be nested; the recursive functions of this package rely on it."""
@@ -182,7 +182,7 @@ def _struct(value: JsonValue, schema: Schema, way: _Path, unknown: list[str]) ->
                 read = _READERS[field.form](one, field, (way, name), unknown)
             except _Mistyped as error:
                 raise _in_struct(error, schema) from None
-            if read or name in _KEPT_EMPTY or not _is_dropped(read, field):
+            if read or (schema.name, name) in _KEPT_EMPTY or not _is_dropped(read, field):
                 result[name] = read
     for name, field in _always_printed(schema):
         if name not in result:
@@ -191,7 +191,14 @@ def _struct(value: JsonValue, schema: Schema, way: _Path, unknown: list[str]) ->
 
 
 # An empty managedFields list is kept: it is how a client clears the managers.
-_KEPT_EMPTY = frozenset({"managedFields"})
+# Validation forbids the others, even if they are empty.
+_KEPT_EMPTY = frozenset(
+    {
+        (OBJECT_META, "managedFields"),
+        ("io.k8s.api.core.v1.EphemeralContainer", "ports"),
+        ("io.k8s.api.core.v1.EphemeralContainer", "resizePolicy"),
+    }
+)
 
 
 def _in_struct(error: _Mistyped, schema: Schema) -> _Mistyped:

@@ -124,7 +124,7 @@ def _reference_errors(path: str, owner: Any) -> list[FieldError]:
     api_version, is_new = string_at(owner, "apiVersion"), release.since(37)
     if is_new and not api_version:
         errors.append(required(f"{path}.apiVersion", _EMPTY))
-    elif not api_version.rpartition("/")[2]:
+    elif api_version.count("/") > 1 or not api_version.rpartition("/")[2]:
         why = "must be <group>/<version> or <version>" if is_new else f"version {_EMPTY}"
         errors.append(invalid(f"{path}.apiVersion", api_version, why))
     for field in ("kind", "name", "uid"):

@@ -89,6 +89,15 @@ def status_of(method: str, path: str) -> int:
         ("DELETE", "secrets", 405),
         ("POST", "secrets", 405),
         ("POST", "bindings", 405),
+        ("GET", "namespaces//secrets", 200),
+        ("POST", "namespaces//secrets", 404),
+        ("GET", "namespaces/a/bindings/b", 404),
+        ("GET", "proxy/namespaces/a/secrets/s", 404),
+        ("POST", "watch/namespaces/a/secrets", 405),
+        ("DELETE", "watch/namespaces/a/secrets/s", 405),
+        ("PATCH", "namespaces/a/secrets", 405),
+        ("HEAD", "namespaces/a/secrets/s", 405),
+        ("HEAD", "nodes/n/proxy/x", 200),
     ],
 )
 def test_a_path_must_fit_the_scope_of_its_resource(method: str, path: str, status: int) -> None:

@@ -188,9 +188,10 @@ def _is_foreign(resource: Resource, sub: Subresource) -> bool:
 
 def _storage_version_hash(resource: Resource) -> str:
     """Return the storageVersionHash, which changes with the resource's storage version."""
-    if not resource.is_custom:
+    if not isinstance(resource, CustomResource):
         return catalogue.storage_version_hash(resource)
-    text = f"{resource.group}/{resource.version}/{resource.kind}"
+    stored = next((one for one in resource.versions.values() if one.is_stored), resource)
+    text = f"{stored.api_version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 
 

@@ -23,7 +23,14 @@ from kvstore_kube.apiserver.request.negotiation import APPLY_YAML
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.errors import bad_request, method_not_allowed, resource_not_found
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    list_at,
+    object_at,
+    string_at,
+    with_member,
+    without_member,
+)
 from kvstore_kube.kube_api.resource import Kind
 
 BINDING = Kind("", "v1", "Binding")
@@ -76,8 +83,6 @@ async def _patch_status(request: ResourceRequest) -> web.StreamResponse:
 
 def _with_part(live: JsonObject, sent: JsonObject, subresource: str) -> JsonObject:
     """Return the stored object with the subresource's fields and the preconditions of `sent`."""
-    if subresource == "finalize":  # it may change the metadata too
-        return sent
     spec = object_at(live, "spec")
     spec = spec | _PARTS[subresource](spec, object_at(sent, "spec"))
     spec = {name: value for name, value in spec.items() if value is not None}
@@ -112,6 +117,7 @@ def _sizes(spec: JsonObject, sent: JsonObject) -> JsonObject:
     return resized
 
 
+_MANAGED = ("metadata", "managedFields")
 _SIZES = ("resources", "resizePolicy")
 _PARTS: Mapping[str, Callable[[JsonObject, JsonObject], JsonObject]] = {
     "ephemeralcontainers": lambda _, sent: {"ephemeralContainers": sent.get("ephemeralContainers")},
@@ -120,25 +126,53 @@ _PARTS: Mapping[str, Callable[[JsonObject, JsonObject], JsonObject]] = {
 """Functions that take the stored and the sent spec, and return the fields to replace."""
 
 
-async def _update_part(request: ResourceRequest) -> web.StreamResponse:
+async def _finalize(request: ResourceRequest) -> web.StreamResponse:
     call = request.write_call()
     obj = await request.replacement(call)
 
-    async def make(live: JsonObject) -> JsonObject:
-        return _with_part(live, obj, request.info.subresource)
+    async def make(_: JsonObject) -> JsonObject:
+        return obj
 
     return await request.respond(call, (await writing.update(call, make)).obj)
+
+
+async def _update_part(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    obj = await request.replacement(call)
+    return await _write_part(request, call, lambda live: _owned(call, obj, live))
 
 
 async def _patch_part(request: ResourceRequest) -> web.StreamResponse:
     call = request.write_call()
     patch = await read_patch(request, call)
-    apply = patching.patcher(call, patch, patching.Target.of(call.resource))
+    target = patching.Target.of(call.resource)
+    if patch.media_type == APPLY_YAML:
+        merge = patching.applier(call, patch, target)
+        return await _write_part(request, call, lambda live: merge(live, None))
+    apply = patching.patcher(call, patch, target)
+    return await _write_part(request, call, lambda live: _owned(call, apply(live), live))
+
+
+def _owned(call: RegistryCall, sent: JsonObject, live: JsonObject) -> JsonObject:
+    return rules.owned_by_update(call, rules.defaulted(call.resource, sent), live)
+
+
+async def _write_part(
+    request: ResourceRequest, call: RegistryCall, whole_of: patching.PatchFunction
+) -> web.StreamResponse:
+    """Store the subresource's part of a changed pod, with the managedFields of the whole.
+
+    As in Kubernetes, the manager thus also owns the changes that the subresource ignores.
+    """
 
     async def make(live: JsonObject) -> JsonObject:
-        return _with_part(live, apply(live), request.info.subresource)
+        whole = await call.computed(lambda: whole_of(live))
+        part = without_member(_with_part(live, whole, call.subresource), _MANAGED)
+        managed = list_at(whole, *_MANAGED)
+        return with_member(part, _MANAGED, managed) if managed else part
 
-    return await request.respond(call, (await writing.update(call, make)).obj)
+    written = await writing.update(call, make, owns=rules.owned_already)
+    return await request.respond(call, written.obj)
 
 
 # --- scale ---
@@ -206,7 +240,7 @@ async def bind(request: ResourceRequest) -> web.StreamResponse:
     call = request.write_call()
     wanted = await request.object(call, kind=BINDING)
     name = string_at(wanted, "metadata", "name")
-    if call.name and name not in ("", call.name):
+    if call.name and name != call.name:
         raise bad_request("name in URL does not match name in Binding object")
     call.name = call.name or name
     await binding.bind(call, call.name, await _admitted(call, wanted))
@@ -240,7 +274,7 @@ HANDLERS: Handlers = {
     ("approval", "get"): _get_object,
     ("approval", "update"): _update_status,
     ("approval", "patch"): _patch_status,
-    ("finalize", "update"): _update_part,
+    ("finalize", "update"): _finalize,
     ("ephemeralcontainers", "get"): _get_object,
     ("ephemeralcontainers", "update"): _update_part,
     ("ephemeralcontainers", "patch"): _patch_part,

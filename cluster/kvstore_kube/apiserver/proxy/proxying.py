@@ -78,13 +78,13 @@ async def proxy(request: ResourceRequest) -> web.StreamResponse:
     Raises:
         ApiError: 400, 404; 503 if the backend is unreachable.
     """
+    name = Name.read(request.info.name)
+    call = replace(request.call(), name=name.name, subresource="")
+    entry = await get(call, None)
     is_read = request.http.method in ("GET", "HEAD")
     if is_read and not request.info.rest and not request.http.path.endswith("/"):
         location = {"Location": f"{request.http.rel_url.raw_path}/{_query(request.http)}"}
         return web.Response(status=HTTPStatus.MOVED_PERMANENTLY, headers=location)
-    name = Name.read(request.info.name)
-    call = replace(request.call(), name=name.name, subresource="")
-    entry = await get(call, None)
     found = object_of(entry.value, entry.revision)
     scheme, tls = name.scheme or "http", None
     match request.resource.plural:

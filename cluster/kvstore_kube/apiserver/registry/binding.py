@@ -44,7 +44,7 @@ def _errors(wanted: JsonObject) -> list[FieldError]:
         kind.unsupported(("Node", "<empty>"))
     if name.require() and not binding.errors and release.since(37):
         name.follows(names.dns_subdomain)
-    if release.since(35):
+    if release.since(35) and not release.since(37):
         binding.add(metadata_errors(object_at(wanted, "metadata"), "metadata"))
     return binding.errors
 

@@ -81,14 +81,14 @@ def check_preconditions(call: RegistryCall, options: DeleteOptions, old: JsonObj
         ApiError: 409.
     """
     metadata = old["metadata"]
-    if options.uid and options.uid != metadata.get("uid"):
+    if options.uid not in (None, metadata.get("uid")):
         raise _precondition(
             call,
             f"the UID in the precondition ({options.uid}) does not match the UID in record"
             f" ({metadata.get('uid')}). The object might have been deleted and then recreated",
         )
     version = options.resource_version
-    if version and version != metadata["resourceVersion"]:
+    if version not in (None, metadata["resourceVersion"]):
         raise _precondition(
             call,
             f"the ResourceVersion in the precondition ({version}) does not match the"

@@ -169,7 +169,7 @@ def _ignored(resource: Resource, subresource: str) -> PathSet:
     elif subresource == "status":
         fixed = [("metadata", name) for name in fixed_metadata(resource)]
         names = [("spec",), *([("metadata",)] if resource.is_custom else fixed)]
-    elif resource.has_status:
+    elif resource.has_status and subresource not in ("ephemeralcontainers", "resize"):
         names = [("status",)]
     return frozenset(tuple(f"f:{name}" for name in path) for path in names)
 

@@ -37,9 +37,9 @@ class DeleteOptions:
     grace_s: int | None = None
     propagation: str = ""
     """The propagationPolicy; empty means the kind's default."""
-    uid: str = ""
-    """This field and `resource_version` are the preconditions."""
-    resource_version: str = ""
+    uid: str | None = None
+    """This field and `resource_version` are the preconditions; an empty one matches nothing."""
+    resource_version: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +109,8 @@ def delete_options(
     errors = _dry_run_errors(dry_run)
     propagation = given.get("propagationPolicy") or ""
     orphans = given.get("orphanDependents")
-    if propagation and orphans is not None:
+    has_policy = given.get("propagationPolicy") is not None
+    if has_policy and orphans is not None:
         errors.append(
             field_errors.invalid(
                 "propagationPolicy",
@@ -117,7 +118,7 @@ def delete_options(
                 "orphanDependents and deletionPropagation cannot be both set",
             )
         )
-    if propagation and propagation not in PROPAGATIONS:
+    if has_policy and propagation not in PROPAGATIONS:
         errors.append(
             field_errors.not_supported(
                 "propagationPolicy",
@@ -134,8 +135,8 @@ def delete_options(
         is_dry_run=bool(dry_run),
         grace_s=given.get("gracePeriodSeconds"),
         propagation=propagation,
-        uid=str(preconditions.get("uid") or ""),
-        resource_version=str(preconditions.get("resourceVersion") or ""),
+        uid=preconditions.get("uid"),
+        resource_version=preconditions.get("resourceVersion"),
     )
 
 

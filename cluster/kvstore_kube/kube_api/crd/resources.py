@@ -148,10 +148,10 @@ def _deprecation(version: JsonObject, kind: Kind, versions: list[JsonObject]) ->
 
 def _subresources(declared: JsonObject, kind: Kind) -> tuple[Subresource, ...]:
     result = []
-    if declared.get("scale") is not None:
-        result.append(Subresource("scale", READ_WRITE, SCALE))
     if declared.get("status") is not None:
         result.append(Subresource("status", READ_WRITE, kind))
+    if declared.get("scale") is not None:
+        result.append(Subresource("scale", READ_WRITE, SCALE))
     return tuple(result)
 
 

@@ -214,6 +214,8 @@ def _set_volume(volume: JsonObject) -> None:
     for name in ("secret", "configMap", "downwardAPI", "projected"):
         if volume.get(name) is not None:
             default(volume[name], defaultMode=_MODE)
+    if projected := volume.get("projected"):
+        projected["sources"] = projected.get("sources") or None
     for source in (volume, *list_at(volume, "projected", "sources")):
         if source.get("serviceAccountToken") is not None:
             default(source["serviceAccountToken"], expirationSeconds=3600)

@@ -28,6 +28,7 @@ _CORRECTIONS = {
     "storage.v1.CSIDriverSpec.storageCapacity": "",  # its gate is long gone
 }
 """The fields that kube-apiserver treats differently from what their tags say."""
+_WITH_VOLUME_CLASS = ("PersistentVolume", "PersistentVolumeClaim")
 
 
 def drop_disabled(kind: Kind, new: JsonObject, old: JsonObject | None) -> None:
@@ -37,6 +38,8 @@ def drop_disabled(kind: Kind, new: JsonObject, old: JsonObject | None) -> None:
     outline = None if schema is None else _outliner(release.current()).of(schema)
     if outline is None or not (found := list(_uses(outline, new))):
         return
+    if kind.kind not in _WITH_VOLUME_CLASS:  # the templates of claims keep the field
+        found = [one for one in found if one[1] != "volumeAttributesClassName"]
     in_use = {gate for _, _, gate in _uses(outline, old)}
     for struct, name, gate in found:
         if gate not in in_use:

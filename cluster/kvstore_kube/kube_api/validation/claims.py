@@ -1,6 +1,6 @@
 """Validates the spec of a PersistentVolumeClaim, which pods and StatefulSets also embed."""
 
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import forbidden, invalid, not_supported, required
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.quantity import parse_quantity
@@ -38,7 +38,7 @@ def claim_spec_errors(spec: JsonObject, path: str) -> Errors:
         yield from if_set(spec, path, "storageClassName", names.dns_subdomain)
     yield from among(spec, path, "volumeMode", VOLUME_MODES)
     yield from _data_sources(spec, path)
-    if spec.get("volumeAttributesClassName"):
+    if spec.get("volumeAttributesClassName") and release.enabled("VolumeAttributesClass"):
         yield from if_set(spec, path, "volumeAttributesClassName", names.dns_subdomain)
 
 

@@ -6,12 +6,16 @@ They set the status that kube-apiserver's built-in controllers would set.
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import default_levels
+from kvstore_kube.kube_api.apply.managers import APPLY, Manager, Owned, written
+from kvstore_kube.kube_api.apply.ownership import readable
+from kvstore_kube.kube_api.apply.paths import paths_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, stored_versions
 from kvstore_kube.kube_api.crd.validation import finalizer_warnings
 from kvstore_kube.kube_api.field_errors import FieldError, invalid
 from kvstore_kube.kube_api.objects import (
     JsonObject,
+    compact,
     list_at,
     member,
     object_at,
@@ -86,6 +90,7 @@ class FlowSchemaStrategy(FlowControlStrategy):
                 others = [other for other in others if other is not one]
         conditions = [*others, _condition(call, _DANGLING, *found)]
         obj["status"] = object_at(obj, "status") | {"conditions": conditions}
+        _own_condition(call, obj, _DANGLING, "api-priority-and-fairness-config-consumer-v1")
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Recompute the Dangling condition."""
@@ -100,6 +105,20 @@ class ServiceRangeStrategy(Strategy):
         if list_at(obj, "spec", "cidrs") == [str(call.context.service_network)]:
             why = "Kubernetes default Service CIDR is ready"
             obj["status"] = {"conditions": [_condition(call, "Ready", "True", "", why)]}
+            _own_condition(call, obj, "Ready", "kubernetes-service-cidr-controller")
+
+
+def _own_condition(call: RegistryCall, obj: JsonObject, kind: str, manager: str) -> None:
+    """Record a condition in managedFields, as if `manager` had applied it to the status."""
+    owners = readable(obj["metadata"].get("managedFields"))
+    if not owners:
+        return
+    condition = next(one for one in obj["status"]["conditions"] if one.get("type") == kind)
+    fields: JsonObject = {".": {}} | {f"f:{name}": {} for name in condition}
+    paths = paths_of({"f:status": {"f:conditions": {f"k:{compact({'type': kind})}": fields}}})
+    owned = Owned(paths, call.context.now(), call.resource.api_version)
+    owners[Manager(manager, APPLY, "", "status")] = owned
+    obj["metadata"]["managedFields"] = written(owners)
 
 
 def _condition(call: RegistryCall, kind: str, status: str, reason: str, message: str) -> JsonObject:
