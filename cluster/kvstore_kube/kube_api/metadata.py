@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     Printed,

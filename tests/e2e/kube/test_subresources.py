@@ -142,3 +142,23 @@ def test_eviction_is_accepted_in_both_policy_versions(
     eviction = {"apiVersion": f"policy/{version}", "kind": "Eviction", "metadata": {"name": "p"}}
     kube.create(f"{path}/p/eviction", eviction)
     assert kube.request("GET", f"{path}/p").code == 404
+
+
+def test_an_apply_to_resize_conflicts_and_owns_like_any_apply(
+    kube: KubeClient, namespace: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/pods/a"
+
+    def apply(below: str, cpu: str, **query: str) -> Response:
+        container = {"name": "main", "image": "app:1", "resources": {"requests": {"cpu": cpu}}}
+        head = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}}
+        headers = {"Content-Type": "application/apply-patch+yaml"}
+        pod = head | {"spec": {"containers": [container]}}
+        return kube.request("PATCH", path + below, pod, headers=headers, **query)
+
+    assert apply("", "1", fieldManager="author").code == 201
+    assert apply("/resize", "2", fieldManager="sizer").code == 409
+    pod = apply("/resize", "2", fieldManager="sizer", force="true").json
+    assert pod["spec"]["containers"][0]["resources"] == {"requests": {"cpu": "2"}}
+    owner = next(one for one in pod["metadata"]["managedFields"] if one["manager"] == "sizer")
+    assert (owner["operation"], owner["subresource"]) == ("Apply", "resize")

@@ -212,3 +212,22 @@ def test_a_duplicate_yaml_key_is_reported_as_for_json(kube: KubeClient, namespac
     )
     prefix = "error strict decoding YAML: error converting YAML to JSON: "
     assert applied.json["message"] == prefix + why.replace("7", "8")
+
+
+def test_odd_requests_get_the_verdicts_of_kube_apiserver(kube: KubeClient, namespace: str) -> None:
+    accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
+    gone = {"manager": "old", "operation": "Update", "apiVersion": "v0", "fieldsType": "FieldsV1"}
+    metadata = {"name": "a", "managedFields": [gone | {"fieldsV1": {"f:secrets": {}}}]}
+    assert "managedFields" not in kube.create(accounts, {"metadata": metadata})["metadata"]
+    for method, patch_type, body, code in (
+        ("DELETE", "", {"preconditions": {"uid": ""}}, 409),
+        ("DELETE", "", {"propagationPolicy": ""}, 422),
+        ("DELETE", "", {"apiVersion": "a/b/c"}, 400),
+        ("PATCH", "merge-patch+", {"kind": "Other"}, 422),
+        ("PATCH", "merge-patch+", {"apiVersion": None}, 400),
+        ("PATCH", "strategic-merge-patch+", {"kind": "Other"}, 200),
+    ):
+        headers = {"Content-Type": f"application/{patch_type}json"}
+        assert kube.request(method, f"{accounts}/a", body, headers=headers).code == code, body
+    deleted = kube.request("DELETE", f"{accounts}/a", dryRun="All").json
+    assert "deletionTimestamp" not in deleted["metadata"]

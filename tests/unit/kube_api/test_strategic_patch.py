@@ -104,7 +104,6 @@ def test_nulls_and_directives_for_missing_fields_leave_nothing() -> None:
     [
         [],
         {"$patch": "nonsense"},
-        {"spec": {"containers": [{"image": "without a key"}]}},
         {"spec": {"$setElementOrder/containers": {"name": "a"}}},
         {"spec": {"$retainKeys": "containers"}},
     ],
@@ -113,3 +112,9 @@ def test_an_invalid_patch_is_refused(patch: Any) -> None:
     with pytest.raises(ApiError) as refused:
         strategic_merge_patch(containers("a"), patch, POD)
     assert refused.value.code == 400
+
+
+def test_a_missing_merge_key_is_an_internal_error_as_in_kubernetes() -> None:
+    with pytest.raises(ApiError, match=r"map\[image:a\] does not contain") as refused:
+        strategic_merge_patch(containers("a"), {"spec": {"containers": [{"image": "a"}]}}, POD)
+    assert refused.value.code == 500
