@@ -1,6 +1,7 @@
 """Handlers for the subresources that the API server serves itself, such as status and scale."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from http import HTTPStatus
 
 from aiohttp import web
@@ -22,6 +23,8 @@ from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.apply import updated
+from kvstore_kube.kube_api.apply.managers import UPDATE
 from kvstore_kube.kube_api.errors import bad_request, method_not_allowed, resource_not_found
 from kvstore_kube.kube_api.objects import (
     JsonObject,
@@ -263,6 +266,10 @@ async def _evict(request: ResourceRequest) -> web.StreamResponse:
 async def _create_token(request: ResourceRequest) -> web.StreamResponse:
     call = request.write_call()
     wanted = await request.object(call, kind=TOKEN_REQUEST)
+    spec = {"expirationSeconds": tokens.LIFETIME_S_DEFAULT} | object_at(wanted, "spec")
+    writer = rules.writer(call, UPDATE, TOKEN_REQUEST, None)
+    schema = patching.Target.built_in(TOKEN_REQUEST).schema
+    wanted = await call.computed(partial(updated, wanted | {"spec": spec}, None, schema, writer))
     result = await tokens.create(call, await _admitted(call, wanted))
     return object_response(request.http, result, code=HTTPStatus.CREATED, warnings=call.warnings)
 

@@ -12,6 +12,7 @@ from kvstore_kube.kube_api.errors import (
     invalid,
     not_found,
 )
+from kvstore_kube.kube_api.metadata import SERVER_FIELDS
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp
 
@@ -42,8 +43,8 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
     if context.signer is None:
         raise internal("no service account signing key is configured")
     audiences = [str(one) for one in list_at(spec, "audiences")] or [context.signer.audience]
-    reference = object_at(spec, "boundObjectRef")
-    bound = await _bound(call, reference) if reference else {}
+    reference = spec.get("boundObjectRef")
+    bound = {} if reference is None else await _bound(call, reference)
     token, end = context.signer.sign(
         Account(call.namespace, call.name, uid, context.uid(), bound),
         audiences=audiences,
@@ -53,12 +54,15 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
     return {
         "kind": "TokenRequest",
         "apiVersion": "authentication.k8s.io/v1",
-        "metadata": {"name": call.name, "namespace": call.namespace, "creationTimestamp": now}
+        "metadata": {
+            k: v for k, v in object_at(wanted, "metadata").items() if k not in SERVER_FIELDS
+        }
+        | {"name": call.name, "namespace": call.namespace, "creationTimestamp": now}
         | ({"uid": uid} if release.since(34) else {}),
         "spec": {
             "audiences": audiences,
             "expirationSeconds": lifetime_s,
-            "boundObjectRef": reference or None,
+            "boundObjectRef": reference,
         },
         "status": {"token": token, "expirationTimestamp": timestamp(end)},
     }
@@ -95,6 +99,8 @@ async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[st
             f" Kind={kind[1]}"
         )
     name, uid = string_at(reference, "name"), string_at(reference, "uid")
+    if not name:
+        raise bad_request("Name parameter required.")
     stored = await call.context.store.get(call.context.key(resource, call.namespace, name))
     if stored is None:
         raise not_found(resource.plural, "", name)

@@ -28,6 +28,7 @@ _SCALAR_NAMES = {
 }
 _KEY_DEFAULTS: Mapping[str, JsonValue] = {"protocol": "TCP", "name": ""}
 """Defaults for the list keys of built-in kinds, which their OpenAPI definitions here lack."""
+_WITHOUT_KEY_DEFAULT = "io.k8s.api.core.v1.ObjectReference"
 _ZEROS = {Form.STRING: "", Form.INTEGER: 0}
 
 
@@ -116,7 +117,7 @@ class Shape:
         declared = self.item.named.get(name)
         if declared is None or "default" in declared.raw or declared.go is None:
             return None if declared is None else declared.raw.get("default")
-        if declared.go.is_pointer:
+        if declared.go.is_pointer or self._items.name == _WITHOUT_KEY_DEFAULT:
             return None
         zero = _ZEROS.get(declared.form) if declared.go.is_always_printed else None
         return _KEY_DEFAULTS.get(name) if zero is None else zero
