@@ -4,6 +4,7 @@ v1 has a single metric, CPU utilization. Other metrics (in an early draft format
 the conditions round-trip as JSON in annotations, so a read-modify-write through v1 loses nothing.
 """
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
