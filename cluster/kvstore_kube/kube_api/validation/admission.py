@@ -28,7 +28,9 @@ _RESERVED = frozenset(
         "while",
     }
 )
-_PATH_STEPS = re.compile(r"""(?:\.[^\s.,\[\]$@{}]*|\[[^\]]*\]|"[^"]*"|'[^']*'|[-+\w @$])*+""")
+_PATH_STEPS = re.compile(
+    r"""(?:(?:\.|[^\W\d])[^\s.,\[\]$@{}]*|\[[^\]]*\]|"[^"]*"|'[^']*'|[-+\w @$])*+"""
+)
 _UNCLOSED = {"[": "unterminated array"} | dict.fromkeys("\"'", "unterminated quoted string")
 _PATCHES: dict[str, Use] = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 _MUTATED_OPERATIONS = tuple(one for one in OPERATIONS if one != "DELETE")
