@@ -29,7 +29,7 @@ _RESERVED = frozenset(
     }
 )
 _PATH_STEPS = re.compile(
-    r"""(?:(?:\.|[^\W\d])[^\s.,\[\]$@{}]*|\[[^\]]*\]|"[^"]*"|'[^']*'|[-+\w @$])*+"""
+    r"""(?:(?:\.|[^\W\d])[^\s.,\[\]$@{}]*|\[[^\]]*\]|"[^"]*"|'[^']*'|[-+\w @$])*"""
 )
 _UNCLOSED = {"[": "unterminated array"} | dict.fromkeys("\"'", "unterminated quoted string")
 _PATCHES: dict[str, Use] = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}

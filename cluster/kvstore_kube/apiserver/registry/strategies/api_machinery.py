@@ -114,7 +114,7 @@ def _own_condition(call: RegistryCall, obj: JsonObject, kind: str, manager: str)
     if not owners:
         return
     condition = next(one for one in obj["status"]["conditions"] if one.get("type") == kind)
-    fields: JsonObject = {".": {}} | {f"f:{name}": {} for name in condition}
+    fields: JsonObject = {".": {}} | {f"f:{name}": {} for name, one in condition.items() if one}
     paths = paths_of({"f:status": {"f:conditions": {f"k:{compact({'type': kind})}": fields}}})
     owned = Owned(paths, call.context.now(), call.resource.api_version)
     owners[Manager(manager, APPLY, "", "status")] = owned
