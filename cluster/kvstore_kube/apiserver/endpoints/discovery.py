@@ -188,9 +188,11 @@ def _is_foreign(resource: Resource, sub: Subresource) -> bool:
 
 def _storage_version_hash(resource: Resource) -> str:
     """Return the storageVersionHash, which changes with the resource's storage version."""
-    if not isinstance(resource, CustomResource):
+    if not resource.is_custom:
         return catalogue.storage_version_hash(resource)
-    stored = next((one for one in resource.versions.values() if one.is_stored), resource)
+    # An aggregated resource has no definition of ours either, and no known versions.
+    versions = resource.versions.values() if isinstance(resource, CustomResource) else ()
+    stored = next((one for one in versions if one.is_stored), resource)
     text = f"{stored.api_version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 
