@@ -51,7 +51,7 @@ async def test_a_write_that_has_begun_outlives_its_request() -> None:
 
     async with asyncio.TaskGroup() as tasks:
         call.context.tasks = tasks
-        request = tasks.create_task(uninterrupted(call, write()))
+        request = tasks.create_task(uninterrupted(call, write))
         await begun.wait()
         request.cancel()
         await asyncio.wait([request])

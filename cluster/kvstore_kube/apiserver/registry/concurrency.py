@@ -2,9 +2,9 @@
 
 import asyncio
 import logging
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import Any, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.offloading import weigh
@@ -63,18 +63,18 @@ async def retrying(call: RegistryCall, attempt: Attempt[Result_co]) -> Result_co
     raise call.not_found()
 
 
-async def uninterrupted(call: RegistryCall, write: Coroutine[Any, Any, Result_co]) -> Result_co:
+async def uninterrupted(call: RegistryCall, write: Callable[[], Awaitable[Result_co]]) -> Result_co:
     """Return the result of `write`, which runs to its end even if the request times out.
 
     Otherwise a Service could be deleted without its address being released, or the reverse.
     """
     if call.context.tasks is None or call.resource.is_custom:
-        return await write  # a custom object holds nothing, and may wait for a conversion webhook
+        return await write()  # a custom object holds nothing, and may wait for a conversion webhook
     outcome: asyncio.Future[Result_co] = asyncio.get_running_loop().create_future()
 
     async def run() -> None:
         try:
-            result = await write
+            result = await write()
         except Exception as error:
             if outcome.cancelled():
                 logger.warning("a write failed after its request", extra={"error": repr(error)})

@@ -1,5 +1,7 @@
 """Delete: preconditions, propagation policy, grace period, finalizers and removal."""
 
+from functools import partial
+
 from kvstore_kube.apiserver.admission_interface import Operation
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.concurrency import retrying, uninterrupted
@@ -59,7 +61,7 @@ async def _delete_seen(
         last = marked if strategy.is_deleted_as_marked else obj
         if options.is_dry_run:
             return with_revision(last, current.revision), True
-        revision = await uninterrupted(call, _remove(call, obj, seen=current.revision))
+        revision = await uninterrupted(call, partial(_remove, call, obj, seen=current.revision))
         return with_revision(last, revision), True
     value = stored_bytes(marked)
     if options.is_dry_run or value == stored_bytes(decode(current.value)):

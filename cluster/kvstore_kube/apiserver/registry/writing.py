@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 from kvstore_kube.apiserver.admission_interface import Operation
 from kvstore_kube.apiserver.registry import field_managers, rules, versions
@@ -147,7 +148,7 @@ async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
         if (stored := await call.context.store.get(call.key)) is not None:
             raise _taken(call, stored)
         return Written(await versions.stored(call, obj), is_created=True)
-    return await uninterrupted(call, _store_new(call, obj))
+    return await uninterrupted(call, partial(_store_new, call, obj))
 
 
 async def _store_new(call: RegistryCall, obj: JsonObject) -> Written:
@@ -286,7 +287,9 @@ async def modify(call: RegistryCall, change: Change) -> Written:
         try:
             live = object_of(current.value, current.revision)
             new = await change(await versions.served(call, live))
-            return await uninterrupted(call, _replace(call, current, new, is_fresh=is_fresh))
+            return await uninterrupted(
+                call, partial(_replace, call, current, new, is_fresh=is_fresh)
+            )
         except ApiError:
             if is_fresh:
                 raise
