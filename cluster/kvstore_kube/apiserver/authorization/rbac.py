@@ -130,7 +130,7 @@ class Rbac:
         self.allows_all = False
         """Whether every action is allowed regardless of roles (AlwaysAllow)."""
         self.observer: Callable[[User, Action, bool], None] | None = None
-        """Told of each action that a role allows, and of each denial that fails a request."""
+        """Notified of each action that a role allows, and each denial that fails a request."""
         self._seen: tuple[int, ...] = ()
         self._grants: dict[tuple[str, str], list[Grant]] = {}
 

@@ -1,6 +1,6 @@
 """Decides which addresses `proxy` may connect to. Pure.
 
-Whoever can write a pod's status chooses its address, and must not reach this machine's other
+A client that writes a pod's status chooses its address, and must not reach this machine's other
 services with it. Kubernetes therefore allows only global unicast addresses, but the nodes and pods
 of a local cluster are on loopback.
 """

@@ -182,7 +182,7 @@ def _service_address(
 
 
 def _is_pod(context: ServerContext, namespace: str, address: JsonObject) -> bool:
-    """Whether an endpoint is a pod of the namespace. Whoever edits Endpoints can name any IP."""
+    """Whether an endpoint is a pod of the namespace. Endpoints can name any IP."""
     if string_at(address, "targetRef", "namespace") != namespace:
         return False
     entry = context.find(_PODS, namespace, string_at(address, "targetRef", "name"))

@@ -82,7 +82,7 @@ def _collect(node: object, path: Path, found: set[Path]) -> None:
 
 
 def _canonical(element: str) -> str:
-    """Return an element in one spelling, whoever wrote it."""
+    """Return an element in its canonical form."""
     try:
         item = read_json(element[2:].encode())
         if element[0] == "v" or isinstance(item, dict):

@@ -24,7 +24,7 @@ class Code(NamedTuple):
 
     run: Run
     cost: int
-    """The cost that does not depend on the input. Whoever decides to run it charges this, so that
+    """The cost that does not depend on the input. The caller charges this, so that
     most nodes need no accounting of their own."""
     is_constant: bool = False
     is_reference: bool = False

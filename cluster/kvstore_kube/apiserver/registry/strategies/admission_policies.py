@@ -1,6 +1,6 @@
 """Strategies for admission policies and their bindings.
 
-A policy's messages can reveal its parameters, so whoever chooses them must be able to read them.
+A policy's messages can reveal its parameters, so choosing them requires permission to read them.
 """
 
 from dataclasses import replace
