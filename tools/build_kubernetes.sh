@@ -14,9 +14,7 @@ set -euo pipefail
 version=${KUBERNETES_VERSION:-1.33.13}
 cache=${KVSTORE_INTEROP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kvstore-interop}/kubernetes-$version
 minor=$(cut -d . -f 2 <<<"$version")
-specs=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/interop/conformance/specs
-places=(k8s.io sigs.k8s.io github.com golang.org google.golang.org go.opentelemetry.io go.etcd.io
-  go.uber.org go.yaml.in gopkg.in cel.dev)
+specs=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/../tests/interop/peers/conformance/specs
 programs=("$@")
 ((${#programs[@]})) ||
   programs=(kube-apiserver kube-controller-manager kube-scheduler kubectl)
@@ -59,7 +57,7 @@ choose_sample_apiserver() {
 }
 
 build() {
-  local program=$1 module=$2 verb=build package flags place options=()
+  local program=$1 module=$2 verb=build package flags options=()
   [[ -x $cache/$program ]] && return
   echo "building $program $version, once" >&2
   flags="-s -w"
@@ -83,11 +81,9 @@ build() {
       choose_sample_apiserver "$module"
       ;;
   esac
-  if [[ $package != */cmd/* ]]; then
-    # Disabling inlining and debug data halves the compile time; speed does not matter here.
-    for place in "${places[@]}"; do options+=("-gcflags=$place/...=-l -dwarf=false"); done
-    export CGO_ENABLED=0
-  fi
+  # The tests compile twice as fast without inlining and debug data. The libraries keep the default
+  # flags, so that all programs share them in the build cache.
+  options+=("-gcflags=k8s.io/kubernetes/test/...=-l -dwarf=false")
   # Build under a temporary name, so that an interrupted build does not look finished.
   go $verb -C "$module" -mod=mod -trimpath "${options[@]}" -ldflags "$flags" \
     -o "$cache/$program.new" "$package" >&2 || missing "what $program $version needs to build"
