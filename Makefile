@@ -19,6 +19,8 @@ HISTORIES ?= 100000
 MINUTES ?= 1
 JOBS ?= 2
 N ?= 3
+# The tests that need only the CPU. All others mostly wait for real servers.
+CPU_BOUND_TESTS := tests/unit tests/property tests/simulation tests/perf
 # The tests that run a second time with the fast paths disabled.
 SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.py \
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
@@ -66,12 +68,14 @@ etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
 wheel: $(READY) ## Build dist/*.whl for this Python, and test it in a fresh environment
 	@$(BIN)/python tools/try_wheel.py
 
-# Three workers keep two cores busy, because tests wait for servers half of the time. The slowest
-# tests are adjacent, so idle workers steal work.
-test: $(READY) ## Run the tests, then a subset again with the fast paths disabled
+# Three workers that wait for servers leave two cores half idle, so the CPU-bound tests run beside
+# them. The slowest tests are adjacent, so idle workers steal work.
+PYTEST := $(BIN)/python -m pytest --dist worksteal
+test: $(READY) ## Run the tests, and a subset again with the fast paths disabled
 	@$(COMPILE)
-	@$(WITH_COMPILED) $(BIN)/python -m pytest -n 3 --dist worksteal --durations 15
-	@KVSTORE_FAST_PATHS=off $(WITH_COMPILED) $(BIN)/python -m pytest -n 3 --dist worksteal $(SLOW_PATH_TESTS)
+	@$(WITH_COMPILED) tools/side_by_side.sh \
+	  '$(PYTEST) -n 3 --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
+	  '$(PYTEST) -n 2 --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
 
 check: $(READY) ## Check formatting, lint, types, layers, generated code and mypyc
 	@$(BIN)/ruff format --check
