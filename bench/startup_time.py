@@ -17,10 +17,10 @@ Start = Callable[[Path], AbstractContextManager[Path]]
 TIMEOUT_S = 120.0
 _KUBECONFIG = "kubeconfig: "
 _FIXTURE = """
-import time
+import sys, time
 started = time.perf_counter()
 from kvstore_kube.testing import KubeCluster
-with KubeCluster() as cluster:
+with KubeCluster(**{switch: True for switch in sys.argv[1:] if switch}) as cluster:
     cluster.create_namespace()
     print(time.perf_counter() - started)
 """
@@ -62,15 +62,16 @@ def local_up(directory: Path) -> Iterator[Path]:
             process.stdout.read()
 
 
+def fixture_start_s(switch: str = "") -> float:
+    """Return the time of one start of `KubeCluster` in a new process, with `switch` turned on."""
+    command = (sys.executable, "-c", _FIXTURE, switch)
+    return float(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
+
+
 def fixture_startup_s(times: int) -> float:
     """Return the median startup time of `KubeCluster` in a new process.
 
     The first start is not counted, because it generates the keys that later ones reuse.
     """
-    took = []
-    for _ in range(times + 1):
-        ran = subprocess.run(
-            (sys.executable, "-c", _FIXTURE), check=True, capture_output=True, text=True
-        )
-        took.append(float(ran.stdout))
-    return statistics.median(took[1:])
+    fixture_start_s()
+    return statistics.median(fixture_start_s() for _ in range(times))
