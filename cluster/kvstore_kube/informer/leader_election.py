@@ -49,6 +49,8 @@ class Election:
         self._has_ended = has_ended
         self._seen: JsonObject = {}
         self._seen_at = 0.0
+        self.written: JsonObject | None = None
+        """The Lease as this candidate's last attempt wrote it; None if that failed."""
 
     def observe(self, spec: JsonObject, now: float) -> None:
         """Record the lease's current spec. Expiry is measured from the last observed change."""
@@ -126,8 +128,10 @@ async def _do(work: Callable[[], Awaitable[None]]) -> None:
 async def _renew(candidate: Candidate, election: Election, renewed_at: float) -> None:
     """Keep renewing; raise `LeadershipLost` once the last successful renewal is too old."""
     clock, times = candidate.clock, candidate.times
+    sent_at = renewed_at
     while (left_s := renewed_at + times.renew_within_s - clock.monotonic()) > 0:
-        await asyncio.sleep(min(times.retry_s, left_s))
+        # The period includes the last attempt, so that a slow server leaves the next one more time.
+        await asyncio.sleep(min(max(sent_at + times.retry_s - clock.monotonic(), 0.0), left_s))
         sent_at = clock.monotonic()
         try:
             async with asyncio.timeout(renewed_at + times.renew_within_s - sent_at):
@@ -147,7 +151,15 @@ async def _try_once(candidate: Candidate, election: Election) -> bool:
 
 
 async def _write(candidate: Candidate, election: Election) -> bool:
+    """Acquire or renew the lease. A renewal takes one request, unless another client wrote it."""
     api, clock = candidate.api, candidate.clock
+    lease, election.written = election.written, None
+    if lease is not None:
+        try:
+            return await _update(candidate, election, lease)
+        except ApiError as error:
+            if not is_conflict(error) and not is_not_found(error):
+                raise
     try:
         lease = await api.get(candidate.ref)
     except ApiError as error:
@@ -156,15 +168,20 @@ async def _write(candidate: Candidate, election: Election) -> bool:
         spec = election.next_spec(clock.monotonic(), clock.unix())
         metadata = {"name": candidate.lease_name, "namespace": candidate.namespace}
         lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
-        created = await api.create(LEASES, {**lease, "spec": spec})
-        election.observe(object_at(created, "spec"), clock.monotonic())
+        election.written = await api.create(LEASES, {**lease, "spec": spec})
+        election.observe(object_at(election.written, "spec"), clock.monotonic())
         return True
     election.observe(object_at(lease, "spec"), clock.monotonic())
+    return await _update(candidate, election, lease)
+
+
+async def _update(candidate: Candidate, election: Election, lease: JsonObject) -> bool:
+    clock = candidate.clock
     spec = election.next_spec(clock.monotonic(), clock.unix())
     if spec is None:
         return False
-    written = await api.update(LEASES, {**lease, "spec": spec})
-    election.observe(object_at(written, "spec"), clock.monotonic())
+    election.written = await candidate.api.update(LEASES, {**lease, "spec": spec})
+    election.observe(object_at(election.written, "spec"), clock.monotonic())
     return True
 
 

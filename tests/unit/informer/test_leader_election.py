@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kvstore.base.clock import SystemClock
-from kvstore_kube.informer.api import Unreachable
+from kvstore_kube.informer.api import Ref, Unreachable
 from kvstore_kube.informer.leader_election import (
     Candidate,
     Election,
@@ -144,3 +144,44 @@ async def test_the_lease_is_released_despite_a_concurrent_renewal() -> None:
     await lead(candidate, work)
     lease = await candidate.api.get(candidate.ref)
     assert string_at(lease, "spec", "holderIdentity") == ""
+
+
+class _EditedApi(FakeApi):
+    """Logs requests, and lets another client edit the lease after its second renewal."""
+
+    def __init__(self, clock: SettableClock, edit: JsonObject) -> None:
+        super().__init__(clock)
+        self.edit = edit
+        self.verbs: list[str] = []
+
+    async def get(self, ref: Ref, subresource: str = "") -> JsonObject:
+        self.verbs.append("get")
+        return await super().get(ref, subresource)
+
+    async def update(
+        self, resource: Resource, body: JsonObject, *, subresource: str = ""
+    ) -> JsonObject:
+        self.verbs.append("update")
+        self.clock.now += 1
+        written = await super().update(resource, body)
+        if self.verbs.count("update") == 2:
+            self.put(resource, {**written, "spec": written["spec"] | self.edit})
+        return written
+
+
+@pytest.mark.parametrize(
+    ("edit", "then"),
+    [({"preferredHolder": "me"}, ["update", "update"]), ({"holderIdentity": "other"}, ["get"] * 2)],
+)
+async def test_a_renewal_reads_the_lease_only_after_a_conflict(
+    edit: JsonObject, then: list[str]
+) -> None:
+    api = _EditedApi(SettableClock(), edit)
+    candidate = Candidate(api, api.clock, "me", "controller", times=ElectionTimes(retry_s=0))
+
+    async def work() -> None:
+        while len(api.verbs) < 7:  # noqa: ASYNC110 - each turn of the loop is one renewal
+            await asyncio.sleep(0)
+
+    await lead(candidate, work)
+    assert api.verbs[:7] == ["get", "update", "update", "update", "get", *then]
