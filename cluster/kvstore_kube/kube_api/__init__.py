@@ -23,6 +23,7 @@ inputs, so copy a result before you change it.
     flow_control, default_levels             API Priority and Fairness
     quantity, times, cron_schedule           value types
     patterns, go_syntax                      Go's regular expressions and value formatting
+    pem                                      PEM text
     string_formats                           the `format`s of strings in schemas and in CEL
     node_selection, volume_claims, apparmor  helpers for pods, which components share
     pod_resources, container_restarts        their resources and QoS class; their restart rules

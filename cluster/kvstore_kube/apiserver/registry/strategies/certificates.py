@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.strategies.signers import pem_blocks
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.field_errors import (
@@ -24,6 +23,7 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pem import pem_blocks
 from kvstore_kube.kube_api.validation.signers import signer_name_errors
 
 if TYPE_CHECKING:

@@ -6,15 +6,13 @@ from typing import TYPE_CHECKING
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.strategies.signers import (
-    may_use_signer,
-    pem_blocks,
-)
+from kvstore_kube.apiserver.registry.strategies.signers import may_use_signer
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.metadata import ANNOTATIONS_BYTES_MAX
 from kvstore_kube.kube_api.objects import JsonObject, quoted, same
+from kvstore_kube.kube_api.pem import pem_blocks
 from kvstore_kube.kube_api.quantity import NANO
 from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.validation.fields import Field

@@ -4,15 +4,12 @@ from typing import TYPE_CHECKING
 
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
-from kvstore_kube.apiserver.registry.strategies.signers import (
-    PemBlock,
-    pem_blocks,
-)
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.go_syntax import go_printed
 from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.pem import PemBlock, pem_blocks
 from kvstore_kube.kube_api.validation.fields import Field, checker
 from kvstore_kube.kube_api.validation.signers import signer_name_errors
 
