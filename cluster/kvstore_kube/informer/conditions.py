@@ -2,8 +2,14 @@
 
 from collections.abc import Iterable
 
-from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
 from kvstore_kube.kube_api.times import timestamp
+
+
+def observed_generation(value: JsonObject) -> JsonObject:
+    """Return the field that ties a status or a condition to the object's generation, if any."""
+    generation = integer_at(value, "metadata", "generation")
+    return {"observedGeneration": generation} if generation else {}
 
 
 def with_transition_time(new: JsonObject, old: JsonObject | None, now: float) -> JsonObject:

@@ -14,6 +14,7 @@ from kvstore_kube.informer.api import (
     is_not_found,
     ref_to,
 )
+from kvstore_kube.informer.conditions import observed_generation
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import (
     NAMESPACES,
@@ -326,7 +327,10 @@ class Scheduler:
             ),
             {},
         )
-        is_same = string_at(before, "message") == message
+        # A release that does not track generations drops the field.
+        generation = pod["metadata"].get("generation")
+        is_current = before.get("observedGeneration", generation) == generation
+        is_same = string_at(before, "message") == message and is_current
         if is_same and (
             not nominated or string_at(pod, "status", "nominatedNodeName") == nominated
         ):
@@ -345,7 +349,8 @@ class Scheduler:
     async def _set_condition(
         self, pod: JsonObject, condition: JsonObject, more: JsonObject | None = None
     ) -> None:
-        patch = {"status": {"conditions": [condition], **(more or {})}}
+        observed = observed_generation(pod)
+        patch = {"status": {"conditions": [condition | observed], **(more or {})}}
         await self._api.patch(
             ref_to(PODS, pod), patch, kind=PatchKind.STRATEGIC, subresource="status"
         )

@@ -3,10 +3,9 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from kvstore_kube.informer.conditions import with_transition_time
+from kvstore_kube.informer.conditions import observed_generation, with_transition_time
 from kvstore_kube.kube_api.objects import (
     JsonObject,
-    integer_at,
     list_at,
     object_at,
     string_at,
@@ -70,9 +69,7 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
         result["reason"] = reason
     if message := report.message or string_at(former, "message"):
         result["message"] = message
-    if generation := integer_at(pod, "metadata", "generation"):
-        result["observedGeneration"] = generation
-    return result
+    return result | observed_generation(pod)
 
 
 def _phase(seen: Observation, step: Step, report: Report) -> str:
@@ -228,7 +225,8 @@ def _conditions(
         _Condition("ContainersReady", not unready and not is_over, reason, message),
         _Condition("PodScheduled", is_true=True),
     ]
-    return [one.condition(before.get(one.kind, {}), now) for one in conditions]
+    observed = observed_generation(seen.pod)
+    return [one.condition(before.get(one.kind, {}), now) | observed for one in conditions]
 
 
 @dataclass(frozen=True, slots=True)
