@@ -100,7 +100,9 @@ class FakeApi:
             if (not namespace or string_at(one, "metadata", "namespace") == namespace)
             and selector.matches(member(one, "metadata", "labels") or {})
         ]
-        assert not fields, "the fake selects by labels only"
+        for path, _, value in (one.partition("=") for one in fields.split(",") if one):
+            assert path.replace(".", "").isalpha(), "the fake has only equality for fields"
+            items = [one for one in items if string_at(one, *path.split(".")) == value]
         return ObjectList(items, str(self.version))
 
     async def watch(

@@ -25,6 +25,7 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
     can_mount_in_user_namespace,
 )
 from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.preparation import ClusterDns, NodePreparation
 from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
@@ -147,6 +148,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
             has_user_namespaces=can_mount_in_user_namespace(),
             dns=ClusterDns(cluster_dns, cluster_domain),
             networks=PodNetworks(address) if pod_networks else None,
+            certificates=PodCertificates(environment, node_name),
         )
         component = Kubelet(environment, runtime, preparation, config)
         server = KubeletServer(

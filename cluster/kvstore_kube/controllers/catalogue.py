@@ -15,6 +15,10 @@ from kvstore_kube.controllers.identity.certificate_requests import (
     CertificateCleaner,
     CertificateSigningController,
 )
+from kvstore_kube.controllers.identity.pod_certificates import (
+    PodCertificateCleaner,
+    TrustBundlePublisher,
+)
 from kvstore_kube.controllers.identity.root_ca_publisher import RootCertificateController
 from kvstore_kube.controllers.identity.service_accounts import ServiceAccountsController
 from kvstore_kube.controllers.network.endpoint_slices import EndpointSliceController
@@ -73,9 +77,13 @@ CONTROLLERS: Mapping[str, Factory] = {
         environment, setting.discover
     ),
     "job": lambda environment, _: JobController(environment),
+    "kube-apiserver-serving-clustertrustbundle-publisher": lambda environment, setting: (
+        TrustBundlePublisher(environment, setting.root_certificate)
+    ),
     "namespace": lambda environment, setting: NamespaceController(environment, setting.discover),
     "node-lifecycle": lambda environment, _: NodeLifecycleController(environment),
     "pod-garbage-collector": lambda environment, _: PodGcController(environment),
+    "podcertificaterequest-cleaner": lambda environment, _: PodCertificateCleaner(environment),
     "persistentvolume-binder": lambda environment, setting: VolumeClaimsController(
         environment, setting.volume_directory
     ),

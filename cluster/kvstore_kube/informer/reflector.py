@@ -12,6 +12,7 @@ from kvstore_kube.informer.api import (
     WatchEvent,
     WatchEventType,
     is_expired,
+    is_not_found,
 )
 from kvstore_kube.informer.store import Change, Store, key_of
 from kvstore_kube.kube_api.objects import string_at
@@ -21,6 +22,7 @@ logger = logging.getLogger(__name__)
 
 _FIRST_DELAY_S = 0.2
 _DELAY_MAX_S = 10.0
+_UNSERVED_RETRY_S = 300.0
 
 
 class Backoff:
@@ -121,3 +123,14 @@ class Reflector:
             extra={"resource": self._resource.plural, "error": str(error), "retry_s": delay_s},
         )
         await asyncio.sleep(delay_s)
+
+
+class OptionalReflector(Reflector):
+    """Mirrors a resource that some releases lack. Until it is served, this is not synced."""
+
+    async def _wait(self, error: Exception) -> None:
+        if isinstance(error, ApiError) and is_not_found(error):
+            self._resource_version = ""
+            await asyncio.sleep(_UNSERVED_RETRY_S)
+        else:
+            await super()._wait(error)

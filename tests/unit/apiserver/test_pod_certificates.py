@@ -1,6 +1,7 @@
 """PodCertificateRequests and ClusterTrustBundles have the certificates that they promise."""
 
 import base64
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
@@ -11,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from kvstore_kube.apiserver.admission.certificates import CertificateRequests
+from kvstore_kube.apiserver.admission.node_certificates import NodeCertificateRequests
 from kvstore_kube.apiserver.admission_interface import Operation
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies import strategy_of
@@ -111,3 +113,38 @@ async def test_a_bundle_for_a_signer_needs_the_right_to_attest() -> None:
     attributes = one.attributes(Operation.CREATE, {"spec": {"signerName": "a.io/s"}})
     with pytest.raises(ApiError, match="not permitted to attest"):
         await CertificateRequests(one.context.rbac).validate(attributes)
+
+
+MOUNTS = [{"projected": {"sources": [{"podCertificate": {"signerName": "a.io/s"}}]}}]
+
+
+@pytest.mark.parametrize(
+    ("asked", "pod", "problem"),
+    [
+        ({}, {}, ""),
+        ({"nodeName": "b"}, {}, "not the requesting node"),
+        ({"nodeUID": "old"}, {}, 'no node "a" with the UID "old"'),
+        ({"podName": "gone"}, {}, 'no pod "gone"'),
+        ({"serviceAccountUID": "old"}, {}, "no serviceAccount"),
+        ({}, {"nodeName": "b"}, "is not running on node"),
+        ({}, {"serviceAccountName": "other"}, "differs from running pod"),
+        ({}, {"annotations": {"kubernetes.io/config.mirror": "x"}}, "is a mirror pod"),
+        ({"signerName": "b.io/s"}, {}, "does not mount a podCertificate projected volume"),
+        ({"signerName": "granted.io/s"}, {}, ""),
+    ],
+)
+async def test_a_node_requests_only_what_its_pods_mount(asked: Any, pod: Any, problem: str) -> None:
+    rights, user = Rights(), User("system:node:a", ("system:nodes",))
+    context = rights.context()
+    spec = {"nodeName": "a", "serviceAccountName": "a", "volumes": MOUNTS} | pod
+    metadata = {"name": "a", "uid": "a", "annotations": spec.pop("annotations", {})}
+    for plural, namespace in (("nodes", ""), ("pods", "n"), ("serviceaccounts", "n")):
+        key = context.key(BY_PLURAL["", "v1", plural], namespace, "a")
+        rights.put(key.removeprefix(context.root), {"metadata": metadata, "spec": spec})
+    verbs = ["request-serviceaccounts-podcertificate-signer"]
+    rights.role("r", {"verbs": verbs, "apiGroups": ["*"], "resources": ["granted.io:s"]})
+    rights.bind("r", {"kind": "Group", "name": "system:nodes"})
+    one = call("podcertificaterequests", user)
+    attributes = replace(one.attributes(Operation.CREATE, {"spec": SPEC | asked}), namespace="n")
+    with pytest.raises(ApiError, match=problem) if problem else nullcontext():
+        await NodeCertificateRequests(context, rights.rbac).validate(attributes)

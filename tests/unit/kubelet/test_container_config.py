@@ -20,7 +20,7 @@ IMAGE = Image(entrypoint=["entry"], command=["default"], env={"PATH": "/bin", "F
 
 class Sources:
     def config_map(self, name: str) -> Mapping[str, str] | None:
-        return {"color": "red", "not-a-name!": "x"} if name == "settings" else None
+        return {"color": "red"} if name == "settings" else None
 
     def secret(self, name: str) -> Mapping[str, bytes] | None:
         return {"password": b"s3cret"} if name == "vault" else None
@@ -114,7 +114,16 @@ def test_config_maps_and_secrets_become_variables() -> None:
     )
     assert found["P"] == "s3cret"
     assert found["CFG_color"] == "red"
-    assert "CFG_not-a-name!" not in found
+
+
+@pytest.mark.parametrize("prefix", ["1-", "$_-", "#@! "])
+def test_any_printable_name_is_a_variable_that_others_can_refer_to(prefix: str) -> None:
+    found = env_of(
+        {"name": "COPY", "value": f"$({prefix}color) $(echo $$) $(open"},
+        envFrom=[{"prefix": prefix, "configMapRef": {"name": "settings"}}],
+    )
+    assert found[f"{prefix}color"] == "red"
+    assert found["COPY"] == "red $(echo $$) $(open"
 
 
 def test_missing_sources_are_reported_unless_optional() -> None:

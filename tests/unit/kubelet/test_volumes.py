@@ -15,6 +15,7 @@ from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
 from kvstore_kube.kubelet.sandbox.volumes import (
     FailedMount,
     File,
+    contents,
     make_sub_path,
     prepare,
     write_all,
@@ -179,3 +180,45 @@ def test_optional_sources_may_be_missing(tmp_path: Path) -> None:
 def test_a_path_out_of_the_volume_is_refused(tmp_path: Path) -> None:
     with pytest.raises(FailedMount):
         write_all(tmp_path, {"../x": File(b"")})
+
+
+def test_an_unavailable_volume_does_not_keep_a_later_token_from_being_renewed(
+    tmp_path: Path,
+) -> None:
+    refused = {"name": "a", "projected": {"sources": [{"podCertificate": {"keyPath": "key"}}]}}
+    access = {"name": "b", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
+    pod = {"spec": {"volumes": [refused, access]}}
+    facts, certificates = PodFacts(pod, "", ""), {("a", 0): FailedMount("denied")}
+    with pytest.raises(FailedMount, match="denied"):
+        prepare(pod, tmp_path, facts, LoadedSources(), lambda _: "new", certificates=certificates)
+    assert (tmp_path / "volumes" / "b" / "token").read_text() == "new"
+
+
+@pytest.mark.parametrize(
+    ("general", "own", "wanted"),
+    [
+        ({}, {}, File(b"k")),
+        ({"runAsUser": 7}, {}, File(b"k", 0o600, 7)),
+        ({"runAsUser": 7}, {"runAsUser": 8}, File(b"k")),
+        ({"fsGroup": 9}, {"runAsUser": 8}, File(b"k", 0o600)),
+    ],
+)
+def test_credentials_are_private_if_all_containers_can_still_read_them(
+    general: JsonObject, own: JsonObject, wanted: File
+) -> None:
+    pod = {"spec": {"securityContext": general, "containers": [{}, {"securityContext": own}]}}
+    sources = [{"serviceAccountToken": {"path": "token"}}, {"podCertificate": {"keyPath": "key"}}]
+    volume = {"name": "v", "projected": {"sources": sources}}
+    facts, certificates = PodFacts(pod, "", ""), {("v", 1): {"key": b"k"}}
+    found = contents(volume, facts, LoadedSources(), lambda _: "k", certificates)
+    assert found == {"token": wanted, "key": wanted}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_a_file_of_another_user_is_written_once(tmp_path: Path) -> None:
+    files = {"key": File(b"k", 0o600, 7)}
+    write_all(tmp_path, files)
+    before = (tmp_path / "key").resolve()
+    write_all(tmp_path, files)
+    assert (tmp_path / "key").resolve() == before
+    assert (before.stat().st_uid, before.stat().st_mode & 0o777) == (7, 0o600)

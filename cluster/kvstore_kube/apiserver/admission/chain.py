@@ -10,6 +10,7 @@ from kvstore_kube.apiserver.admission.default_classes import (
 from kvstore_kube.apiserver.admission.limits import LimitRanger, ResourceQuota
 from kvstore_kube.apiserver.admission.mutating_policies import MutatingPolicies
 from kvstore_kube.apiserver.admission.namespaces import DefaultAccounts, NamespaceLifecycle
+from kvstore_kube.apiserver.admission.node_certificates import NodeCertificateRequests
 from kvstore_kube.apiserver.admission.nodes_and_volumes import (
     PersistentVolumeClaimResize,
     StorageObjectInUseProtection,
@@ -57,6 +58,7 @@ def plugins(
         ("PersistentVolumeClaimResize", PersistentVolumeClaimResize(context)),
         ("RuntimeClass", RuntimeClass(context)),
         (ALWAYS_ENABLED, CertificateRequests(rbac)),
+        (ALWAYS_ENABLED, NodeCertificateRequests(context, rbac)),
         (ALWAYS_ENABLED, RbacEscalation(context, rbac)),
         ("DefaultIngressClass", DefaultIngressClass(context)),
         ("PodTopologyLabels", PodTopologyLabels(context)),

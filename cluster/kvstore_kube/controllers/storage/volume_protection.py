@@ -4,10 +4,9 @@ import asyncio
 from collections.abc import Sequence
 
 from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
-from kvstore_kube.informer.api import ApiError, Unreachable, is_not_found
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
-from kvstore_kube.informer.reflector import Reflector
+from kvstore_kube.informer.reflector import OptionalReflector
 from kvstore_kube.informer.resources import (
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
@@ -27,7 +26,6 @@ _CLASS_FIELDS = (
     ("status", "currentVolumeAttributesClassName"),
     ("status", "modifyVolumeStatus", "targetVolumeAttributesClassName"),
 )
-_UNSERVED_RETRY_S = 300.0
 
 
 class _Protection(Controller):
@@ -118,21 +116,13 @@ class AttributesClassProtectionController(_Protection):
         return Store()
 
     async def run(self) -> None:
-        """Wait until the kind is served, and then follow it."""
-        while delay_s := await self._delay_s():  # noqa: ASYNC110 - only the server knows
-            await asyncio.sleep(delay_s)
-        reflector = Reflector(self._api, self.resource, self._objects, self._changed, self._entropy)
+        """Follow the kind, once it is served."""
+        reflector = OptionalReflector(
+            self._api, self.resource, self._objects, self._changed, self._entropy
+        )
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(reflector.run())
             await super().run()
-
-    async def _delay_s(self) -> float:
-        try:
-            await self._api.list(self.resource)
-        except (ApiError, Unreachable) as error:
-            is_unserved = isinstance(error, ApiError) and is_not_found(error)
-            return _UNSERVED_RETRY_S if is_unserved else 1.0
-        return 0.0
 
     def _changed(self, changes: Sequence[Change]) -> None:
         for change in changes:

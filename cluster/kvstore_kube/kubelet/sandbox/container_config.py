@@ -12,8 +12,7 @@ from kvstore_kube.kubelet.sandbox.dns import hostname_of
 from kvstore_kube.kubelet.sandbox.images import Image
 from kvstore_kube.kubelet.sandbox.security import capabilities_of, settings_of
 
-_REFERENCE = re.compile(r"\$\$|\$\(([A-Za-z_.-][A-Za-z0-9_.-]*)\)")
-_ENV_NAME = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
+_REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
 _KEY = re.compile(r"(metadata\.(?:labels|annotations))\['(.*)'\]")
 
 
@@ -170,7 +169,7 @@ def _from_source(one: JsonObject, sources: Sources) -> dict[str, str]:
         if secret is None:
             return _missing(reference, "secret")
         pairs = {key: _text(value) for key, value in secret.items()}.items()
-    return {prefix + key: value for key, value in pairs if _ENV_NAME.fullmatch(prefix + key)}
+    return {prefix + key: value for key, value in pairs}
 
 
 def _missing(reference: JsonObject, kind: str) -> dict[str, str]:
@@ -286,6 +285,17 @@ def _links(service: JsonObject, address: str) -> dict[str, str]:
 
 def _text(value: bytes) -> str:
     return value.decode(errors="replace")
+
+
+def sole_user(pod: JsonObject) -> int | None:
+    """Return the `runAsUser` of a pod's containers, if all have the same one."""
+    general = member(pod, "spec", "securityContext", "runAsUser")
+    users = {
+        object_at(container, "securityContext").get("runAsUser", general)
+        for kind in ("initContainers", "containers", "ephemeralContainers")
+        for container in list_at(pod, "spec", kind)
+    }
+    return users.pop() if len(users) == 1 else None
 
 
 def identity_of(pod: JsonObject, container: JsonObject) -> tuple[int, ...]:

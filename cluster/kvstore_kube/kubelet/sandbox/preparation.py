@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kvstore.base.clock import Clock
-from kvstore_kube.informer.api import Api, ApiError, Ref, is_not_found
+from kvstore_kube.informer.api import Api, ApiError, Ref, Unreachable, is_not_found
 from kvstore_kube.informer.resources import (
     CONFIG_MAPS,
     PERSISTENT_VOLUME_CLAIMS,
@@ -26,7 +26,9 @@ from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_co
 from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
 from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
+from kvstore_kube.kubelet.sandbox.trust_bundles import TrustBundles
 from kvstore_kube.kubelet.sandbox.volumes import FailedMount
 
 _TOKEN_RENEWAL_FRACTION = 0.8
@@ -85,6 +87,7 @@ class NodePreparation:
         has_user_namespaces: bool = False,
         dns: ClusterDns | None = None,
         networks: PodNetworks | None = None,
+        certificates: PodCertificates | None = None,
     ) -> None:
         self._api = api
         self._runtime = runtime
@@ -97,6 +100,7 @@ class NodePreparation:
         self._has_user_namespaces = has_user_namespaces
         self._dns = dns or ClusterDns()
         self._networks = networks
+        self._certificates = certificates
         self._prepared: dict[str, tuple[PodFacts, LoadedSources]] = {}
         self._tokens: dict[tuple[str, str], tuple[float, str]] = {}
         self.pod_ips: dict[str, str] = {}
@@ -117,6 +121,7 @@ class NodePreparation:
             facts,
             sources,
             lambda one: tokens[_token_key(one)],
+            certificates=await self._load_certificates(pod),
         )
         files = await asyncio.to_thread(self._write_files, pod, directory, facts.pod_ip)
         facts = replace(facts, mounts=mounts, files=files)
@@ -141,6 +146,25 @@ class NodePreparation:
             can_mount=self._can_mount,
         )
         return facts, sources
+
+    async def _load_certificates(self, pod: JsonObject) -> volumes.Certificates:
+        """Fetch the pod's trust bundles, and advance the requests for its certificates."""
+        found: dict[tuple[str, int], Mapping[str, bytes] | FailedMount] = {}
+        bundles = TrustBundles(self._api)
+        for volume in list_at(pod, "spec", "volumes"):
+            for index, source in enumerate(list_at(volume, "projected", "sources")):
+                place = string_at(volume, "name"), index
+                try:
+                    if wanted := object_at(source, "clusterTrustBundle"):
+                        found[place] = await bundles.files(wanted)
+                    elif wanted := object_at(source, "podCertificate"):
+                        if self._certificates is None:
+                            found[place] = FailedMount("this node requests no pod certificates")
+                        else:
+                            found[place] = await self._certificates.files(pod, place, wanted)
+                except (FailedMount, ApiError, Unreachable) as error:
+                    found[place] = FailedMount(f'volume "{place[0]}": {error}')
+        return found
 
     async def _with_claimed(self, pod: JsonObject) -> JsonObject:
         """Return the pod with each PVC volume replaced by the source of its bound PV.
@@ -221,6 +245,8 @@ class NodePreparation:
     def forget(self, uid: str) -> None:
         """Drop the cached state of a deleted pod."""
         self._prepared.pop(uid, None)
+        if self._certificates is not None:
+            self._certificates.forget(uid)
         for key in [key for key in self._tokens if key[0] == uid]:
             del self._tokens[key]
 

@@ -10,6 +10,7 @@ import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from kvstore_kube.kube_api.objects import (
@@ -27,9 +28,11 @@ from kvstore_kube.kubelet.sandbox.container_config import (
     Sources,
     field_value,
     resource_value,
+    sole_user,
 )
 
 _MODE = 0o644
+_PRIVATE_MODE = 0o600
 _DATA = "..data"
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _HOST_PATH_KINDS: Mapping[str, Callable[[Path], bool]] = {
@@ -45,10 +48,12 @@ _HOST_PATH_KINDS: Mapping[str, Callable[[Path], bool]] = {
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """The desired content and mode of a file."""
+    """The desired content, mode and owner of a file."""
 
     content: bytes
     mode: int = _MODE
+    user: int | None = None
+    """None for the kubelet's own user."""
 
 
 Token = Callable[[JsonObject], str]
@@ -62,41 +67,72 @@ class FailedMount(CannotStart):
         super().__init__("ContainerCreating", message)
 
 
-def prepare(
-    pod: JsonObject, directory: Path, facts: PodFacts, sources: Sources, token: Token
+Certificates = Mapping[tuple[str, int], Mapping[str, bytes] | FailedMount]
+"""The files of `clusterTrustBundle` and `podCertificate` sources, or why they are unavailable.
+
+The key is the volume's name and the source's index. A source that is absent has no files.
+"""
+
+
+def prepare(  # noqa: PLR0913  # one parameter per origin of files
+    pod: JsonObject,
+    directory: Path,
+    facts: PodFacts,
+    sources: Sources,
+    token: Token,
+    *,
+    certificates: Certificates | None = None,
 ) -> dict[str, str]:
     """Create a pod's volumes under `directory`, and return their paths by name.
 
     Calling it again refreshes the projected files.
 
     Raises:
-        FailedMount: a volume is not available; the preceding ones have been set up.
+        FailedMount: a volume is not available; the others have been set up.
     """
     found: dict[str, str] = {}
-    wanted = member(pod, "spec", "securityContext", "fsGroup")
-    group = wanted if isinstance(wanted, int) and facts.can_mount else None
+    failures = []
+    files = partial(contents, facts=facts, sources=sources, token=token, certificates=certificates)
     for volume in list_at(pod, "spec", "volumes"):
         name = string_at(volume, "name")
-        if "hostPath" in volume:
-            found[name] = _host_path(object_at(volume, "hostPath"), name)
-            continue
-        place = directory / "volumes" / name
-        if "local" in volume:
-            path = _host_path({**object_at(volume, "local"), "type": "Directory"}, name)
-            if group is not None and not place.exists():  # only once, since it may have many files
-                _apply_fs_group(Path(path), group)
-            place.mkdir(parents=True, exist_ok=True)
-            found[name] = path
-            continue
-        place.mkdir(parents=True, exist_ok=True)
-        if "emptyDir" in volume:
-            if string_at(volume, "emptyDir", "medium") == "Memory" and facts.can_mount:
-                _mount_tmpfs(place, string_at(volume, "emptyDir", "sizeLimit"))
-            _open_to(place, 0o777, group)
-        else:
-            write_all(place, contents(volume, facts, sources, token), group)
-        found[name] = str(place)
+        try:
+            found[name] = _prepare_one(volume, directory / "volumes" / name, facts, files)
+        except FailedMount as error:  # go on, or the token in a later volume would expire
+            failures.append(error)
+    if failures:
+        raise failures[0]
     return found
+
+
+def _prepare_one(
+    volume: JsonObject,
+    place: Path,
+    facts: PodFacts,
+    files: Callable[[JsonObject], Mapping[str, File]],
+) -> str:
+    """Create or refresh a volume, and return its path, which is `place` unless it has its own."""
+    group = _fs_group(facts)
+    if "hostPath" in volume:
+        return _host_path(object_at(volume, "hostPath"), place.name)
+    if "local" in volume:
+        path = _host_path({**object_at(volume, "local"), "type": "Directory"}, place.name)
+        if group is not None and not place.exists():  # only once, since it may have many files
+            _apply_fs_group(Path(path), group)
+        place.mkdir(parents=True, exist_ok=True)
+        return path
+    place.mkdir(parents=True, exist_ok=True)
+    if "emptyDir" in volume:
+        if string_at(volume, "emptyDir", "medium") == "Memory" and facts.can_mount:
+            _mount_tmpfs(place, string_at(volume, "emptyDir", "sizeLimit"))
+        _open_to(place, 0o777, group)
+    else:
+        write_all(place, files(volume), group)
+    return str(place)
+
+
+def _fs_group(facts: PodFacts) -> int | None:
+    wanted = member(facts.pod, "spec", "securityContext", "fsGroup")
+    return wanted if isinstance(wanted, int) and facts.can_mount else None
 
 
 def _apply_fs_group(directory: Path, group: int) -> None:
@@ -161,7 +197,11 @@ def make_sub_path(path: str, places: Iterable[str]) -> None:
 
 
 def contents(
-    volume: JsonObject, facts: PodFacts, sources: Sources, token: Token
+    volume: JsonObject,
+    facts: PodFacts,
+    sources: Sources,
+    token: Token,
+    certificates: Certificates | None = None,
 ) -> dict[str, File]:
     """Return the files of a configMap, secret, downwardAPI or projected volume."""
     for kind in ("configMap", "secret", "downwardAPI"):
@@ -176,14 +216,26 @@ def contents(
     projected = object_at(volume, "projected")
     mode = integer_at(projected, "defaultMode", default=_MODE)
     found: dict[str, File] = {}
-    for source in list_at(projected, "sources"):
+    for index, source in enumerate(list_at(projected, "sources")):
         for kind in source:
             if kind == "serviceAccountToken":
                 wanted = object_at(source, kind)
-                found[string_at(wanted, "path")] = File(token(wanted).encode(), mode)
+                found[string_at(wanted, "path")] = _credential(token(wanted).encode(), mode, facts)
+            elif kind in ("clusterTrustBundle", "podCertificate"):
+                files = (certificates or {}).get((string_at(volume, "name"), index), {})
+                if isinstance(files, FailedMount):
+                    raise files
+                found |= {path: _credential(text, mode, facts) for path, text in files.items()}
             else:
                 found |= _files(kind, object_at(source, kind), mode, facts, sources)
     return found
+
+
+def _credential(content: bytes, mode: int, facts: PodFacts) -> File:
+    """Return a file that only the pod's user and `fsGroup` can read, if it has either."""
+    user = sole_user(facts.pod) if facts.can_mount else None
+    is_private = user is not None or _fs_group(facts) is not None
+    return File(content, _PRIVATE_MODE if is_private else mode, user)
 
 
 def _files(
@@ -256,8 +308,11 @@ def write_all(place: Path, files: Mapping[str, File], group: int | None = None) 
     """
     if any(".." in Path(name).parts or Path(name).is_absolute() for name in files):
         raise FailedMount("a path leads out of its volume")
-    if group is not None:
-        files = {name: File(one.content, one.mode | 0o440) for name, one in files.items()}
+    for_group, own = 0 if group is None else 0o440, os.geteuid()
+    files = {
+        name: File(one.content, one.mode | for_group, own if one.user is None else one.user)
+        for name, one in files.items()
+    }
     link = place / _DATA
     if link.exists() and _present(link) == dict(files):
         return
@@ -269,7 +324,10 @@ def write_all(place: Path, files: Mapping[str, File], group: int | None = None) 
     for name, file in files.items():
         path = fresh / name
         path.parent.mkdir(parents=True, exist_ok=True)
+        path.touch(_PRIVATE_MODE)
         path.write_bytes(file.content)
+        if file.user not in (None, own):
+            os.chown(path, file.user, -1)
         _open_to(path, file.mode, group)
     fresh.mkdir(exist_ok=True)
     for directory in (place, fresh, *(one for one in fresh.rglob("*") if one.is_dir())):
@@ -299,5 +357,6 @@ def _present(link: Path) -> dict[str, File]:
         for name in names:
             path = Path(folder) / name
             relative = str(path.relative_to(link.resolve()))
-            found[relative] = File(path.read_bytes(), path.stat().st_mode & 0o7777)
+            facts = path.stat()
+            found[relative] = File(path.read_bytes(), facts.st_mode & 0o7777, facts.st_uid)
     return found
