@@ -9,6 +9,7 @@
 # run this machine's binaries; on Debian they need the packages bind9-dnsutils, busybox, curl,
 # iproute2, kubernetes-client, netcat-openbsd, nftables, openssl, perl, util-linux and wget. Skipped
 # specs are listed with their reasons in peers/conformance/not_run.tsv.
+# KUBERNETES_VERSION selects the release of the specs and of the cluster (default: 1.37).
 # Arguments: a pattern that selects specs by name.
 # Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
@@ -23,6 +24,7 @@ if ((${#missing[@]})); then
   printf 'missing: %s\n' "${missing[@]}"
   exit 77
 fi
+export KUBERNETES_VERSION=${KUBERNETES_VERSION:-1.37.2}
 programs=$(tools/build_kubernetes.sh agnhost e2e.test ginkgo nnp sample-apiserver) || exit $?
 
 export KVSTORE_CONFORMANCE_LOGS=${KVSTORE_CONFORMANCE_LOGS:-$(mktemp -d)}

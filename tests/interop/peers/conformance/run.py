@@ -29,6 +29,7 @@ PROGRAMS = {
 TIMEOUT = "6h"
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 HTDOCS = "/usr/local/apache2/htdocs"
+CERTIFICATE = "/etc/localhost.crt"
 SERVE = """#!/bin/sh
 # serve DIRECTORY FILE TEXT: a web server whose directory and /tmp are its container's alone
 exec unshare --user --map-root-user --mount sh -c '
@@ -43,9 +44,15 @@ exec -a "$0" busybox "$@"
 HOME = ("index.html", "<html><body><h1>It works!</h1></body></html>")
 OF_ALL = {"WorkingDir": "/", "Env": [PATH], "Volumes": {"/tmp": {}}}
 IMAGES: Mapping[str, Mapping[str, Any]] = {
-    "agnhost": {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]},
+    # The machine lacks /uploads, so that each container gets a root directory of its own.
+    "agnhost": {
+        "Entrypoint": ["/agnhost"],
+        "Cmd": ["pause"],
+        "Volumes": {"/tmp": {}, "/uploads": {}},
+    },
     "busybox": {"Cmd": ["sh"]},
     "etcd": {"Cmd": ["etcd"], "Volumes": {}},  # the binary may be in /tmp
+    "glibc-dns-testing": {"Cmd": ["sh"]},
     "httpd": {"Cmd": ["serve", HTDOCS, *HOME]},
     "jessie-dnsutils": {"Cmd": ["sh"]},
     "kitten": {"Cmd": ["serve", HTDOCS, "data.json", '{"image": "kitten.jpg"}']},
@@ -97,17 +104,20 @@ def main() -> int:
 def make_images(programs: Path, images: Path) -> None:
     """Install the binaries that pods run, and describe the images that the specs use."""
     for program, place in PROGRAMS.items():
-        subprocess.run(["install", "-m", "4755", str(programs / program), place], check=True)
+        mode = "4755" if program == "nnp" else "755"
+        subprocess.run(["install", "-m", mode, str(programs / program), place], check=True)
     Path("/agnhost-2").symlink_to("agnhost")
     add_busybox()
     scripts = {"serve": SERVE, "etcd": f'#!/bin/sh\nexec {shlex.join(KVSTORED)} "$@"\n'}
     for name, text in scripts.items():
         install_script(Path("/usr/local/bin", name), text)
-    for directory in (HTDOCS, "/uploads"):
-        Path(directory).mkdir(parents=True, exist_ok=True)
-    key = ("-newkey", "rsa:2048", "-nodes", "-keyout", "/localhost.key", "-out", "/localhost.crt")
+    Path(HTDOCS).mkdir(parents=True, exist_ok=True)
+    # Specs break a pod's probe by moving this file. A container can move a link, but no mount.
+    Path("/localhost.crt").symlink_to(CERTIFICATE)
+    key = ("-newkey", "rsa:2048", "-nodes", "-keyout", "/localhost.key", "-out", CERTIFICATE)
     certify = ("openssl", "req", "-x509", "-subj", "/CN=localhost", *key)
     subprocess.run(certify, check=True, capture_output=True)
+    Path("/localhost.key").chmod(0o644)
     listed = subprocess.run(
         [str(programs / "e2e.test"), "--list-images"], capture_output=True, check=True, text=True
     )
