@@ -93,6 +93,7 @@ def main() -> int:
             run_specs(arguments.programs, cluster, logs, arguments.pattern, list(not_run))
         finally:
             subprocess.run([*KVSTORE, "local", "stop", "--dir", str(cluster)], check=False)
+            keep_logs(cluster, logs / "cluster")
     report = logs / "report.json"
     if not report.is_file():
         print(f"the specs did not run; {logs}/specs.log says why")
@@ -173,6 +174,13 @@ def run_specs(
             stderr=subprocess.STDOUT,
             cwd=logs,
         )
+
+
+def keep_logs(cluster: Path, place: Path) -> None:
+    """Copy the logs of the cluster's components, which would vanish with the sandbox."""
+    place.mkdir(exist_ok=True)
+    for log in (*cluster.glob("*.log"), *cluster.glob("*/*.log")):
+        shutil.copyfile(log, place / "-".join(log.relative_to(cluster).parts))
 
 
 def conformance_specs(report: Sequence[Mapping[str, Any]]) -> Iterator[Spec]:
