@@ -23,6 +23,13 @@ async def test_a_long_step_runs_in_a_thread_and_reads_state_on_the_loop(
     assert await evaluated(step) == (is_aside, home)
 
 
+async def test_many_short_steps_let_other_requests_run() -> None:
+    other = asyncio.ensure_future(asyncio.sleep(0))
+    for _ in range(10):
+        await evaluated(lambda: spend(INLINE_UNITS // 2))
+    assert other.done()
+
+
 async def test_a_step_that_needs_too_much_effort_fails_the_request() -> None:
     with pytest.raises(ApiError, match="too much time or memory"):
         await evaluated(lambda: spend(UNITS_MAX + 1))

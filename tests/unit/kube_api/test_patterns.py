@@ -3,6 +3,7 @@
 import pytest
 
 from kvstore_kube.kube_api import patterns
+from kvstore_kube.kube_api.cel import regexes
 from kvstore_kube.kube_api.patterns import PatternError
 
 
@@ -42,7 +43,7 @@ def test_a_malformed_pattern_is_rejected_with_the_go_message(pattern: str, messa
 
 
 def test_matches_are_those_of_go() -> None:
-    assert patterns.find("é12 34", "[0-9]+") == "12"
-    assert patterns.find("é", "[0-9]+") == ""
-    assert patterns.find_all("é12 34 56", "[0-9]+", 2) == ["12", "34"]
-    assert patterns.find_all("axb", "x*") == ["", "x", ""]
+    assert regexes.find("é12 34", "[0-9]+") == "12"
+    assert regexes.find("é", "[0-9]+") == ""
+    assert regexes.find_all("é12 34 56", "[0-9]+", 2) == ["12", "34"]
+    assert regexes.find_all("axb", "x*") == ["", "x", ""]

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from contextvars import copy_context
+from contextvars import ContextVar, copy_context
 from typing import TypeVar
 
 from kvstore_kube.kube_api.cel.effort import Effort, Interrupted, bounded
@@ -21,7 +21,11 @@ Result = TypeVar("Result")
 
 INLINE_UNITS = 100_000
 """Some tens of milliseconds."""
+_UNITS_PER_STEP = 500
 _LOOP_TIMEOUT_S = 30
+
+_inline_units: ContextVar[int] = ContextVar("inline_units", default=0)
+"""What a request's steps have spent on the loop since it last let others run."""
 
 # Two, so that one costly step does not make all others wait. More would slow down the loop, which
 # competes with them for the GIL. The queue is bounded by the seats of flow control.
@@ -37,8 +41,15 @@ async def evaluated(step: Callable[[], Result], *, is_large: bool = False) -> Re
         ApiError: 500, it needs more effort than a request may have.
     """
     if not is_large:
-        with suppress(Interrupted), bounded(Effort(INLINE_UNITS)):
-            return step()
+        if _inline_units.get() > INLINE_UNITS:  # there is a step for each binding and parameter
+            _inline_units.set(0)
+            await asyncio.sleep(0)
+        effort = Effort(INLINE_UNITS, is_cautious=True)
+        with suppress(Interrupted), bounded(effort):
+            result = step()
+            spent = _UNITS_PER_STEP + INLINE_UNITS - effort.remaining
+            _inline_units.set(_inline_units.get() + spent)
+            return result
     effort = Effort()
     with bounded(effort):
         context = copy_context()

@@ -149,17 +149,22 @@ class _Variables(dict[str, Any]):
     """A policy's `variables`, each of which is evaluated when it is first used."""
 
     def __init__(self, evaluate: Callable[[str], Any], names: Mapping[str, object]) -> None:
-        super().__init__()
+        super().__init__(dict.fromkeys(names))
         self._evaluate = evaluate
-        self._names = names
+        self._waiting = set(names)
 
-    def __contains__(self, name: object) -> bool:
-        return name in self._names
+    def __getitem__(self, name: str) -> Any:
+        if name in self._waiting:
+            self._waiting.remove(name)
+            self[name] = Invalid(f"composited variable {quoted(name)} refers to itself")
+            self[name] = self._evaluate(name)
+        return super().__getitem__(name)
 
-    def __missing__(self, name: str) -> Any:
-        self[name] = Invalid(f"composited variable {quoted(name)} refers to itself")
-        self[name] = self._evaluate(name)
-        return self[name]
+    def values(self) -> Any:
+        return map(self.__getitem__, self)
+
+    def items(self) -> Any:
+        return zip(self, self.values(), strict=True)
 
 
 class Evaluation:

@@ -74,6 +74,7 @@ def mutate(policy: JsonObject, inputs: Mapping[str, Any], target: Target) -> Out
         return Outcome(failures=[str(failure)])
     obj = inputs["object"]
     for mutation in list_at(spec, "mutations") if obj is not None else ():
+        _spend_on_copy(obj)
         evaluation = Evaluation(spec, {**inputs, "object": obj}, COST_BUDGET)
         try:
             if mutation.get("patchType") == "JSONPatch":
@@ -87,6 +88,16 @@ def mutate(policy: JsonObject, inputs: Mapping[str, Any], target: Target) -> Out
         else:
             outcome.obj = obj = target.decode(changed)
     return outcome
+
+
+def _spend_on_copy(value: JsonValue) -> None:
+    """Account for the object that a mutation changes, which may be much larger than the change."""
+    if isinstance(value, dict | list):
+        spend(_UNITS_PER_VALUE * len(value))
+        for one in value.values() if isinstance(value, dict) else value:
+            _spend_on_copy(one)
+    elif isinstance(value, str):
+        spend(len(value) // 64)
 
 
 def _json(value: Any, type_path: str, depth: int = 0) -> JsonValue:
@@ -212,7 +223,7 @@ _REFUSED = object()
 
 
 def _attempt(obj: JsonObject, operations: Sequence[JsonObject]) -> Any:
-    spend(100)
+    spend(100 + _UNITS_PER_VALUE * len(operations))
     try:
         return json_patch(obj, operations)
     except ApiError:

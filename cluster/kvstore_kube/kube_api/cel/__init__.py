@@ -12,6 +12,7 @@ values       the values that are not JSON, and equality
 time_text    durations and timestamps as text
 errors       the errors of compiling and evaluating
 effort       bounds the work for a request
+regexes      regular expressions within that bound
 
 compiler                                 runs the passes below
 lexer, parser, macros, syntax            text to a tree

@@ -3,7 +3,16 @@
 from typing import Any
 
 from kvstore_kube.kube_api.cel.errors import EvaluationError
-from kvstore_kube.kube_api.cel.values import NONE, Invalid, Optional, UInt, shown, to_key, type_name
+from kvstore_kube.kube_api.cel.values import (
+    LONG_TEXT,
+    NONE,
+    Invalid,
+    Optional,
+    UInt,
+    shown,
+    to_key,
+    type_name,
+)
 
 
 def usable(value: Any) -> Any:
@@ -25,7 +34,8 @@ def item(owner: Any, key: Any) -> Any:
     """
     if isinstance(owner, dict):
         try:
-            return usable(owner[key if type(key) is str else to_key(key)])
+            is_plain = type(key) is str and len(key) < LONG_TEXT
+            return usable(owner[key if is_plain else to_key(key)])
         except KeyError:
             raise EvaluationError(f"no such key: {shown(key)}") from None
     if isinstance(owner, list):

@@ -35,7 +35,12 @@ class _Cache:
 
     def add(self, key: _Key, entry: _Entry) -> None:
         error = entry.outcome if isinstance(entry.outcome, str) else ""
-        size = _ENTRY_CHARACTERS + len(key[0]) + len(error)
+        fields = sum(len(one.fields or ()) for one in key[1].variables.values())
+        # Huge types and environments take memory that the length of the text does not show.
+        size = _ENTRY_CHARACTERS + max(len(key[0]), entry.units // _UNITS_PER_CHARACTER)
+        size += len(error) + fields // 8
+        if size > _CACHED_CHARACTERS_MAX:
+            return
         if self._characters + size > _CACHED_CHARACTERS_MAX:
             self.entries, self._characters = {}, 0
         self.entries[key] = entry
@@ -80,4 +85,5 @@ def _entry(key: _Key, left: effort.Effort) -> _Entry:
             outcome = compiled(text, environment, minor, is_stored=is_stored)
         except CompileError as error:
             outcome = str(error)
+            effort.spend(len(outcome))
     return _Entry(outcome, before - left.remaining)

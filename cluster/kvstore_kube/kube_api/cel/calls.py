@@ -1,24 +1,33 @@
 """Compiles calls of functions and operators."""
 
 from collections.abc import Callable, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from math import ceil
 from typing import Any
 
+from kvstore_kube.kube_api.cel.effort import spend_on_text
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.frames import COST, Code, Frame, charge
 from kvstore_kube.kube_api.cel.overloads import TRAVERSAL, Overload
 from kvstore_kube.kube_api.cel.types import Kind, Type
 from kvstore_kube.kube_api.cel.values import (
+    LONG_TEXT,
     NO_OVERLOAD,
+    Extension,
     Optional,
     class_type_name,
     equal,
+    length_of,
     size_of,
 )
 
 _UNGUARDED = ("contains", "startsWith", "endsWith")
 _ON_RECEIVER = ("size", "matches")
+_NOT_READING = frozenset(
+    {"size", "charAt", "dyn", "type", "optional.of", "optional.ofNonZeroValue", "@in", "_+_"}
+)
+"""Functions that take no longer for a long text, or that spend their effort themselves."""
+_SHORT_TEXT = 16
 
 
 class _Dispatcher(dict[tuple[type, ...], tuple[Callable[..., Any], Callable[..., int] | None]]):
@@ -38,7 +47,10 @@ class _Dispatcher(dict[tuple[type, ...], tuple[Callable[..., Any], Callable[...,
         for one in self._overloads:
             if one.run is not None and all(map(_accepts, one.parameters, names)):
                 is_charged = len(self._overloads) == 1 or one.cost.is_by_name
-                self[classes] = one.run, one.cost.actual if is_charged else None
+                cost = one.cost.actual if is_charged else None
+                is_free = cost is None and one.name not in _NOT_READING
+                reads = is_free and any(map(_holds_text, classes))
+                self[classes] = partial(_reading, one.run) if reads else one.run, cost
                 return self[classes]
         raise EvaluationError(self._refusal(names))
 
@@ -67,6 +79,17 @@ _RECEIVERS = {
 """The types that have an operator. For any other, the error names the operator."""
 
 
+def _holds_text(cls: type) -> bool:
+    return cls in (str, bytes) or (issubclass(cls, Extension) and "length" in vars(cls))
+
+
+def _reading(run: Callable[..., Any], *arguments: Any) -> Any:
+    """Call a function whose cost is 1 however long its arguments are."""
+    if (length := sum(map(length_of, arguments))) > _SHORT_TEXT:
+        spend_on_text(length)
+    return run(*arguments)
+
+
 def _accepts(parameter: Type, name: str) -> bool:
     return parameter.name == name or parameter.kind in (Kind.DYN, Kind.VARIABLE)
 
@@ -78,6 +101,7 @@ def function_call(overloads: tuple[Overload, ...], arguments: Sequence[Code]) ->
     """Compile a call whose arguments are all evaluated first."""
     table, runs = _dispatcher(overloads), [one.run for one in arguments]
     first, last = (runs[0], runs[-1]) if runs else (len, len)
+    is_quick = all(one.cost.is_quick for one in overloads)
 
     def unary(frame: Frame) -> Any:
         value = first(frame)
@@ -90,7 +114,7 @@ def function_call(overloads: tuple[Overload, ...], arguments: Sequence[Code]) ->
         left, right = first(frame), last(frame)
         run, cost = table[type(left), type(right)]
         if cost is not None:
-            charge(frame, cost(left, right) - 1)
+            charge(frame, cost(left, right) - 1, is_quick=is_quick)
         return run(left, right)
 
     def general(frame: Frame) -> Any:
@@ -111,7 +135,7 @@ def equality(left: Code, right: Code, *, is_negated: bool) -> Code:
     def run(frame: Frame) -> bool:
         one, other = first(frame), second(frame)
         cls = type(one)
-        if cls is str and type(other) is str:
+        if cls is str and type(other) is str and len(one) < LONG_TEXT:
             frame[COST] += ceil(min(len(one), len(other)) * TRAVERSAL)
             return (one == other) is not is_negated
         if cls is int and type(other) is int:

@@ -9,7 +9,7 @@ from kvstore_kube.kube_api.cel.errors import Issue
 from kvstore_kube.kube_api.cel.overloads import Overload
 from kvstore_kube.kube_api.cel.syntax import Form, Node, dotted_name
 from kvstore_kube.kube_api.cel.types import BOOL, DYN, ERROR, Kind, Type
-from kvstore_kube.kube_api.cel.unification import Bindings, more_general
+from kvstore_kube.kube_api.cel.unification import Bindings, more_general, spend_on_type
 from kvstore_kube.kube_api.cel.values import type_name
 
 _UNKNOWN = (Kind.DYN, Kind.ERROR, Kind.VARIABLE)
@@ -50,6 +50,7 @@ class _Checker:
         if node.type is None:
             node.type = _FORMS[node.form](self, node)
             self._checked.append(node)
+            spend_on_type(node.type)
         return node.type
 
     def finish(self) -> None:

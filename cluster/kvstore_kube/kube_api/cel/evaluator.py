@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from kvstore_kube.kube_api import patterns
-from kvstore_kube.kube_api.cel import calls, loops, macros
+from kvstore_kube.kube_api.cel import calls, loops, macros, regexes
 from kvstore_kube.kube_api.cel.access import has_item, item, optional_item, usable
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.frames import CREDIT_UNITS, FIRST_SLOT, Code, Frame, constant
@@ -40,8 +40,9 @@ class Compiler:
         """The slots of the declared variables that the expression uses."""
         self.slot_count = FIRST_SLOT
         self.node_count = 0
+        """The nodes so far; one that a macro uses twice counts twice."""
         self._locals: ChainMap[str, int] = ChainMap()
-        self._compiled: dict[Node, Code] = {}
+        self._compiled: dict[Node, tuple[Code, int]] = {}
 
     def code(self, node: Node) -> Code:
         """Compile a node, once: a macro may use its receiver twice.
@@ -49,16 +50,20 @@ class Compiler:
         Raises:
             EvaluationError: a constant cannot be computed, or a pattern is malformed.
         """
-        if node not in self._compiled:
-            self.node_count += 1
-            if node.loop is not None:
-                self._compiled[node] = self._loop(node)
-            elif node.form is Form.NAME:
-                self._compiled[node] = self._name(node)
-            else:
-                operands = [self.code(one) for one in node.operands]
-                self._compiled[node] = _FORMS[node.form](node, operands)
-        return self._compiled[node]
+        if node in self._compiled:
+            code, count = self._compiled[node]
+            self.node_count += count
+            return code
+        before = self.node_count
+        self.node_count += 1
+        if node.loop is not None:
+            code = self._loop(node)
+        elif node.form is Form.NAME:
+            code = self._name(node)
+        else:
+            code = _FORMS[node.form](node, [self.code(one) for one in node.operands])
+        self._compiled[node] = code, self.node_count - before
+        return code
 
     def _slot(self) -> int:
         self.slot_count += 1
@@ -165,7 +170,7 @@ def _call(node: Node, operands: Sequence[Code]) -> Code:
 
 def _check_pattern(pattern: Any) -> None:
     try:
-        patterns.check(pattern if isinstance(pattern, str) else "")
+        regexes.check(pattern if isinstance(pattern, str) else "")
     except patterns.PatternError as error:
         raise EvaluationError(str(error)) from None
 

@@ -57,9 +57,9 @@ def checkpoint(frame: Frame) -> None:
     frame[CREDIT] = CREDIT_UNITS
 
 
-def charge(frame: Frame, cost: int) -> None:
+def charge(frame: Frame, cost: int, *, is_quick: bool = False) -> None:
     """Charge the cost of a call, before it runs; raises as `checkpoint` does."""
     frame[COST] += cost
-    frame[CREDIT] -= min(cost, CREDIT_UNITS)  # an authorizer check costs much but is quick
+    frame[CREDIT] -= 0 if is_quick else cost
     if frame[CREDIT] < 0 or frame[COST] > frame[LIMIT]:
         checkpoint(frame)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from kvstore_kube.kube_api import patterns
-from kvstore_kube.kube_api.cel import types
+from kvstore_kube.kube_api.cel import regexes, types
 from kvstore_kube.kube_api.cel.checker import mismatch
 from kvstore_kube.kube_api.cel.errors import EvaluationError, Issue
 from kvstore_kube.kube_api.cel.library import formatting
@@ -53,7 +53,7 @@ def _argument_issues(node: Node) -> Iterator[Issue]:
             yield from formatting.issues(node, text.value, values.operands)
     elif node.name in _PARSED:
         argument = node.operands[node.is_method]
-        parse = patterns.check if node.name == "matches" else node.overloads[0].run
+        parse = regexes.check if node.name == "matches" else node.overloads[0].run
         if argument.form is Form.LITERAL and parse is not None and argument.value is not None:
             try:
                 parse(argument.value)

@@ -51,6 +51,8 @@ class Cost:
 
     Kubernetes' costs do. Those of cel-go do not, and such a call costs 1.
     """
+    is_quick: bool = False
+    """Whether the cost overstates the work by far; the function then spends its own effort."""
 
 
 UNIT = Cost(lambda *_: Estimate(1))

@@ -27,6 +27,7 @@ COST_BUDGET = 10_000_000
 """Its limit on all rules of one custom object, or on one policy's validations."""
 MESSAGE_BYTES_MAX = 5 * 1024
 OVER_LIMIT = "operation cancelled: actual cost limit exceeded"
+_UNITS_PER_RUN = 10
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -97,11 +98,13 @@ class Program:
             error = TOO_DEEP
         if frame[COST] > cost_max:
             return Result(None, OVER_LIMIT, frame[COST])
-        effort.spend(CREDIT_UNITS - frame[CREDIT])
+        effort.spend(_UNITS_PER_RUN + CREDIT_UNITS - frame[CREDIT] + len(error))
         return Result(value, error, frame[COST])
 
 
 def message_of(value: Any) -> str:
     """Return the value of a messageExpression, or "" if it is unfit for a message."""
-    text = value.strip() if isinstance(value, str) else ""
+    text = value if isinstance(value, str) else ""
+    effort.spend(len(text) // 16)
+    text = text.strip()
     return "" if "\n" in text or len(text.encode(errors="replace")) > MESSAGE_BYTES_MAX else text

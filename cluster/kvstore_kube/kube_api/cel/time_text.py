@@ -27,7 +27,7 @@ UNITS = {
     "h": 3600 * SECOND,
 }
 _PART = rf"(?=\.?[0-9])0*+([0-9]{{0,19}})(?:\.([0-9]*+))?({'|'.join(UNITS)})"
-_DURATION = re.compile(rf"[+-]?(?:0|(?:{_PART})+)")
+_DURATION_PART = re.compile(_PART)
 _TIMESTAMP = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)T(\d\d?):(\d\d):(\d\d)(?:[.,](\d++))?(?:Z|([+-])([01]\d|2[0-4]):([0-5]\d))",
     re.ASCII,
@@ -44,16 +44,18 @@ def parse_duration(text: str) -> Duration:
     Raises:
         EvaluationError: it is malformed, or longer than 292 years.
     """
-    spend(len(text))
-    if _DURATION.fullmatch(text):
-        total = sum(
-            int(f"0{whole}{fraction[:18]}") * UNITS[unit] // 10 ** len(fraction[:18])
-            for whole, fraction, unit in re.findall(_PART, text)
-        )
-        total = -total if text[0] == "-" else total
-        if INT_MIN <= total <= INT_MAX:
-            return Duration(total)
-    raise _unconvertible("Duration")
+    spend(4 * len(text))
+    at = start = int(text.startswith(("+", "-")))
+    if text[start:] == "0":
+        return Duration(0)
+    total = 0
+    while part := _DURATION_PART.match(text, at):
+        at, fraction = part.end(), (part[2] or "")[:18]
+        total += int(f"0{part[1]}{fraction}") * UNITS[part[3]] // 10 ** len(fraction)
+    total = -total if text.startswith("-") else total
+    if not (start < at == len(text) and INT_MIN <= total <= INT_MAX):
+        raise _unconvertible("Duration")
+    return Duration(total)
 
 
 def parse_timestamp(text: str) -> Timestamp:

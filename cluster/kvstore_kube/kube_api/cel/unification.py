@@ -44,7 +44,7 @@ class Bindings:
             one = self._bound[one.name]
         if not one.parameters:
             return one
-        spend(10)  # a short expression can have a type of exponential size
+        spend(20)
         parameters = [self.resolved(inner, is_final=is_final) for inner in one.parameters]
         return Type(one.name, one.kind, tuple(parameters))
 
@@ -84,6 +84,13 @@ class Bindings:
             return within == variable or (known is not None and self._occurs(variable, known))
         spend(len(within.parameters))
         return any(self._occurs(variable, one) for one in within.parameters)
+
+
+def spend_on_type(one: Type) -> None:
+    """Account for comparing and printing a type: a short expression can have a huge one."""
+    for inner in one.parameters:
+        spend(10)
+        spend_on_type(inner)
 
 
 def _is_nullable(one: Type) -> bool:

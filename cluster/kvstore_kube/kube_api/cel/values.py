@@ -11,13 +11,17 @@ from math import isfinite, isnan
 from typing import Any, ClassVar
 
 from kvstore_kube.kube_api.cel import types
-from kvstore_kube.kube_api.cel.effort import spend
+from kvstore_kube.kube_api.cel.effort import spend, spend_on_text
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.types import Type
 
 INT_MIN, INT_MAX, UINT_MAX = -(1 << 63), (1 << 63) - 1, (1 << 64) - 1
 NO_OVERLOAD = "no such overload"
 _PLAIN_EXPONENTS = range(-4, 6)
+LONG_TEXT = 1024
+"""Comparing this many characters is one unit of effort."""
+_QUICK_ITEMS_MAX = 100_000
+"""`in` holds the GIL, so longer lists are searched item by item."""
 
 
 class UInt(int):
@@ -36,6 +40,11 @@ class Extension:
     def size(self) -> int:
         """The size that the cost of an operation depends on."""
         return 1
+
+    @property
+    def length(self) -> int:
+        """The number of characters in the value, which the effort of an operation depends on."""
+        return 0
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -120,9 +129,9 @@ class BoolKey(Enum):
 
 
 def _frozen(value: Any) -> Hashable:
-    spend(1)
+    spend(5)
     if isinstance(value, dict):
-        return frozenset((key, _frozen(one)) for key, one in value.items())
+        return frozenset((to_key(key), _frozen(one)) for key, one in value.items())
     if isinstance(value, list):
         return tuple(map(_frozen, value))
     return to_key(value)
@@ -136,6 +145,7 @@ def to_key(value: Any) -> Hashable:
     """
     if isinstance(value, list | dict | Optional):
         raise EvaluationError(f"unsupported key type: {type_name(value)}")
+    _spend_on_comparing(value)
     key: Hashable = BoolKey(value) if type(value) is bool else value
     return key
 
@@ -178,6 +188,18 @@ def size_of(value: Any) -> int:
     return value.size if isinstance(value, Extension) else 1
 
 
+def length_of(value: Any) -> int:
+    """Return the number of characters or bytes in a value that is no container."""
+    if isinstance(value, (str, bytes)):
+        return len(value)
+    return value.length if isinstance(value, Extension) else 0
+
+
+def _spend_on_comparing(value: Any) -> None:
+    if (length := length_of(value)) >= LONG_TEXT:
+        spend(length // LONG_TEXT)
+
+
 def equal(left: Any, right: Any) -> bool:
     """Whether two values are equal. Numbers of different types may be.
 
@@ -185,7 +207,7 @@ def equal(left: Any, right: Any) -> bool:
         EvaluationError: one of them contains invalid input.
     """
     cls, other = type(left), type(right)
-    if cls is other and cls in _PLAIN:
+    if cls is other and (cls in _PLAIN or (cls is str and len(left) < LONG_TEXT)):
         return left == right  # type: ignore[no-any-return]
     if cls is Invalid or other is Invalid:
         raise EvaluationError((left if cls is Invalid else right).message)
@@ -197,17 +219,18 @@ def equal(left: Any, right: Any) -> bool:
         return left.has_value == right.has_value and equal(left.value, right.value)
     if cls in NUMBERS and other in NUMBERS:
         return bool(float(left) == float(right) if float in (cls, other) else left == right)
+    spend(min(length_of(left), length_of(right)) // LONG_TEXT)
     return cls is other and bool(left == right)
 
 
-_PLAIN = frozenset({str, int, bool, float, bytes, UInt})
+_PLAIN = frozenset({int, bool, float, UInt})
 NUMBERS = frozenset({int, UInt, float})
 
 
 def _equal_maps(left: dict[Any, Any], right: dict[Any, Any]) -> bool:
     if len(left) != len(right):
         return False
-    spend(len(left))
+    spend(2 * len(left) + sum(map(length_of, left)) // LONG_TEXT)
     return left.keys() == right.keys() and all(
         map(equal, left.values(), map(right.__getitem__, left))
     )
@@ -226,7 +249,7 @@ def _equal_lists(left: list[Any], right: list[Any]) -> bool:
 
 def contains(items: list[Any], wanted: Any) -> bool:
     """Whether a list has an item that equals `wanted`."""
-    if type(wanted) is str:
+    if type(wanted) is str and len(wanted) < LONG_TEXT and len(items) <= _QUICK_ITEMS_MAX:
         spend(len(items) // 8)
         return wanted in items
     spend(len(items))
@@ -250,6 +273,8 @@ def compare(left: Any, right: Any) -> int:
                 raise EvaluationError("NaN values cannot be ordered")
     elif cls is not other or cls not in _ORDERED:
         raise EvaluationError(NO_OVERLOAD)
+    else:
+        _spend_on_comparing(left)
     return int(left > right) - int(left < right)
 
 
@@ -265,7 +290,10 @@ def double_text(number: float) -> str:
 
 
 def shown(value: Any) -> str:
-    """Format a key or an index for an error message."""
+    """Format a value for an error message. Only its type is shown of one that contains others."""
+    if isinstance(value, list | dict | Optional):
+        return type_name(value)
+    spend_on_text(length_of(value))
     if type(value) is bool:
         return "true" if value else "false"
     return double_text(value) if type(value) is float else str(value)

@@ -1,7 +1,7 @@
 """The CEL rules of a CRD's schema (`x-kubernetes-validations`), and where they are."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -96,16 +96,17 @@ def _tree(schema: Any, shapes: Shapes, *, is_root: bool = False) -> RuleTree | N
     if not (fields or items or values or schema.get(VALIDATIONS)):
         return None
     shape = shapes.of(schema, is_root=is_root) if schema.get(VALIDATIONS) else None
-    rules = tuple(
-        Rule(
-            raw,
-            string_at(raw, "rule"),
-            environment_of(shape, is_old_optional=raw.get("optionalOldSelf") is True),
-        )
-        for raw in list_at(schema, VALIDATIONS)
-        if shape is not None
-    )
+    rules = () if shape is None else tuple(_rules(list_at(schema, VALIDATIONS), shape))
     return RuleTree(schema, is_root, shape, rules, fields, items, values)
+
+
+def _rules(validations: list[JsonObject], shape: Shape) -> Iterator[Rule]:
+    environments: dict[bool, Environment] = {}  # to find one, the whole shape is hashed
+    for raw in validations:
+        is_optional = raw.get("optionalOldSelf") is True
+        if is_optional not in environments:
+            environments[is_optional] = environment_of(shape, is_old_optional=is_optional)
+        yield Rule(raw, string_at(raw, "rule"), environments[is_optional])
 
 
 def field_path(text: str, schema: Mapping[str, Any]) -> str | None:

@@ -8,7 +8,7 @@ from typing import Any
 from kvstore_kube.kube_api.cel import time_text
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.types import RESERVED
-from kvstore_kube.kube_api.cel.values import Duration, Invalid, KeyedList, Timestamp
+from kvstore_kube.kube_api.cel.values import INT_MAX, Duration, Invalid, KeyedList, Timestamp
 from kvstore_kube.kube_api.crd.embedded import is_embedded
 from kvstore_kube.kube_api.crd.rule_types import escaped, resource_properties
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, object_at
@@ -104,7 +104,7 @@ def _duration(text: str) -> Duration:
             for pattern, nanoseconds in _UNIT_WORDS
             if re.fullmatch(pattern, word.lower())
         ]
-        if not parts:
+        if not parts or sum(parts) > INT_MAX:
             raise
         return Duration(sum(parts))
 

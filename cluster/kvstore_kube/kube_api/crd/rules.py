@@ -5,6 +5,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.cel import COST_BUDGET, OVER_LIMIT, CompileError, Program, message_of
+from kvstore_kube.kube_api.cel.effort import spend, spend_on_text
 from kvstore_kube.kube_api.cel.values import NO_OVERLOAD, NONE, Optional
 from kvstore_kube.kube_api.crd.former import ABSENT, former_elements, former_member, is_unchanged
 from kvstore_kube.kube_api.crd.nodes import inner_path
@@ -22,6 +23,7 @@ REASONS = {
 _NO_FURTHER = "no further validation rules will be run"
 _OUT_OF_BUDGET = f"failed due to running out of cost budget, {_NO_FURTHER}"
 _NEVER = (None, ABSENT)
+_ERROR_CHARACTERS = 100
 
 
 class _Place(NamedTuple):
@@ -51,6 +53,8 @@ class RuleRun:
         """The errors in unchanged values, which are only warnings."""
         self._budget = COST_BUDGET
         self._converter = Converter()
+        self._unchanged: dict[tuple[int, int], bool] = {}
+        """By the identities of a value and its old value: all items of a list may ask about it."""
 
     def validate(
         self, value: JsonValue, old: Any, tree: RuleTree, path: str = "", *, ratchets: bool = True
@@ -62,7 +66,7 @@ class RuleRun:
         try:
             self._walk(place, tree)
         except _Stopped:
-            if _is_as_stored(place, tree):
+            if self._is_as_stored(place, tree):
                 self.ratcheted.append(self.errors.pop())
             self._budget = -1
 
@@ -70,6 +74,7 @@ class RuleRun:
         value, old, path, _ = place
         if value is None:
             return
+        spend(2 * len(tree.rules) + len(tree.fields) // 4)
         if tree.rules:
             self._evaluate(place, tree)
         if isinstance(value, dict) and tree.values is not None:
@@ -114,7 +119,7 @@ class RuleRun:
                     continue
             if not self._holds(place, tree, rule, program, seen):
                 broken = _violation(place, tree, rule, self._message(place, tree, rule, variables))
-                is_old = "oldSelf" not in program.variables and is_unchanged(*place.nearest)
+                is_old = "oldSelf" not in program.variables and self._is_unchanged(place)
                 (self.ratcheted if is_old else self.errors).append(broken)
 
     def _uncompiled(
@@ -122,7 +127,7 @@ class RuleRun:
     ) -> Program | None:
         """Return a program for a rule that was stored before rules had types, or report it."""
         failure = _failure(place, tree, f"rule compile error: {error}")
-        if _is_as_stored(place, tree):
+        if self._is_as_stored(place, tree):
             self.ratcheted.append(failure)
             return None
         # The defaults of a CRD that is being written are never ratcheted, and get no fallback.
@@ -174,24 +179,37 @@ class RuleRun:
             self._stop(place, tree, why)
         return message_of(value) or fallback
 
+    def _is_unchanged(self, place: _Place) -> bool:
+        value, old = place.nearest
+        if (id(value), id(old)) not in self._unchanged:
+            self._unchanged[id(value), id(old)] = is_unchanged(value, old)
+        return self._unchanged[id(value), id(old)]
 
-def _is_as_stored(place: _Place, tree: RuleTree) -> bool:
-    """Whether a value is unchanged, apart from metadata.
+    def _is_as_stored(self, place: _Place, tree: RuleTree) -> bool:
+        """Whether a value is unchanged, apart from metadata.
 
-    Unlike upstream, rules that do not compile or cost too much then ratchet: kvstore 0.1 stored
-    objects under such rules, and their finalizers must remain removable.
-    """
-    value, old = place.nearest
-    if tree.is_root and isinstance(old, dict):
-        value, old = ({**one, "metadata": None} for one in (value, old))
-    return is_unchanged(value, old)
+        Unlike upstream, rules that do not compile or cost too much then ratchet: kvstore 0.1
+        stored objects under such rules, and their finalizers must remain removable.
+        """
+        value, old = place.nearest
+        if tree.is_root and isinstance(old, dict):
+            return is_unchanged(*({**one, "metadata": None} for one in (value, old)))
+        return self._is_unchanged(place)
+
+
+def _spend_on_error(place: _Place, why: str) -> None:
+    """A long message, or a long value that it shows, may recur for every rule and item."""
+    shown = place.value if isinstance(place.value, str) else ""
+    spend_on_text(_ERROR_CHARACTERS + len(place.path) + len(shown) + len(why))
 
 
 def _failure(place: _Place, tree: RuleTree, why: str) -> FieldError:
+    _spend_on_error(place, why)
     return invalid(place.path or "<nil>", string_at(tree.schema, "type"), why)
 
 
 def _violation(place: _Place, tree: RuleTree, rule: Rule, message: str) -> FieldError:
+    _spend_on_error(place, message + string_at(rule.raw, "fieldPath"))
     below = field_path(string_at(rule.raw, "fieldPath"), tree.schema)
     path = (inner_path(place.path, below) if below else place.path) or "<nil>"
     problem = REASONS.get(string_at(rule.raw, "reason"), Problem.INVALID)

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kvstore_kube.kube_api import patterns, release
+from kvstore_kube.kube_api.cel import regexes
 from kvstore_kube.kube_api.crd.nodes import JUNCTORS
 from kvstore_kube.kube_api.field_errors import FieldError, forbidden, invalid, required
 from kvstore_kube.kube_api.objects import list_at, object_at, string_at
@@ -121,7 +122,7 @@ def _constraint_errors(schema: Raw, path: str, exempt: list[Raw]) -> Iterator[Fi
     """Check a pattern and the junctors; the schemas in `exempt` may have an anyOf of types."""
     if pattern := schema.get("pattern"):
         try:
-            patterns.check(pattern)
+            regexes.check(pattern)
         except patterns.PatternError as error:
             why = f"must be a valid regular expression, but isn't: {error}"
             yield invalid(f"{path}.pattern", pattern, why)

@@ -3,10 +3,10 @@
 import math
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import lru_cache
 from typing import Any
 
-from kvstore_kube.kube_api import patterns, release
+from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.cel import regexes
 from kvstore_kube.kube_api.crd.former import ABSENT, former_elements, former_member
 from kvstore_kube.kube_api.crd.nodes import Node, inner_path
 from kvstore_kube.kube_api.field_errors import (
@@ -32,7 +32,6 @@ _JSON_TYPES: Mapping[type, str] = {
 _GO_FORMATS = {"integer": "int64", "number": "float64"}
 _INT32, _INT64 = range(-(2**31), 2**31), range(-(2**63), 2**63)
 _FLOAT32_MAX = 3.4028235677973366e38
-_CACHED_CHARS_MAX = 500
 _EXACT_MAX = 2**53 - 1
 _POINTS = {"string": 5, "integer": 6, "number": 6, "array": 6, "object": 5, "boolean": 4}
 """What a value adds to the score of an alternative, by its type; see `_check`."""
@@ -138,22 +137,13 @@ def _check_string(value: str, node: Node, path: str, old: Any, errors: Errors) -
         elif len(value) < raw.get("minLength", 0):
             why = f"should be at least {raw['minLength']} chars long"
             errors.append(_in_body(path, value, why))
-        elif raw.get("pattern") and not _matches(value, raw["pattern"]):
+        elif raw.get("pattern") and not regexes.matches(value, raw["pattern"]):
             errors.append(_in_body(path, value, f"should match '{raw['pattern']}'"))
     if node.has_format is not None and not node.has_format(value):
         errors.append(_wrong_type(path, node.format, value))
     if "enum" in raw:
         _check_enum(value, node, path, errors)
     return node.has_format is not None
-
-
-def _matches(text: str, pattern: str) -> bool:
-    """A call of RE2 costs more than all other checks, and names and paths recur in every write."""
-    is_short = len(text) + len(pattern) <= _CACHED_CHARS_MAX
-    return (_cached_match if is_short else patterns.matches)(text, pattern)
-
-
-_cached_match = lru_cache(maxsize=8192)(patterns.matches)
 
 
 def _check_number(value: float, node: Node, path: str, old: Any, errors: Errors) -> int:

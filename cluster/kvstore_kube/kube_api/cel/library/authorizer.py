@@ -97,7 +97,9 @@ def _selector_cost(length: int) -> int:
     return LIST_COST + scaled(length) + scaled(length, 0.5) * (LIST_COST + OBJECT_COST)
 
 
-_CHECK = Cost(lambda *_: Estimate(_CHECK_COST), lambda *_: _CHECK_COST, is_by_name=True)
+_CHECK = Cost(
+    lambda *_: Estimate(_CHECK_COST), lambda *_: _CHECK_COST, is_by_name=True, is_quick=True
+)
 _SELECTOR = Cost(
     lambda _, text: Estimate(_selector_cost(text.size)), lambda _, text: _selector_cost(len(text))
 )

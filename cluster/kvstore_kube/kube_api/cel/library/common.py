@@ -27,7 +27,10 @@ def matching(text_size: int, pattern_size: int) -> int:
 def traversal(value: Any, *_: Any) -> int:
     """Return the cost of visiting everything in a value."""
     if isinstance(value, str):
-        return int((len(value) if value.isascii() else len(utf8(value))) * TRAVERSAL)
+        if value.isascii():
+            return int(len(value) * TRAVERSAL)
+        spend(len(value) // 16)
+        return int(len(utf8(value)) * TRAVERSAL)
     if isinstance(value, bytes):
         return int(len(value) * TRAVERSAL)
     if not isinstance(value, list | dict):

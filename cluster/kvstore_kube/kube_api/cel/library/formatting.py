@@ -160,6 +160,7 @@ def _literal(value: Any) -> str:
     if isinstance(value, float):
         return f"{value:f}" if math.isfinite(value) else f'"{shown(value)}"'
     if isinstance(value, str | bytes):
+        spend(4 * len(value))
         return ("b" if isinstance(value, bytes) else "") + quoted(_text(value))
     if isinstance(value, Duration | Timestamp):
         return f'{type(value).__name__.lower()}("{_text(value)}")'

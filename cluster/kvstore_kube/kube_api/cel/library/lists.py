@@ -26,11 +26,11 @@ from kvstore_kube.kube_api.cel.overloads import (
 from kvstore_kube.kube_api.cel.values import (
     NO_OVERLOAD,
     Duration,
+    Timestamp,
     UInt,
     compare,
     contains,
     equal,
-    type_name,
 )
 
 _ZEROS = {"int": 0, "uint": UInt(0), "double": 0.0, "duration": Duration(0)}
@@ -150,11 +150,13 @@ def _distinct(items: list[Any]) -> list[Any]:
 
 
 def _sorted_by(items: list[Any], keys: list[Any]) -> list[Any]:
-    if keys and type_name(keys[0]).rpartition(".")[2].lower() not in _COMPARABLE:
+    if keys and type(keys[0]) not in (*_ADDERS, bool, Timestamp, str, bytes):
         raise EvaluationError("list elements must be comparable")
     if len(set(map(type, keys))) > 1:
         raise EvaluationError("list elements must have the same type")
-    spend(4 * len(keys))
+    spend(2 * len(keys) * len(keys).bit_length())
+    if keys and isinstance(keys[0], str | bytes):  # long ones take effort to compare
+        keys = list(map(_ORDER, keys))
     return [items[at] for at in sorted(range(len(keys)), key=keys.__getitem__)]
 
 

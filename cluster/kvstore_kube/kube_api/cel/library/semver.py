@@ -26,8 +26,13 @@ class Version(Extension):
     minor: int
     patch: int
     is_release: bool
-    prerelease: tuple[tuple[bool, int | str], ...]
-    """Whether each identifier is alphanumeric, which sorts after numeric, and its value."""
+    prerelease: str
+    """The identifiers, encoded so that they sort as text."""
+
+    @property
+    def length(self) -> int:
+        """The length of the prerelease."""
+        return len(self.prerelease)
 
 
 def _number(text: str, what: str) -> int:
@@ -44,11 +49,12 @@ def _check_characters(text: str, allowed: re.Pattern[str], what: str) -> None:
         raise EvaluationError(f"Invalid character(s) found in {what} {quoted(text)}")
 
 
-def _identifier(text: str) -> tuple[bool, int | str]:
+def _identifier(text: str) -> str:
+    """Encode an identifier: numbers sort by value, and before words."""
     if not text:
         raise EvaluationError("Prerelease is empty")
     _check_characters(text, _IDENTIFIER, "prerelease")
-    return (False, _number(text, "Numeric PreRelease version")) if text.isdigit() else (True, text)
+    return f"\0{_number(text, 'Numeric PreRelease version'):020}" if text.isdigit() else f"\1{text}"
 
 
 def parse_version(text: str) -> Version:
@@ -57,7 +63,7 @@ def parse_version(text: str) -> Version:
     Raises:
         EvaluationError: it is malformed.
     """
-    spend(20 + len(text))
+    spend(20 + 4 * len(text))
     parts = text.split(".", 2)
     if len(parts) < len(_NUMBERS):
         why = "No Major.Minor.Patch elements found" if text else "Version string empty"
@@ -68,7 +74,7 @@ def parse_version(text: str) -> Version:
     for name, part in zip(_NUMBERS, parts, strict=True):
         _check_characters(part, _DIGITS, f"{name} number")
         numbers.append(_number(part, f"{name.title()} number"))
-    identifiers = tuple(map(_identifier, prerelease.split("."))) if dash else ()
+    identifiers = "".join(map(_identifier, prerelease.split("."))) if dash else ""
     for one in build.split(".") if plus else ():
         if not one:
             raise EvaluationError("Build meta data is empty")

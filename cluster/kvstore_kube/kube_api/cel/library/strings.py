@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from kvstore_kube.kube_api import patterns, release
+from kvstore_kube.kube_api.cel import regexes
 from kvstore_kube.kube_api.cel.effort import spend, spend_on_text
 from kvstore_kube.kube_api.cel.errors import EvaluationError
 from kvstore_kube.kube_api.cel.library.common import matching, scan, traversal
@@ -46,11 +47,17 @@ def _index_of(text: str, part: str, start: int = 0) -> int:
 
 def _last_index_of(text: str, part: str, start: int | None = None) -> int:
     if start is None:
-        return text.rfind(part)
+        return _last(text, part)
     _within(start, UNBOUNDED)
     if not part:
         return min(start, len(text))
-    return -1 if start >= len(text) else text.rfind(part, 0, start + len(part))
+    return -1 if start >= len(text) else _last(text[: start + len(part)], part)
+
+
+def _last(text: str, part: str) -> int:
+    """Search backwards in linear time; `str.rfind` is quadratic, and holds the GIL."""
+    at = text[::-1].find(part[::-1]) if len(part) <= len(text) else -1
+    return at if at < 0 else len(text) - len(part) - at
 
 
 def _substring(text: str, start: int, end: int | None = None) -> str:
@@ -68,7 +75,7 @@ def _replaced(text: str, old: str, new: str, limit: int = -1) -> str:
 def _split(text: str, separator: str, limit: int = -1) -> list[str]:
     if limit == 0:
         return []
-    spend(4 * text.count(separator))
+    spend(10 * text.count(separator))
     if separator:
         return text.split(separator, max(limit - 1, -1))
     return [*text[: limit - 1], text[limit - 1 :]] if 0 < limit < len(text) else list(text)
@@ -89,7 +96,7 @@ def quoted(text: str) -> str:
 
 def _searching(search: Callable[..., Any], prefix: str) -> Callable[..., Any]:
     def run(text: str, pattern: str, *limit: int) -> Any:
-        spend(_UNITS_PER_MATCH + (4 * len(text) if search is patterns.find_all else 0))
+        spend(_UNITS_PER_MATCH)
         try:
             return search(text, pattern, *limit)
         except patterns.PatternError as error:
@@ -164,8 +171,8 @@ _CONTAINS = Cost(
 _QUOTE = Cost(
     lambda text: Estimate(scaled(text.size), 2 * text.size + 2), lambda text: scaled(len(text))
 )
-_MATCHES = _searching(patterns.matches, "")
-_FIND_ALL = _searching(patterns.find_all, "Illegal regex: ")
+_MATCHES = _searching(regexes.matches, "")
+_FIND_ALL = _searching(regexes.find_all, "Illegal regex: ")
 
 OVERLOADS = (
     method("contains", "string, string -> bool", str.__contains__, _CONTAINS),
@@ -173,7 +180,7 @@ OVERLOADS = (
     method("endsWith", "string, string -> bool", str.endswith, _AFFIX),
     method("matches", "string, string -> bool", _MATCHES, Cost(_matches_estimate, _matches_cost)),
     function("matches", "string, string -> bool", _MATCHES, _GLOBAL_MATCHES),
-    method("find", "string, string -> string", _searching(patterns.find, "Illegal regex: "), _FIND),
+    method("find", "string, string -> string", _searching(regexes.find, "Illegal regex: "), _FIND),
     method("findAll", "string, string -> list(string)", _FIND_ALL, _FIND),
     method("findAll", "string, string, int -> list(string)", _FIND_ALL, _FIND),
     method(

@@ -24,6 +24,7 @@ from kvstore_kube.kube_api.cel.time_text import (
 from kvstore_kube.kube_api.cel.values import Duration, Timestamp
 
 _OFFSET = re.compile(r"([+-]?)(\d{1,2}):(\d{1,2})", re.ASCII)
+_ZONE_NAME = re.compile(r"[-+/\w]{1,64}", re.ASCII)
 
 
 def _zone(name: str) -> tzinfo:
@@ -32,7 +33,9 @@ def _zone(name: str) -> tzinfo:
     offset = _OFFSET.fullmatch(name)
     if offset is not None and int(offset[3]) >= MINUTES_PER_HOUR:
         raise EvaluationError(f"timezone offset minutes out of range [0, 59]: {name}")
-    spend(100)
+    if offset is None and not _ZONE_NAME.fullmatch(name):  # zoneinfo would import it as a package
+        raise EvaluationError(f"unknown time zone {name}")
+    spend(1000)
     try:
         return (
             timezone(timedelta(seconds=offset_seconds(*offset.groups())))

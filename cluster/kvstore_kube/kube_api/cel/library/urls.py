@@ -37,6 +37,11 @@ class Url(Extension):
     rest: str = ""
     """The fragment and the opaque part, which matter only for equality."""
 
+    @property
+    def length(self) -> int:
+        """The length of all parts."""
+        return sum(map(len, (self.scheme, self.user, self.host, self.path, self.query, self.rest)))
+
 
 def _check_escapes(text: str, bad: re.Pattern[str] = _BAD_ESCAPE) -> None:
     if found := bad.search(text):
@@ -94,13 +99,14 @@ def _parsed(text: str, fragment: str = "", *, is_request: bool) -> Url:
     for part in (user, path, fragment):
         _check_escapes(part)
     if not _ENCODED_PATH.fullmatch(path):
+        spend(4 * len(utf8(path)))
         path = quote(unquote_to_bytes(utf8(path)), safe="$&+,/:;=@")
     return Url(scheme, user, host, path, query, f"#{fragment}")
 
 
 def request_problem(text: str) -> str:
     """Return why a string is neither an absolute URL nor an absolute path, or ""."""
-    spend(20 + len(text) // 8)
+    spend(20 + len(text) // 8 + 10 * text.count("%"))
     try:
         _parsed(text, is_request=True)
     except ValueError as error:
@@ -127,7 +133,7 @@ def _host_and_port(url: Url) -> tuple[str, str]:
 
 
 def _query(url: Url) -> dict[str, list[str]]:
-    spend(len(url.query))
+    spend(len(url.query) + 25 * url.query.count("&"))
     found: dict[str, list[str]] = {}
     for pair in url.query.split("&"):
         if pair and ";" not in pair and not _BAD_ESCAPE.search(pair):
