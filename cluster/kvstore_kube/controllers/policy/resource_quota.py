@@ -34,6 +34,9 @@ _FOLLOWED = (
 )
 _RESYNC_S = 300.0
 """The resync period of quotas that count other resources, whose APIs may come and go."""
+QUIET_S = 5.0
+"""How long a quota's usage must stay unchanged before it is checked against the objects."""
+_WHEN_QUIET = " when quiet"
 Discover = Callable[[], Awaitable[Sequence[Resource]]]
 Counted = list[tuple[Resource, JsonObject]]
 
@@ -55,7 +58,8 @@ class ResourceQuotaController(Controller):
             resource.plural: environment.informers.store(resource) for resource in _FOLLOWED
         }
         self._quotas = self._stores[RESOURCE_QUOTAS.plural]
-        self.follow(environment.informers, RESOURCE_QUOTAS)
+        self._quiet_at: dict[str, float] = {}
+        environment.informers.subscribe(RESOURCE_QUOTAS, self._quota_changed)
         for resource in _FOLLOWED:
             environment.informers.subscribe(resource, self._changed)
 
@@ -66,6 +70,9 @@ class ResourceQuotaController(Controller):
 
     async def reconcile(self, key: str) -> None:
         """Recount the objects that one quota limits."""
+        if key.endswith(_WHEN_QUIET):
+            self._enqueue_if_quiet(key.removesuffix(_WHEN_QUIET))
+            return
         quota = self._quotas.get(key)
         if quota is None or is_deleting(quota):
             return
@@ -77,6 +84,26 @@ class ResourceQuotaController(Controller):
             await self._api.update(RESOURCE_QUOTAS, wanted, subresource="status")
         if self._names_of_others(quota):
             self.enqueue_after(key, _RESYNC_S)
+
+    def _quota_changed(self, change: Change) -> None:
+        """Recount at once, unless only the usage has changed.
+
+        Admission charges an object before it is stored, so an immediate recount would undo the
+        charge and let one object too many in. A later one releases the charges of failed writes.
+        """
+        key = key_of(change.object)
+        if _terms(change.old) != _terms(change.new):
+            self.enqueue(key)
+        self._quiet_at[key] = self.clock.monotonic() + QUIET_S
+        self.enqueue_after(key + _WHEN_QUIET, QUIET_S)
+
+    def _enqueue_if_quiet(self, key: str) -> None:
+        left_s = self._quiet_at.get(key, 0.0) - self.clock.monotonic()
+        if left_s > 0:
+            self.enqueue_after(key + _WHEN_QUIET, left_s)
+        else:
+            self._quiet_at.pop(key, None)
+            self.enqueue(key)
 
     def _followed(self, namespace: str) -> Iterator[tuple[Resource, JsonObject]]:
         for resource in _FOLLOWED:
@@ -130,3 +157,9 @@ class ResourceQuotaController(Controller):
             namespace = string_at(change.object, "metadata", "namespace")
             for quota in self._quotas.in_namespace(namespace):
                 self.enqueue(key_of(quota))
+
+
+def _terms(quota: JsonObject | None) -> tuple[object, ...]:
+    """Return what identifies a quota and its limits. A charge changes none of it."""
+    uid = string_at(quota, "metadata", "uid")
+    return quota is None, uid, object_at(quota, "spec"), object_at(quota, "status", "hard")
