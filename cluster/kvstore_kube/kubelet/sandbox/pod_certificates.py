@@ -191,7 +191,7 @@ def _new_key(key_type: str) -> _Key:
     from cryptography.hazmat.primitives import hashes, serialization  # noqa: PLC0415
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa  # noqa: PLC0415
 
-    curves = {
+    curves: dict[str, tuple[ec.EllipticCurve, hashes.SHA256 | hashes.SHA384 | hashes.SHA512]] = {
         "ECDSAP256": (ec.SECP256R1(), hashes.SHA256()),
         "ECDSAP384": (ec.SECP384R1(), hashes.SHA384()),
         "ECDSAP521": (ec.SECP521R1(), hashes.SHA512()),
