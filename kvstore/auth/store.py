@@ -179,6 +179,11 @@ class AuthStore:
             raise NoPasswordUser
         return found.password
 
+    def records(self) -> tuple[list[auth_pb2.User], list[auth_pb2.Role]]:
+        """Return the users and the roles as `adopt` takes them, sorted by name."""
+        users = [self._users[name] for name in self.users()]
+        return users, [self._roles[name] for name in self.roles()]
+
     # --- changes: called by apply, identically on every member
 
     def enable(self, txn: WriteTxn) -> None:

@@ -1,4 +1,4 @@
-"""The `snapshot` commands: save, status and restore."""
+"""The `snapshot` commands: save, convert, status and restore."""
 
 import os
 import sys
@@ -23,14 +23,24 @@ _PRIVATE = 0o600
 _DIGEST_BYTES, _BLOCK_BYTES = 32, 512
 
 
-@click.group(cls=GoGroup, help="Save, inspect and restore backups")
+@click.group(cls=GoGroup, help="Save, convert, inspect and restore backups")
 def snapshot() -> None: ...
 
 
-@snapshot.command(help="Save a snapshot of one member to a file", epilog="snapshot save backup.db")
+@snapshot.command(
+    help="Save a snapshot of one member to a file",
+    epilog="snapshot save backup.db\nsnapshot save --format etcd for-etcdutl.db",
+)
 @click.argument("words", nargs=-1, metavar="FILE")
+@click.option(
+    "--format",
+    "file_format",
+    type=click.Choice(["native", "etcd"]),
+    default="native",
+    help="File format: native (the server's own; the default), or etcd, which etcdutl restores",
+)
 @click.pass_context
-def save(context: click.Context, words: tuple[str, ...]) -> None:
+def save(context: click.Context, words: tuple[str, ...], file_format: str) -> None:
     if len(words) != 1:
         raise Stop(Exit.BAD_ARGS, "snapshot save expects one argument <filename>")
     session = get_session(context)
@@ -51,7 +61,12 @@ def save(context: click.Context, words: tuple[str, ...]) -> None:
     path = Path(words[0])
     try:
         with session.client() as client, _bar("receiving", 0) as progress:
-            _save(path, blobs())
+            if file_format == "etcd":
+                with _scratch(path) as scratch:
+                    _save(scratch / "received", blobs())
+                    _convert(scratch / "received", path, scratch)
+            else:
+                _save(path, blobs())
     except OSError as problem:
         text = f"could not save the snapshot: {text_of_file(problem)}"
         raise Stop(Exit.INTERRUPTED, text) from problem
@@ -62,11 +77,65 @@ def save(context: click.Context, words: tuple[str, ...]) -> None:
         click.echo(f"Server version {version}", err=not is_file)
 
 
+@snapshot.command(
+    help="Convert a snapshot file to etcd's format, which etcdutl restores",
+    epilog="snapshot convert backup.db for-etcdutl.db",
+)
+@click.argument("words", nargs=-1, metavar="FILE NEW_FILE")
+@click.option(
+    "--format",
+    type=click.Choice(["etcd"]),
+    default="etcd",
+    expose_value=False,
+    help="Format of the new file (default: etcd)",
+)
+def convert(words: tuple[str, ...]) -> None:
+    match words:
+        case (first, second):
+            backup, path = Path(first), Path(second)
+        case _:
+            raise Stop(Exit.BAD_ARGS, "snapshot convert expects two arguments <file> <new file>")
+    if backup.resolve() == path.resolve():
+        raise Stop(Exit.BAD_ARGS, f"the new file would replace {backup}: choose another name")
+    try:
+        with _scratch(path) as scratch:
+            _convert(backup, path, scratch)
+    except OSError as problem:
+        text = f"could not convert the snapshot: {text_of_file(problem)}"
+        raise Stop(Exit.ERROR, text) from problem
+    click.echo(f"Snapshot saved at {path}", err=not path.is_file())
+
+
+@contextmanager
+def _scratch(path: Path) -> Iterator[Path]:
+    """Yield a private directory, on the disk of `path` if that is a file: /tmp may be in memory."""
+    import tempfile
+
+    parent = None if _is_stream(path) else path.resolve().parent
+    with tempfile.TemporaryDirectory(prefix=f"{path.name}.", suffix=".part", dir=parent) as name:
+        yield Path(name)
+
+
+def _convert(backup: Path, path: Path, scratch: Path) -> None:
+    from kvstore.base.errors import KvstoreError
+    from kvstore.server.restore.etcd_export import etcd_snapshot
+
+    try:
+        with _bar("converting", 3 * backup.stat().st_size) as progress:
+            _save(path, etcd_snapshot(backup, scratch, progress))
+    except KvstoreError as problem:
+        raise Stop(Exit.ERROR, f"could not convert the snapshot: {problem}") from problem
+
+
+def _is_stream(path: Path) -> bool:
+    return path.exists() and not path.is_file()
+
+
 def _save(path: Path, blobs: Iterator[bytes]) -> None:
     """Write a snapshot file atomically. A pipe or device is written to, never replaced."""
     from kvstore.backend.disk_space import write_through
 
-    if path.exists() and not path.is_file():
+    if _is_stream(path):
         with path.open("wb") as target:
             _require_digest(sum(map(target.write, blobs)))
         return

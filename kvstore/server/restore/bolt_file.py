@@ -20,13 +20,13 @@ from typing import NamedTuple
 
 from kvstore.apply.snapshot import CorruptSnapshot
 
-_PAGE = struct.Struct("<QHHI")
-_BRANCH = struct.Struct("<IIQ")
-_LEAF = struct.Struct("<IIII")
-_BUCKET = struct.Struct("<QQ")
-_META = struct.Struct("<IIII16sQQQQ")
-_MAGIC, _VERSION = 0xED0CDAED, 2
-_IS_BRANCH, _IS_LEAF = 1, 2
+PAGE = struct.Struct("<QHHI")
+BRANCH = struct.Struct("<IIQ")
+LEAF = struct.Struct("<IIII")
+BUCKET = struct.Struct("<QQ")
+META = struct.Struct("<IIII16sQQQQ")
+MAGIC, VERSION = 0xED0CDAED, 2
+IS_BRANCH, IS_LEAF = 1, 2
 _PAGE_BYTES = tuple(1 << power for power in range(10, 17))
 """The possible page sizes; a file has that of the machine that created it."""
 _FNV_START, _FNV_PRIME = 0xCBF29CE484222325, 0x100000001B3
@@ -89,20 +89,20 @@ class BoltFile:
 
     def _meta(self, at: int, page_bytes: int) -> _Meta | None:
         """Return the meta page at offset `at`, or None if it is invalid."""
-        data = self._data[at + _PAGE.size : at + _PAGE.size + _META.size]
-        if len(data) < _META.size:
+        data = self._data[at + PAGE.size : at + PAGE.size + META.size]
+        if len(data) < META.size:
             return None
-        magic, version, size, _, root, _, pages, transaction, checksum = _META.unpack(data)
-        if (magic, version, size) != (_MAGIC, _VERSION, page_bytes):
+        magic, version, size, _, root, _, pages, transaction, checksum = META.unpack(data)
+        if (magic, version, size) != (MAGIC, VERSION, page_bytes):
             return None
-        return _Meta(size, root, pages, transaction) if _fnv(data[:-8]) == checksum else None
+        return _Meta(size, root, pages, transaction) if fnv(data[:-8]) == checksum else None
 
     def _items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the items of a bucket, given its value in the parent bucket."""
         try:
-            root, _ = _BUCKET.unpack_from(bucket)
+            root, _ = BUCKET.unpack_from(bucket)
             if not root:
-                _, elements = self._elements(bucket[_BUCKET.size :])
+                _, elements = self._elements(bucket[BUCKET.size :])
                 yield from elements
                 return
             left = self._pages
@@ -119,20 +119,20 @@ class BoltFile:
 
     def _page(self, number: int) -> bytes:
         start = number * self._page_bytes
-        *_, overflow = _PAGE.unpack_from(self._data[start : start + _PAGE.size])
+        *_, overflow = PAGE.unpack_from(self._data[start : start + PAGE.size])
         return self._data[start : start + (1 + overflow) * self._page_bytes]
 
     def _elements(self, page: bytes) -> tuple[list[int], list[tuple[bytes, bytes]]]:
         """Return the child pages of a branch page, or the items of a leaf page."""
-        _, flags, count, _ = _PAGE.unpack_from(page)
-        if flags == _IS_BRANCH:
-            offsets = range(_PAGE.size, _PAGE.size + count * _BRANCH.size, _BRANCH.size)
-            return [_BRANCH.unpack_from(page, offset)[2] for offset in offsets], []
-        if flags != _IS_LEAF:
+        _, flags, count, _ = PAGE.unpack_from(page)
+        if flags == IS_BRANCH:
+            offsets = range(PAGE.size, PAGE.size + count * BRANCH.size, BRANCH.size)
+            return [BRANCH.unpack_from(page, offset)[2] for offset in offsets], []
+        if flags != IS_LEAF:
             raise CorruptSnapshot(f"{self._path}: unexpected page type {flags} in a tree")
         found = []
-        for offset in range(_PAGE.size, _PAGE.size + count * _LEAF.size, _LEAF.size):
-            _, at, key_bytes, value_bytes = _LEAF.unpack_from(page, offset)
+        for offset in range(PAGE.size, PAGE.size + count * LEAF.size, LEAF.size):
+            _, at, key_bytes, value_bytes = LEAF.unpack_from(page, offset)
             middle = offset + at + key_bytes
             if middle + value_bytes > len(page):
                 raise CorruptSnapshot(f"{self._path}: an item extends beyond its page")
@@ -143,11 +143,12 @@ class BoltFile:
 def is_bolt_file(path: Path) -> bool:
     """Whether a file starts with bbolt's magic number; it may still be damaged."""
     with path.open("rb") as file:
-        start = file.read(_PAGE.size + 4)
-    return start[_PAGE.size :] == _MAGIC.to_bytes(4, "little")
+        start = file.read(PAGE.size + 4)
+    return start[PAGE.size :] == MAGIC.to_bytes(4, "little")
 
 
-def _fnv(data: bytes) -> int:
+def fnv(data: bytes) -> int:
+    """Return the 64-bit FNV-1a hash, the checksum of a meta page."""
     found = _FNV_START
     for byte in data:
         found = (found ^ byte) * _FNV_PRIME % (1 << 64)
