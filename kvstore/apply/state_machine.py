@@ -132,6 +132,11 @@ class ApplyTxn:
         """The backend transaction, in which the member may store its own metadata."""
         return self._txn
 
+    @property
+    def revision(self) -> int:
+        """The store revision after the entries that were applied so far."""
+        return self._writer.revision
+
     def apply(
         self, index: LogIndex, term: Term, command: bytes, read: ShortEntry | None = None
     ) -> Iterator[None]:

@@ -66,6 +66,8 @@ class Housekeeping:
         self._waiting_for_removal: list[Callable[[], None]] = []
         self.holds_log = False
         """Whether trimming is suspended, because a defragmentation needs the log."""
+        self.backup_index: LogIndex | None = None
+        """A continuous backup may need the entries after this one. It counts as a slow peer."""
         self._sent_index = sent_index
         member.register(on_applied=self._schedule_removal)
         self._schedule_removal()
@@ -182,7 +184,7 @@ class Housekeeping:
         )
         if not is_due:
             return
-        needed = (self._member.consensus.slowest_match(), self._sent_index())
+        needed = (self._member.consensus.slowest_match(), self._sent_index(), self.backup_index)
         slowest = min((index for index in needed if index is not None), default=None)
         self._is_trim_due = False
         point = journal.tail_start(upto, limits)

@@ -9,9 +9,10 @@ import contextlib
 import logging
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from kvstore.apply import meta
 from kvstore.apply.backup_file import Progress, check_digest, chunks_of
@@ -45,6 +46,7 @@ logger = logging.getLogger(__name__)
 GENERATION = 1
 """The generation of the keyspace in a new directory."""
 _BIRTH_BITS = 63
+_PRIVATE = 0o700
 _LOST_AND_FOUND = "lost+found"
 """Present in the root of a new ext4 filesystem, which still counts as empty."""
 
@@ -124,6 +126,22 @@ class Restored:
     revision: int
 
 
+class Loaded(NamedTuple):
+    """The state that was loaded into an empty keyspace."""
+
+    head: SnapshotHeader
+    fingerprint: int | None = None
+    """64 bits that identify the state, for a source that has many.
+
+    They go into the cluster ID, so members that were restored to different states reject each other
+    instead of diverging.
+    """
+
+
+Load = Callable[[Backend], Loaded]
+"""Fills an empty keyspace."""
+
+
 @dataclass(frozen=True, slots=True)
 class Summary:
     """What `snapshot status` reports about a backup."""
@@ -150,6 +168,18 @@ def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
     _require_empty(plan)
     if not plan.skips_hash_check:
         check_digest(path, progress)
+    return restore_with(lambda backend: _load(path, backend, progress), plan, path.stat().st_size)
+
+
+def restore_with(load: Load, plan: Plan, size_bytes: int) -> Restored:
+    """Create a data directory with what `load` provides, which takes about `size_bytes`.
+
+    If `load` raises, nothing is left behind.
+
+    Raises:
+        RestoreRefused: the directory already contains data.
+    """
+    _require_empty(plan)
     disk, staging = RealDisk(), plan.data_dir / RESTORE_STAGING
     with contextlib.ExitStack() as on_failure:
         for directory in filter(None, (plan.data_dir, plan.wal_dir)):
@@ -160,7 +190,7 @@ def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
         with _locked(staging):
             _require_empty(plan)  # another restore may have finished meanwhile
             shutil.rmtree(staging / "member", ignore_errors=True)  # left by an interrupted restore
-            restored = _build(path, plan, staging, progress)
+            restored = _build(load, plan, staging, size_bytes)
             disk.sync_directory(staging / "member")
             (staging / "member").rename(plan.data_dir / "member")
             on_failure.pop_all()
@@ -218,18 +248,20 @@ def _remove_if_empty(directory: Path) -> None:
         directory.rmdir()
 
 
-def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Restored:
+def _build(load: Load, plan: Plan, directory: Path, size_bytes: int) -> Restored:
     entropy = SystemEntropy()
-    cluster = cluster_id(plan.initial_members.voters)
-    birth = entropy.bits(_BIRTH_BITS) or 1
-    store_identity(directory, Identity(cluster_id=cluster, member_id=plan.member_id, birth=birth))
+    (directory / "member").mkdir(mode=_PRIVATE)
     keyspace = directory / "member" / f"keyspace.{GENERATION}"
-    quota_bytes = max(Limits().quota_bytes, path.stat().st_size)
-    backend = LmdbBackend(keyspace, quota_bytes=quota_bytes)
+    backend = LmdbBackend(keyspace, quota_bytes=max(Limits().quota_bytes, size_bytes))
     try:
-        head, revision = fill_keyspace(path, plan, backend, progress)
+        head, fingerprint = load(backend)
+        revision = _adopt_durably(backend, plan)
     finally:
         backend.close()
+    salt = () if fingerprint is None else (MemberId(fingerprint),)
+    cluster = cluster_id((*plan.initial_members.voters, *salt))
+    birth = entropy.bits(_BIRTH_BITS) or 1
+    store_identity(directory, Identity(cluster_id=cluster, member_id=plan.member_id, birth=birth))
     # The WAL comes last, because a --wal-dir is outside the staging directory: a crash between here
     # and the rename leaves files there that the operator has to remove.
     wal_dir = _wal_directory(plan, directory)
@@ -258,14 +290,22 @@ def fill_keyspace(
     Raises:
         CorruptSnapshot: the backup is damaged.
     """
+    head = _load(path, backend, progress).head
+    return head, _adopt_durably(backend, plan)
+
+
+def _load(path: Path, backend: Backend, progress: Progress) -> Loaded:
     if is_bolt_file(path):
-        head = fill_from_etcd(path, backend, progress)
-    else:
-        builder = SnapshotBuilder(backend, None)
-        for chunk in chunks_of(path):
-            builder.add(chunk)
-            progress(len(chunk))
-        head = builder.require_complete()
+        return Loaded(fill_from_etcd(path, backend, progress))
+    builder = SnapshotBuilder(backend, None)
+    for chunk in chunks_of(path):
+        builder.add(chunk)
+        progress(len(chunk))
+    return Loaded(builder.require_complete())
+
+
+def _adopt_durably(backend: Backend, plan: Plan) -> int:
+    """Make a loaded keyspace the new cluster's, and checkpoint it; return the revision."""
     backend.reserve(MIB, 1)
     txn = backend.begin_write()
     revision = _adopt(txn, plan)
@@ -273,7 +313,7 @@ def fill_keyspace(
     checkpoint = backend.begin_checkpoint()
     checkpoint.make_durable()
     checkpoint.finish()
-    return head, revision
+    return revision
 
 
 def _adopt(txn: WriteTxn, plan: Plan) -> int:
