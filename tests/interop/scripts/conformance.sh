@@ -7,7 +7,7 @@
 # run in namespaces on an overlay of this machine's files, so only the logs in
 # KVSTORE_CONFORMANCE_LOGS persist. KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 2). Pods
 # run this machine's binaries; on Debian they need the packages bind9-dnsutils, busybox, curl,
-# iproute2, kubernetes-client, netcat-openbsd, nftables, openssl, perl, util-linux and wget. Skipped
+# iproute2, netcat-openbsd, nftables, openssl, perl, util-linux and wget. Skipped
 # specs are listed with their reasons in peers/conformance/not_run.tsv.
 # KUBERNETES_VERSION selects the release of the specs and of the cluster (default: 1.37).
 # Arguments: a pattern that selects specs by name.
@@ -17,7 +17,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
 missing=()
 ((UID == 0)) || missing+=("root's rights, to give pods networks of their own")
-for program in busybox curl dig ip kubectl nc nft openssl perl unshare wget; do
+for program in busybox curl dig ip nc nft openssl perl unshare wget; do
   command -v "$program" >/dev/null || missing+=("$program")
 done
 if ((${#missing[@]})); then
@@ -25,7 +25,7 @@ if ((${#missing[@]})); then
   exit 77
 fi
 export KUBERNETES_VERSION=${KUBERNETES_VERSION:-1.37.2}
-programs=$(tools/build_kubernetes.sh agnhost e2e.test ginkgo nnp sample-apiserver) || exit $?
+programs=$(tools/build_kubernetes.sh agnhost e2e.test ginkgo kubectl nnp sample-apiserver) || exit $?
 
 export KVSTORE_CONFORMANCE_LOGS=${KVSTORE_CONFORMANCE_LOGS:-$(mktemp -d)}
 mkdir -p "$KVSTORE_CONFORMANCE_LOGS"

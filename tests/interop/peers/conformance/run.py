@@ -164,6 +164,7 @@ def run_specs(
     options = [
         *(f"--kubeconfig={cluster}/kube/kubeconfig", "--provider=skeleton", "--num-nodes=2"),
         *("--disable-log-dump", "--dump-logs-on-failure=false", "--node-os-distro=debian"),
+        f"--kubectl-path={programs / 'kubectl'}",
     ]
     print(f"conformance: the specs run; {logs}/specs.log grows with each", flush=True)
     with (logs / "specs.log").open("wb") as log:
