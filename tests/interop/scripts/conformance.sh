@@ -5,7 +5,7 @@
 # The specs and their pods' binaries are built once with Go, which takes half an hour on two cores,
 # and cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They
 # run in namespaces on an overlay of this machine's files, so only the logs in
-# KVSTORE_CONFORMANCE_LOGS persist. KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 2). Pods
+# KVSTORE_CONFORMANCE_LOGS persist. KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 6). Pods
 # run this machine's binaries; on Debian they need the packages bind9-dnsutils, busybox, curl,
 # iproute2, netcat-openbsd, nftables, openssl, perl, util-linux and wget. Skipped
 # specs are listed with their reasons in peers/conformance/not_run.tsv.

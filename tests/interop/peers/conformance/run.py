@@ -154,11 +154,11 @@ def run_specs(
     programs: Path, cluster: Path, logs: Path, pattern: str, not_run: Sequence[str]
 ) -> None:
     """Run the specs; ginkgo writes `report.json`, and logs progress to `specs.log`."""
-    jobs = os.environ.get("KVSTORE_CONFORMANCE_JOBS", "2")
+    jobs = os.environ.get("KVSTORE_CONFORMANCE_JOBS", "6")
     ginkgo = [
         *(str(programs / "ginkgo"), f"--procs={jobs}", "--no-color", "-v", f"--timeout={TIMEOUT}"),
         *("--json-report=report.json", f"--output-dir={logs}"),
-        f"--focus={pattern}.*\\[Conformance\\]",
+        f"--focus=({pattern}).*\\[Conformance\\]",
         *(f"--skip={re.escape(name)}" for name in not_run),
     ]
     options = [
