@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.ids import ClusterId, LogIndex, Term
 from kvstore.base.key_range import KeyRange
 from kvstore.client import EVERYTHING, Client, Put
-from kvstore.mvcc import Store
+from kvstore.mvcc import HashResult, HashSlices, Store
 from kvstore.mvcc import meta as keyspace_meta
 from kvstore.server.restore.bolt_file import BoltFile
 from kvstore.server.restore.bolt_writer import KEY_BYTES_MAX, write_bolt_file
@@ -46,6 +47,10 @@ def backup_of(backend: MemoryBackend, path: Path) -> Path:
     return path
 
 
+def result_last(slices: HashSlices) -> Iterator[HashResult | None]:
+    yield (yield from slices)
+
+
 def exported(backend: MemoryBackend, directory: Path) -> Path:
     pieces = etcd_snapshot(backup_of(backend, directory / "backup"), directory, lambda _: None)
     (directory / "etcd.db").write_bytes(b"".join(pieces))
@@ -65,10 +70,8 @@ def test_etcd_has_the_same_hash_and_can_rewrite_and_defragment_the_store(tmp_pat
     writer.finish()
     txn.commit()
     store.commit(writer)
-    with closing(store.view()) as view, pytest.raises(StopIteration) as hashed:
-        slices = view.hash_kv()
-        while True:
-            next(slices)
+    with closing(store.view()) as view:
+        (hashed,) = filter(None, result_last(view.hash_kv()))
 
     snapshot = exported(backend, tmp_path)
 
@@ -77,7 +80,7 @@ def test_etcd_has_the_same_hash_and_can_rewrite_and_defragment_the_store(tmp_pat
     assert [key[-1] for key in oldest] == [0]  # the only version of revision 2 that is still live
     with restored_etcd(snapshot) as etcd, Client(etcd.endpoints) as client:
         found = client.hash_kv()
-        assert (found.hash, found.compact_revision, found.hash_revision) == hashed.value.value
+        assert (found.hash, found.compact_revision, found.hash_revision) == hashed
         client.delete(EVERYTHING)
         revision = client.txn(success=[Put(b"%d" % key, b"new") for key in range(99)]).header
         client.compact(revision.revision, physical=True)
