@@ -35,6 +35,7 @@ INPUT = {
 """The standard input for commands that read it."""
 ALONE = {
     *("completion", "help", "options", "version", "snapshot restore", "snapshot status"),
+    "snapshot convert",
     *("context add", "context ls", "context rm", "context show", "context use"),
 }
 """Commands that do not contact a server."""

@@ -19,4 +19,8 @@ def test_a_disabled_plugin_is_not_in_the_chain(name: str) -> None:
 
 
 def test_the_rbac_and_certificate_plugins_cannot_be_disabled() -> None:
-    assert names(*PLUGINS, *ALWAYS_ON, *NEVER_ON) == ["CertificateRequests", "RbacEscalation"]
+    assert names(*PLUGINS, *ALWAYS_ON, *NEVER_ON) == [
+        "CertificateRequests",
+        "NodeCertificateRequests",
+        "RbacEscalation",
+    ]
