@@ -29,6 +29,7 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
     can_mount,
     can_mount_in_user_namespace,
 )
+from kvstore_kube.kubelet.runtime.usage import machine_usage
 
 pytestmark = pytest.mark.slow
 CONTAINER = ContainerId("uid", "c", 0)
@@ -468,3 +469,18 @@ async def test_a_container_and_its_exec_commands_share_capabilities_and_sysctls(
     ]
     assert captured == [b"CapEff:\t0000000000000401\n", f"{wanted}\n".encode()]
     assert _machine_setting() == before
+
+
+async def test_usage_includes_the_orphans_of_a_container(running: Container) -> None:
+    work = "import time\nx = b'x' * (50 << 20)\nwhile time.process_time() < 0.15: pass\n"
+    script = '("$0" -S -c "$1" &); sleep 100'
+    await running.start("sh", "-c", script, sys.executable, f"{work}time.sleep(100)")
+
+    def is_counted() -> bool:
+        (usage,) = running.runtime.usage().values()
+        return usage.cpu_s >= 0.1 and usage.working_set_bytes > 50 << 20
+
+    await _until(is_counted)
+    assert machine_usage().working_set_bytes > 50 << 20
+    await running.close()
+    assert running.runtime.usage() == {}

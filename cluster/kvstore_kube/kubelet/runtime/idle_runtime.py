@@ -1,6 +1,6 @@
 """A container runtime that runs nothing: a container starts at once, and exits when signaled."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from kvstore_kube.kubelet.runtime.interface import (
     Phase,
     Run,
     Session,
+    Usage,
 )
 
 EXIT = "exit"
@@ -29,6 +30,10 @@ class IdleRuntime:
         """Return the latest run of each container of a pod, or of all pods."""
         pods = [self._runs.get(pod_uid, {})] if pod_uid else self._runs.values()
         return [run for runs in pods for run in runs.values()]
+
+    def usage(self) -> Mapping[Run, Usage]:
+        """Return no measurements."""
+        return {}
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
         """Mark the container as running."""

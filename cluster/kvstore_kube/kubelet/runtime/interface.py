@@ -94,6 +94,13 @@ class ContainerConfig:
     """The path of the pod's network namespace; empty for the host network."""
 
 
+class Usage(NamedTuple):
+    """The CPU time used so far, and the memory in use now."""
+
+    cpu_s: float
+    working_set_bytes: int
+
+
 class Channel(IntEnum):
     """The streams of exec and attach, with their numbers in `channel.k8s.io`."""
 
@@ -157,6 +164,10 @@ class Runtime(Protocol):
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         """Return the latest run of each container of a pod, or of all pods."""
+        ...
+
+    def usage(self) -> Mapping[Run, Usage]:
+        """Measure all running containers."""
         ...
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:

@@ -15,7 +15,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -33,9 +33,11 @@ from kvstore_kube.kubelet.runtime.interface import (
     Phase,
     Run,
     Session,
+    Usage,
 )
 from kvstore_kube.kubelet.runtime.logs import end_of
 from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends
+from kvstore_kube.kubelet.runtime.usage import ProcessTable
 
 _TERMINATION_LOG = "termination-log"
 _TERMINATION_MESSAGE_MAX = 4096
@@ -61,6 +63,16 @@ class ProcessRuntime:
             if process.poll() is not None:
                 del self._shims[container]
         return [self._run(container) for container in self._latest(pod_uid or "*")]
+
+    def usage(self) -> Mapping[Run, Usage]:
+        """Measure the running containers that still have their shims."""
+        table, found = ProcessTable(), {}
+        for run in self.runs():
+            directory = self._directory(run.id)
+            running = _read(directory / "running.json")
+            if running and _is_locked(directory) and (usage := table.usage(running["pid"])):
+                found[run] = usage
+        return found
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
         """Write the configuration to disk, then start a shim for it."""

@@ -1,4 +1,4 @@
-"""The kubelet's HTTP server: health, pods, logs, exec, attach and port-forward.
+"""The kubelet's HTTP server: health, pods, metrics, logs, exec, attach and port-forward.
 
 With TLS, clients need a certificate from the cluster CA in the group `system:masters`, as the API
 server has. The API server has already authorized its own client.
@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from aiohttp import web
+from prometheus_client import generate_latest
 
 from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock
@@ -20,7 +21,9 @@ from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.pods.pod_worker import PodWorker
 from kvstore_kube.kubelet.runtime.interface import ContainerId, Phase, Run, Runtime
 from kvstore_kube.kubelet.runtime.logs import BadLogOptions, lines, read_options
+from kvstore_kube.kubelet.runtime.usage import machine_usage
 from kvstore_kube.kubelet.server.port_forward import Destination
+from kvstore_kube.kubelet.server.resource_metrics import ResourceMetrics
 from kvstore_kube.kubelet.server.streaming_server import (
     read_stream_options,
     serve_port_forward,
@@ -69,6 +72,7 @@ class KubeletServer:
         app = web.Application(middlewares=[_authorized] if self._files is not None else [])
         app.router.add_get("/healthz", self._health)
         app.router.add_get("/pods", self._pods)
+        app.router.add_get("/metrics/resource", self._resource_metrics)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
         for method in ("GET", "POST"):
             add = app.router.add_route
@@ -91,6 +95,12 @@ class KubeletServer:
     async def _pods(self, _: web.Request) -> web.Response:
         document = {"kind": "PodList", "apiVersion": "v1", "metadata": {}}
         return web.json_response({**document, "items": self._kubelet.pods()})
+
+    async def _resource_metrics(self, _: web.Request) -> web.Response:
+        metrics = ResourceMetrics(
+            machine_usage(), self._kubelet.pods(), self._runtime.usage(), self._clock.unix()
+        )
+        return web.Response(body=generate_latest(metrics), content_type="text/plain")
 
     def _worker(self, request: web.Request) -> PodWorker:
         parts = request.match_info
