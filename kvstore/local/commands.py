@@ -157,6 +157,8 @@ def up(  # noqa: PLR0913  # one per option
         if companions and companions[0] != wanted[0]:
             raise click.ClickException(f"the cluster in {directory} uses a different --network")
         companions = wanted
+    if any(name.startswith("kube-nodes:") for name in companions):
+        options["kube-nodes"] = "true"
     context.exit(bring_up(topology, is_detached=detach, companions=companions, options=options))
 
 
