@@ -16,7 +16,7 @@ The layers, from the top; imports only point down (see the contract in pyproject
     authentication/      identifies the user of a request
     flow_control/        API Priority and Fairness
     context              the state shared by all requests
-    authorization/       RBAC
+    authorization/       RBAC, and the Node authorizer
     admission_interface  `Plugin` and `Attributes`: all that the registry knows of admission
     conversion_webhooks  converts custom resources between versions
     serviceaccount/      signs and verifies service account tokens

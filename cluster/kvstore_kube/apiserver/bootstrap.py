@@ -140,7 +140,7 @@ async def ensure(context: ServerContext, wanted: Iterable[JsonObject]) -> None:
             tasks.create_task(_if_admitted(ensure_one(context, obj)))
 
 
-async def _if_admitted(writing: Awaitable[None]) -> None:
+async def _if_admitted(writing: Awaitable[object]) -> None:
     """Log and ignore a rejected write: an administrator needs a running server to fix the cause."""
     try:
         await writing
@@ -181,6 +181,22 @@ async def ensure_one(context: ServerContext, obj: JsonObject) -> None:
     except ApiError as error:
         if error.reason != "AlreadyExists":
             raise
+
+
+async def revoke(context: ServerContext, binding: JsonObject) -> None:
+    """Remove a binding's subjects from the stored one, unless its autoupdate annotation is off."""
+
+    async def without(live: JsonObject) -> JsonObject:
+        kept = [one for one in list_at(live, "subjects") if one not in binding["subjects"]]
+        return live | {"subjects": kept}
+
+    call = _call(context, binding) if _is_served(context, binding) else None
+    if call is None or (entry := context.cache.get(call.key)) is None:
+        return
+    stored = entry.decoded()
+    is_bound = any(one in binding["subjects"] for one in list_at(stored, "subjects"))
+    if is_bound and string_at(stored, "metadata", "annotations", AUTOUPDATE) == "true":
+        await _if_admitted(writing.update(call, without))
 
 
 def _missing_items(wanted: JsonObject, live: JsonObject) -> JsonObject:

@@ -76,6 +76,8 @@ class Config:
     """Whether to start faster by creating no default roles, APIServices or flow control levels."""
     allows_all: bool = False
     """Whether every authenticated user may do everything."""
+    authorizes_nodes: bool = False
+    """Whether the Node authorizer replaces the binding of all kubelets to `system:node`."""
     accepts_anonymous: bool = True
     disabled_plugins: Collection[str] = ()
     """The names of disabled admission plugins."""

@@ -21,6 +21,7 @@ from kvstore_kube.apiserver.admission.chain import SERVICE_ACCOUNT, plugins
 from kvstore_kube.apiserver.authentication.authenticator import Authenticator
 from kvstore_kube.apiserver.authentication.impersonation import Impersonation
 from kvstore_kube.apiserver.authorization import default_roles
+from kvstore_kube.apiserver.authorization.nodes import NodeAuthorizer
 from kvstore_kube.apiserver.authorization.rbac import action_of
 from kvstore_kube.apiserver.config import Config, TlsFiles
 from kvstore_kube.apiserver.context import Resources, ServerContext
@@ -169,8 +170,7 @@ class ApiServer:
             self.context.tasks = tasks
             following = tasks.create_task(self.context.cache.run())
             await self.context.cache.is_ready.wait()
-            roles = () if self.config.is_minimal else default_roles.objects()
-            await bootstrap.ensure(self.context, chain(bootstrap.namespaces(), roles))
+            await self._bootstrap_authorization()
             await bootstrap.ensure(
                 self.context, bootstrap.objects(self.context.service_network, self.config.port)
             )
@@ -213,6 +213,16 @@ class ApiServer:
                 compacting_store.cancel()
                 repairing.cancel()
                 completing.cancel()
+
+    async def _bootstrap_authorization(self) -> None:
+        """Create the system namespaces and the default roles, and settle the rights of nodes."""
+        context, config = self.context, self.config
+        binds_nodes = not config.authorizes_nodes
+        roles = [] if config.is_minimal else list(default_roles.objects(binds_nodes=binds_nodes))
+        await bootstrap.ensure(context, chain(bootstrap.namespaces(), roles))
+        if config.authorizes_nodes:
+            self._rbac.node_authorizer = NodeAuthorizer(context.cache, root=config.root).allows
+            await bootstrap.revoke(context, default_roles.binding_of_nodes())
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Serve one request."""

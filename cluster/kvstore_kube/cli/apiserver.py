@@ -123,6 +123,13 @@ _count = click.IntRange(min=0)
     is_flag=True,
     help="Disable authentication and authorization, and allow serving without TLS.",
 )
+@click.option(
+    "--authorization-mode",
+    type=click.Choice(["RBAC", "Node,RBAC"]),
+    default="RBAC",
+    show_default=True,
+    help="With Node, a kubelet may read only what its own pods need.",
+)
 @request_options.options
 @release_options.options(accepts_former=False)
 @addition_options.options(reads_environment=False)
@@ -202,6 +209,7 @@ def apiserver(  # noqa: PLR0913  # one parameter per flag
         requests_in_flight_max=max_requests_inflight,
         changes_in_flight_max=max_mutating_requests_inflight,
         is_open=insecure,
+        authorizes_nodes="Node" in flags["authorization_mode"],
         **request_options.settings(flags),
         **release_options.settings(flags),
     )

@@ -94,7 +94,7 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     multiple=True,
     default=("RBAC",),
     show_default=True,
-    help="RBAC, AlwaysAllow, or Node (implemented by the `system:node` role).",
+    help="Comma-separated authorizers: Node, RBAC, AlwaysAllow. RBAC is always on.",
 )
 @click.option(
     "--service-account-issuer",
@@ -287,6 +287,7 @@ def _config(flags: Mapping[str, Any]) -> Config:
         requests_in_flight_max=flags["max_requests_inflight"],
         changes_in_flight_max=flags["max_mutating_requests_inflight"],
         allows_all=_ALWAYS_ALLOW in modes,
+        authorizes_nodes="Node" in modes,
         accepts_anonymous=flags["anonymous_auth"],
         **request_options.settings(flags),
         warnings=list(_warnings(flags)),

@@ -14,7 +14,7 @@ PLUGINS = _names("""
 """)
 """Plugins that are on by default, and can be disabled."""
 
-OPTIONAL = _names("OwnerReferencesPermissionEnforcement")
+OPTIONAL = _names("NodeRestriction OwnerReferencesPermissionEnforcement")
 """Plugins that are off by default, and can be enabled."""
 
 ALWAYS_ON = _names("CertificateApproval CertificateSigning CertificateSubjectRestriction")
@@ -22,7 +22,7 @@ ALWAYS_ON = _names("CertificateApproval CertificateSigning CertificateSubjectRes
 NEVER_ON = _names("""
     AlwaysAdmit AlwaysDeny AlwaysPullImages ClusterTrustBundleAttest DenyServiceExternalIPs
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
-    NamespaceAutoProvision NamespaceExists NodeRestriction
+    NamespaceAutoProvision NamespaceExists
     PodNodeSelector PodTolerationRestriction
     NodeDeclaredFeatureValidator PodGroupProtection PodGroupWorkloadExists
 """)

@@ -27,6 +27,7 @@ inputs, so copy a result before you change it.
     string_formats                           the `format`s of strings in schemas and in CEL
     node_selection, volume_claims, apparmor  helpers for pods, which components share
     pod_resources, container_restarts        their resources and QoS class; their restart rules
+    pod_references                           the objects that they use
     disruption                               their DisruptionTarget condition
     service_types                            what follows from the type of a Service
 

@@ -1,7 +1,6 @@
 """Finds the field and label selectors in access reviews that cannot be parsed.
 
-RBAC ignores selectors, so they never change the decision. Invalid ones are still reported, as in
-Kubernetes.
+Authorizers ignore such selectors, but they are reported, as in Kubernetes.
 """
 
 from collections.abc import Callable

@@ -26,6 +26,10 @@ _NAMES = (
     "kubernetes.default.svc.cluster.local",
 )
 _TLS = {"cacert": "--etcd-cafile", "cert": "--etcd-certfile", "key": "--etcd-keyfile"}
+_FOR_NODES = (
+    "--authorization-mode=Node,RBAC",
+    "--enable-admission-plugins=NodeRestriction",
+)
 CONTEXT = "kvstore"
 DIRECTORY = "kube"
 KUBECONFIG = "kubeconfig"
@@ -109,6 +113,7 @@ def plan(place: Place) -> Plan:
             f"--requestheader-client-ca-file={front.certificate}",
             f"--service-account-key-file={files.signing_key}",
             f"--service-cluster-ip-range={addresses.service_range}",
+            *(_FOR_NODES if place.options.get("kube-nodes") else ()),
             *([f"--emulated-version=1.{minor}"] if minor else []),
         ),
         log_file=place.directory / DIRECTORY / "apiserver.log",

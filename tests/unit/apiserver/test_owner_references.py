@@ -66,7 +66,7 @@ def test_an_optional_plugin_runs_only_if_it_is_enabled(name: str) -> None:
 
 def test_enabling_a_plugin_that_we_lack_warns(capsys: pytest.CaptureFixture[str]) -> None:
     command = click.command()(request_options.options(lambda **f: request_options.settings(f)))
-    flags = ["--enable-admission-plugins=NodeRestriction,Priority", "--request-timeout=1m30s"]
+    flags = ["--enable-admission-plugins=AlwaysPullImages,Priority", "--request-timeout=1m30s"]
     assert command.main(flags, "server", standalone_mode=False)["request_timeout_s"] == 90
     [line] = capsys.readouterr().err.splitlines()
-    assert line.startswith("WARNING: the admission plugin NodeRestriction is not implemented")
+    assert line.startswith("WARNING: the admission plugin AlwaysPullImages is not implemented")

@@ -11,6 +11,7 @@ from kvstore_kube.apiserver.admission.limits import LimitRanger, ResourceQuota
 from kvstore_kube.apiserver.admission.mutating_policies import MutatingPolicies
 from kvstore_kube.apiserver.admission.namespaces import DefaultAccounts, NamespaceLifecycle
 from kvstore_kube.apiserver.admission.node_certificates import NodeCertificateRequests
+from kvstore_kube.apiserver.admission.node_restriction import NodeRestriction
 from kvstore_kube.apiserver.admission.nodes_and_volumes import (
     PersistentVolumeClaimResize,
     StorageObjectInUseProtection,
@@ -36,7 +37,7 @@ from kvstore_kube.apiserver.context import ServerContext
 ALWAYS_ENABLED = ""
 """Stands for plugins that have no single upstream name and so cannot be disabled."""
 SERVICE_ACCOUNT = "ServiceAccount"
-OFF_BY_DEFAULT = frozenset({"OwnerReferencesPermissionEnforcement"})
+OFF_BY_DEFAULT = frozenset({"OwnerReferencesPermissionEnforcement", "NodeRestriction"})
 
 
 def plugins(
@@ -53,6 +54,7 @@ def plugins(
         ("LimitRanger", LimitRanger(context)),
         *([(SERVICE_ACCOUNT, DefaultAccounts(context))] if creates_accounts else []),
         (SERVICE_ACCOUNT, ServiceAccount(context)),
+        ("NodeRestriction", NodeRestriction(context, rbac)),
         ("TaintNodesByCondition", TaintNodesByCondition()),
         ("PodSecurity", PodSecurity(context)),
         ("Priority", Priority(context)),

@@ -3,13 +3,13 @@
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.request.user import node_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
+from kvstore_kube.kube_api.validation.pods.updates import is_mirror
 
 _REQUESTS = ("certificates.k8s.io", "podcertificaterequests")
-_NODE_PREFIX = "system:node:"
-_MIRROR = "kubernetes.io/config.mirror"
 _HOLDERS = {"node": "nodes", "pod": "pods", "serviceAccount": "serviceaccounts"}
 
 
@@ -28,9 +28,9 @@ class NodeCertificateRequests(Plugin):
         resource, user = attributes.resource, attributes.user
         if (resource.group, resource.plural) != _REQUESTS:
             return
-        if "system:nodes" not in user.groups or not user.name.startswith(_NODE_PREFIX):
+        if (node := node_of(user)) is None:
             return
-        if why := self._why_forbidden(attributes, user.name.removeprefix(_NODE_PREFIX)):
+        if why := self._why_forbidden(attributes, node):
             raise forbidden(resource.plural, resource.group, attributes.name, why)
 
     def _why_forbidden(self, attributes: Attributes, node: str) -> str:
@@ -63,7 +63,7 @@ class NodeCertificateRequests(Plugin):
                 f"pod {name} is not running on node {quoted(node)} named in the"
                 " PodCertificateRequest"
             )
-        if _MIRROR in object_at(pod, "metadata", "annotations"):
+        if is_mirror(pod):
             return f"pod {name} is a mirror pod"
         if (own := string_at(pod, "spec", "serviceAccountName")) != account:
             return (

@@ -7,7 +7,7 @@ from kvstore_kube.apiserver.admission_interface import Attributes
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
-from kvstore_kube.kube_api.pod_resources import containers_of
+from kvstore_kube.kube_api.pod_references import projections_of, secrets_of
 from kvstore_kube.kube_api.validation.core.warnings import MOUNTABLE_SECRETS
 from kvstore_kube.kube_api.validation.pods.updates import is_mirror
 
@@ -109,24 +109,11 @@ def _token_volume(name: str) -> JsonObject:
 
 def _check_mirror(attributes: Attributes, spec: JsonObject) -> None:
     """A kubelet may create mirror pods, so they must not give it access to anything."""
-    volumes = list_at(spec, "volumes")
-    projections = [one for volume in volumes for one in list_at(volume, "projected", "sources")]
-    secrets = [
-        *_names(spec, "imagePullSecrets"),
-        *(name for container, _ in containers_of(spec) for _, name in _variable_secrets(container)),
-        *(string_at(one, "secret", "name") for one in projections),
-        *(
-            string_at(source, *field)
-            for volume in volumes
-            for source in volume.values()
-            for field in (("secretName",), ("secretRef", "name"), ("nodePublishSecretRef", "name"))
-        ),
-    ]
     for applies, deed in (
         (spec.get("serviceAccountName"), "reference service accounts"),
-        (any(secrets), "reference secrets"),
+        (secrets_of(spec), "reference secrets"),
         (
-            any("serviceAccountToken" in one for one in projections),
+            any("serviceAccountToken" in one for one in projections_of(spec)),
             "use ServiceAccountToken volume projections",
         ),
     ):

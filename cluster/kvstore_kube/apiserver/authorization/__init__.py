@@ -1,1 +1,6 @@
-"""Authorization: `rbac` is the RBAC authorizer, and `default_roles` is its bootstrap policy."""
+"""Authorization.
+
+rbac           the RBAC authorizer
+default_roles  its bootstrap policy
+nodes          the Node authorizer, for kubelets
+"""

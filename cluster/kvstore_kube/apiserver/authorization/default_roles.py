@@ -18,11 +18,10 @@ _AGGREGATED = {
     "admin": ("system:aggregate-to-admin", "edit"),
 }
 """The user-facing roles, and the roles that each aggregates."""
-_OWN_BINDINGS = {"/system:node": "system:node Group:system:nodes"}
-"""kube-apiserver uses the Node authorizer instead, which limits a node to its own pods."""
+_NODE = "/system:node"
 
 
-def objects() -> Iterator[JsonObject]:
+def objects(*, binds_nodes: bool = True) -> Iterator[JsonObject]:
     """Yield the cluster-wide roles and bindings, except those of controllers."""
     rules = {key: _rules(text) for key, text in _rows("roles", of_controllers=False)}
     for key, own in rules.items():
@@ -34,7 +33,17 @@ def objects() -> Iterator[JsonObject]:
         selector = {"matchLabels": {_aggregates_to(name): "true"}}
         yield _role(key, rules[key]) | {"aggregationRule": {"clusterRoleSelectors": [selector]}}
     for key, text in _rows("role_bindings", of_controllers=False):
-        yield _binding(key, _OWN_BINDINGS.get(key, text))
+        yield binding_of_nodes() if key == _NODE and binds_nodes else _binding(key, text)
+
+
+def binding_of_nodes() -> JsonObject:
+    """Return the binding that lets kubelets work without the Node authorizer."""
+    return _binding(_NODE, "system:node Group:system:nodes")
+
+
+def node_rules() -> list[JsonObject]:
+    """Return the rules of `system:node`."""
+    return _rules(release.table("roles", release.current().minor)[_NODE])
 
 
 def objects_of_controllers() -> Iterator[JsonObject]:

@@ -1,7 +1,7 @@
 """The RBAC authorizer, which reads roles and bindings from the watch cache."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.user import (
@@ -29,6 +29,8 @@ class Action:
     namespace: str = ""
     name: str = ""
     path: str = ""
+    selected_node: str = field(default="", compare=False)
+    """The `spec.nodeName` that the field selector requires. Only the Node authorizer reads it."""
 
     @property
     def whole_resource(self) -> str:
@@ -129,6 +131,8 @@ class Rbac:
         self._root = root
         self.allows_all = False
         """Whether every action is allowed regardless of roles (AlwaysAllow)."""
+        self.node_authorizer: Callable[[User, Action], bool] | None = None
+        """Allows actions of kubelets that no role grants."""
         self.observer: Callable[[User, Action, bool], None] | None = None
         """Notified of each action that a role allows, and each denial that fails a request."""
         self._seen: tuple[int, ...] = ()
@@ -137,6 +141,8 @@ class Rbac:
     def allows(self, user: User, action: Action) -> bool:
         """Whether the user may perform the action."""
         if MASTERS in user.groups:
+            return True
+        if self.node_authorizer is not None and self.node_authorizer(user, action):
             return True
         is_allowed = any(rule.allows(action) for rule in self.rules(user, action.namespace))
         if is_allowed and self.observer is not None:
@@ -252,6 +258,7 @@ def action_of(info: RequestInfo) -> Action:
         subresource=info.subresource,
         namespace=info.namespace,
         name=info.name or info.selected_name,
+        selected_node=info.selected_node,
     )
 
 

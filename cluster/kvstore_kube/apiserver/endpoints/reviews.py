@@ -10,6 +10,7 @@ from kvstore_kube.apiserver.authorization.rbac import EVERYTHING, Action, Rbac, 
 from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
 from kvstore_kube.apiserver.endpoints.responses import object_response
 from kvstore_kube.apiserver.registry.field_managers import owned_by_create
+from kvstore_kube.apiserver.request.info import NODE_NAME, selected
 from kvstore_kube.apiserver.request.negotiation import form_of
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.apiserver.serviceaccount.tokens import BadToken
@@ -131,7 +132,17 @@ class Reviews:
 def _action(spec: JsonObject) -> Action:
     if (path := spec.get("nonResourceAttributes")) is not None:
         return Action(verb=string_at(path, "verb"), path=string_at(path, "path"))
-    return Action(**{name: string_at(spec, "resourceAttributes", name) for name in _ATTRIBUTES})
+    wanted = object_at(spec, "resourceAttributes")
+    node = _selected_node(object_at(wanted, "fieldSelector"))
+    return Action(**{name: string_at(wanted, name) for name in _ATTRIBUTES}, selected_node=node)
+
+
+def _selected_node(selector: JsonObject) -> str:
+    for one in list_at(selector, "requirements"):
+        match one:
+            case {"key": key, "operator": "In", "values": [str(node)]} if key == NODE_NAME:
+                return node
+    return selected(string_at(selector, "rawSelector"), NODE_NAME)
 
 
 def _not_understood(spec: JsonObject) -> JsonObject:

@@ -16,6 +16,7 @@ from kvstore_kube.kube_api.errors import (
 from kvstore_kube.kube_api.field_selectors import METADATA_NAME, parse_field_selector
 from kvstore_kube.kube_api.resource import Resource
 
+NODE_NAME = "spec.nodeName"
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 _PATH_VERBS = frozenset({"proxy", "watch"})
 """Prefixes of a path that are the verb to authorize, whatever the method."""
@@ -39,6 +40,8 @@ class RequestInfo:
     name: str = ""
     selected_name: str = ""
     """The only name that the field selector of a list or watch allows."""
+    selected_node: str = ""
+    """The only `spec.nodeName` that the field selector of a request for a collection allows."""
     rest: tuple[str, ...] = ()
     """The path after the subresource, for proxied requests."""
 
@@ -64,6 +67,7 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
     namespace, rest = _namespace_and_rest(rest)
     resource, name, subresource, *more = [*rest, "", "", ""]
     verb = path_verb or _verb(method, query, has_name=bool(name))
+    fields = query.get("fieldSelector", "")
     return RequestInfo(
         verb=verb,
         path=unquote(raw_path),
@@ -74,7 +78,8 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
         namespace=namespace,
         is_in_namespace=len(rest) < length,
         name=name,
-        selected_name=_selected_name(query) if verb in {"list", "watch"} else "",
+        selected_name=selected(fields, METADATA_NAME) if verb in {"list", "watch"} else "",
+        selected_node="" if name else selected(fields, NODE_NAME),
         rest=tuple(more[:-3] if len(rest) > 3 else ()),  # noqa: PLR2004
     )
 
@@ -140,12 +145,15 @@ def _verb(method: str, query: Mapping[str, str], *, has_name: bool) -> str:
     return verb if has_name else _COLLECTION_VERBS.get(verb, verb)
 
 
-def _selected_name(query: Mapping[str, str]) -> str:
+def selected(field_selector: str, field: str) -> str:
+    """Return the only value that a selector allows for a field; empty if it allows several."""
+    if not field_selector:
+        return ""
     try:
-        selector = parse_field_selector(query.get("fieldSelector", ""))
+        selector = parse_field_selector(field_selector)
     except ApiError:
         return ""  # the list handler reports the invalid selector
-    return selector.required(METADATA_NAME) or ""
+    return selector.required(field) or ""
 
 
 def is_true(text: str) -> bool:

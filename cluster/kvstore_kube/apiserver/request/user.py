@@ -9,6 +9,8 @@ ANONYMOUS = "system:anonymous"
 UNAUTHENTICATED = "system:unauthenticated"
 AUTHENTICATED = "system:authenticated"
 MASTERS = "system:masters"
+NODES = "system:nodes"
+NODE_PREFIX = "system:node:"
 SERVICE_ACCOUNTS = "system:serviceaccounts"
 SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
@@ -36,6 +38,12 @@ class User:
 ANONYMOUS_USER = User(ANONYMOUS, (UNAUTHENTICATED,))
 LOOPBACK_USER = User("system:apiserver", (MASTERS, AUTHENTICATED))
 """The identity of the API server when it writes on its own behalf."""
+
+
+def node_of(user: User) -> str | None:
+    """Return the name of the node whose kubelet the user is; None for other users."""
+    is_node = NODES in user.groups and user.name.startswith(NODE_PREFIX)
+    return user.name.removeprefix(NODE_PREFIX) if is_node else None
 
 
 def service_account_name(namespace: str, name: str) -> str:

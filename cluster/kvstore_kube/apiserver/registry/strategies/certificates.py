@@ -172,6 +172,12 @@ def organizations(request: str) -> list[str]:
     ]
 
 
+def common_names(request: str) -> list[str]:
+    """Like `organizations`, for the common names."""
+    found = parsed(request).subject.get_attributes_for_oid(x509.oid.NameOID.COMMON_NAME)
+    return [str(one.value) for one in found]
+
+
 def _usage_errors(usages: list[JsonValue]) -> list[FieldError]:
     if not usages:
         return [required("spec.usages")]
