@@ -55,6 +55,8 @@ class Config:
     """The users of the static token file, by token."""
     kubelet: TlsFiles | None = None
     """The client certificate for connecting to kubelets; `client_ca` verifies theirs."""
+    serves_resource_metrics: bool = False
+    """Whether `metrics.k8s.io` is served from the kubelets, unless an APIService provides it."""
     aggregator: AggregatorFiles | None = None
     issuers: Sequence[str] = (ISSUER,)
     """The accepted issuers of service account tokens. New tokens use the first."""

@@ -34,6 +34,7 @@ class Resources:
         self._custom: tuple[CustomResource, ...] = ()
         self.remote: Mapping[tuple[str, str], tuple[Resource, ...]] = {}
         """The resources of aggregated API servers, by group and version; for discovery only."""
+        self._fallbacks: tuple[Resource, ...] = ()
         self._by_path: dict[tuple[str, str, str], Resource] = {}
         self._by_prefix: dict[str, list[Resource]] = {}
         self.generation = 0
@@ -50,6 +51,21 @@ class Resources:
         for place, resources in self.remote.items():
             if not self.has_version(*place):
                 yield from resources
+        yield from self.fallbacks()
+
+    def fallbacks(self) -> Iterator[Resource]:
+        """Yield the unstored resources that we serve while no APIService or CRD has their group."""
+        return (r for r in self._fallbacks if all(one.group != r.group for one in self._custom))
+
+    def fallback(self, *place: str) -> Resource | None:
+        """Return the fallback with this group, version and plural name."""
+        return next((r for r in self.fallbacks() if (r.group, r.version, r.plural) == place), None)
+
+    def set_fallbacks(self, fallbacks: tuple[Resource, ...]) -> None:
+        """Replace the fallbacks with those whose group has no APIService."""
+        if fallbacks != self._fallbacks:
+            self._fallbacks = fallbacks
+            self.generation += 1
 
     def find(self, group: str, version: str, plural: str) -> Resource | None:
         """Return the resource with this group, version and plural name."""

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from http import HTTPStatus
@@ -42,6 +42,7 @@ from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
 from kvstore_kube.apiserver.listener import HttpServer, Listener
 from kvstore_kube.apiserver.proxy import connect as proxied
 from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_client_cas
+from kvstore_kube.apiserver.proxy.resource_metrics import ResourceMetrics
 from kvstore_kube.apiserver.proxy.upgrades import wants_upgrade
 from kvstore_kube.apiserver.request import deadline, offloading
 from kvstore_kube.apiserver.request.info import RequestInfo, check_path, check_route, read
@@ -60,7 +61,7 @@ from kvstore_kube.apiserver.storage.store import (
     is_too_large,
 )
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
-from kvstore_kube.kube_api import catalogue, default_levels, release
+from kvstore_kube.kube_api import catalogue, default_levels, release, resource_metrics
 from kvstore_kube.kube_api.errors import (
     ApiError,
     internal,
@@ -134,6 +135,7 @@ class ApiServer:
         )
         self._documents = Documents(self.context)
         self._aggregation = Aggregation(self.context, config.aggregator)
+        self._resource_metrics = ResourceMetrics(self.context)
         self._flow_control = FlowControl(
             self.context.cache,
             root=config.root,
@@ -180,6 +182,8 @@ class ApiServer:
             custom = CustomResources(self.context)
             await custom.refresh()
             following_custom = tasks.create_task(custom.run())
+            if self.config.serves_resource_metrics:
+                self._aggregation.offer(resource_metrics.resources())
             aggregating = tasks.create_task(self._aggregation.run())
             compacting_store = tasks.create_task(
                 compactor.run(self.context.store, every_s=self.config.compact_every_s)
@@ -219,6 +223,8 @@ class ApiServer:
         context, config = self.context, self.config
         binds_nodes = not config.authorizes_nodes
         roles = [] if config.is_minimal else list(default_roles.objects(binds_nodes=binds_nodes))
+        if config.serves_resource_metrics:
+            roles.append(default_roles.metrics_reader())
         await bootstrap.ensure(context, chain(bootstrap.namespaces(), roles))
         if config.authorizes_nodes:
             self._rbac.node_authorizer = NodeAuthorizer(context.cache, root=config.root).allows
@@ -283,7 +289,8 @@ class ApiServer:
         if not info.is_resource:
             document = await self._documents.serve(request, info)
             return document or await self._serve_aggregated(request, info, user)
-        resource = served.find(info.group, info.version, info.resource)
+        place = info.group, info.version, info.resource
+        resource = served.find(*place) or served.fallback(*place)
         if resource is None:
             if served.has_version(info.group, info.version):
                 raise resource_not_found()
@@ -301,12 +308,8 @@ class ApiServer:
             return await self._reviews.serve(routed)
         if not resource.group and resource.plural == "bindings":
             return await subresources.bind(routed)
-        if not resource.group and resource.plural == "componentstatuses":
-            serve = self._component_statuses.serve
-        else:
-            serve = _serve_subresource if info.subresource else resources.serve
         try:
-            response = await serve(routed)
+            response = await self._serve_resource(routed)
         except ApiError as error:
             if not (resource.deprecation or routed.warnings):
                 raise
@@ -315,6 +318,14 @@ class ApiServer:
         if resource.deprecation and not response.prepared:
             add_warnings(response, [resource.deprecation])
         return response
+
+    def _serve_resource(self, routed: ResourceRequest) -> Awaitable[web.StreamResponse]:
+        resource = routed.resource
+        if not resource.group and resource.plural == "componentstatuses":
+            return self._component_statuses.serve(routed)
+        if resource.group == resource_metrics.GROUP and not resource.key_prefix:  # not a CRD's
+            return self._resource_metrics.serve(routed)
+        return _serve_subresource(routed) if routed.info.subresource else resources.serve(routed)
 
     async def _serve_aggregated(
         self, request: web.BaseRequest, info: RequestInfo, user: User

@@ -130,6 +130,11 @@ _count = click.IntRange(min=0)
     show_default=True,
     help="With Node, a kubelet may read only what its own pods need.",
 )
+@click.option(
+    "--resource-metrics",
+    is_flag=True,
+    help="Serve metrics.k8s.io from the kubelets, unless an APIService provides it.",
+)
 @request_options.options
 @release_options.options(accepts_former=False)
 @addition_options.options(reads_environment=False)
@@ -209,6 +214,7 @@ def apiserver(  # noqa: PLR0913  # one parameter per flag
         requests_in_flight_max=max_requests_inflight,
         changes_in_flight_max=max_mutating_requests_inflight,
         is_open=insecure,
+        serves_resource_metrics=flags["resource_metrics"],
         authorizes_nodes="Node" in flags["authorization_mode"],
         **request_options.settings(flags),
         **release_options.settings(flags),

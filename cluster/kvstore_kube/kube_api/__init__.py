@@ -17,6 +17,7 @@ inputs, so copy a result before you change it.
     tags                                     the same and feature gates, from upstream's tags
     crd, cel, admission                      custom resources; CEL; admission control
     autoscalers                              conversion between their versions
+    resource_metrics                         what `kubectl top` shows
     tables                                   the output of `kubectl get`
     selectors, field_selectors               label and field selectors
     access_selectors                         access reviews

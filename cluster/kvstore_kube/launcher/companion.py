@@ -29,6 +29,7 @@ _TLS = {"cacert": "--etcd-cafile", "cert": "--etcd-certfile", "key": "--etcd-key
 _FOR_NODES = (
     "--authorization-mode=Node,RBAC",
     "--enable-admission-plugins=NodeRestriction",
+    "--resource-metrics",
 )
 CONTEXT = "kvstore"
 DIRECTORY = "kube"

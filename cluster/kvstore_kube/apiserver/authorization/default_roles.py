@@ -41,6 +41,13 @@ def binding_of_nodes() -> JsonObject:
     return _binding(_NODE, "system:node Group:system:nodes")
 
 
+def metrics_reader() -> JsonObject:
+    """Return the role that adds `kubectl top` to `view`, `edit` and `admin`."""
+    role = _role("/system:kvstore:metrics-reader", _rules("get list | metrics.k8s.io | nodes pods"))
+    role["metadata"]["labels"][_aggregates_to("view")] = "true"
+    return role
+
+
 def node_rules() -> list[JsonObject]:
     """Return the rules of `system:node`."""
     return _rules(release.table("roles", release.current().minor)[_NODE])

@@ -86,6 +86,7 @@ class Aggregation:
     def __init__(self, context: ServerContext, identity: AggregatorFiles | None) -> None:
         self._context = context
         self._identity = identity
+        self._fallbacks: tuple[Resource, ...] = ()
         self._tls: dict[str, tuple[int, ssl.SSLContext]] = {}
         """TLS contexts by APIService key, each with the revision that it was built from."""
 
@@ -149,6 +150,20 @@ class Aggregation:
 
     # --- availability and discovery ---
 
+    def offer(self, fallbacks: tuple[Resource, ...]) -> None:
+        """Have these resources served locally, whenever no APIService has their group."""
+        self._fallbacks = fallbacks
+        self._settle_fallbacks(self._remote_services())
+
+    def _settle_fallbacks(self, services: list[Entry]) -> None:
+        taken = {string_at(one.decoded(), "spec", "group") for one in services}
+        kept = tuple(one for one in self._fallbacks if one.group not in taken)
+        self._context.resources.set_fallbacks(kept)
+
+    def _remote_services(self) -> list[Entry]:
+        entries = self._context.cache.range(self._context.prefix(API_SERVICES))
+        return list(filter(_is_remote, entries))
+
     async def run(self) -> None:
         """Probe the servers periodically, after each change, and more often while one is down."""
         cache = self._context.cache
@@ -165,11 +180,8 @@ class Aggregation:
 
     async def refresh(self) -> bool:
         """Probe every server once and update its condition; return whether all are available."""
-        entries = [
-            entry
-            for entry in self._context.cache.range(self._context.prefix(API_SERVICES))
-            if _is_remote(entry)
-        ]
+        entries = self._remote_services()
+        self._settle_fallbacks(entries)
         if not entries:
             self._context.resources.set_remote({})
             return True

@@ -13,7 +13,7 @@ from kvstore_kube.kube_api.objects import (
     string_at,
 )
 from kvstore_kube.kube_api.resource import Resource
-from kvstore_kube.kube_api.tables import devices, network, pods, policy, storage, workloads
+from kvstore_kube.kube_api.tables import devices, metrics, network, pods, policy, storage, workloads
 from kvstore_kube.kube_api.tables.cells import (
     UNKNOWN,
     Cells,
@@ -46,6 +46,7 @@ _PRINTERS: Mapping[tuple[str, str], Printer] = {
     **storage.PRINTERS,
     **policy.PRINTERS,
     **devices.PRINTERS,
+    **metrics.PRINTERS,
 }
 
 
