@@ -6,6 +6,7 @@ Plans take the time as `now`, in Unix seconds.
 
     catalogue           all controllers, by their `--controllers` names
     workloads           ReplicaSet, Deployment, StatefulSet, DaemonSet
+    autoscaling         HorizontalPodAutoscaler
     batch               Job, CronJob, TTL after finished
     network             Endpoints and EndpointSlices
     storage             PersistentVolumes and their claims

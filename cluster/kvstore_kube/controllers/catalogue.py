@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from kvstore_kube.controllers.autoscaling.autoscaler import AutoscalerController
 from kvstore_kube.controllers.batch.cron_job import CronJobController
 from kvstore_kube.controllers.batch.job import JobController
 from kvstore_kube.controllers.batch.ttl_after_finished import TtlAfterFinishedController
@@ -43,6 +44,7 @@ from kvstore_kube.controllers.workloads.deployment import DeploymentController
 from kvstore_kube.controllers.workloads.replica_set import ReplicaSetController
 from kvstore_kube.controllers.workloads.stateful_set import StatefulSetController
 from kvstore_kube.informer.controller import Controller
+from kvstore_kube.informer.discovery import Kinds
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import REPLICA_SETS, REPLICATION_CONTROLLERS
 from kvstore_kube.kube_api.resource import Resource
@@ -77,6 +79,9 @@ CONTROLLERS: Mapping[str, Factory] = {
     "ephemeral-volume": lambda environment, _: EphemeralVolumesController(environment),
     "garbagecollector": lambda environment, setting: GarbageCollector(
         environment, setting.discover
+    ),
+    "horizontalpodautoscaling": lambda environment, setting: AutoscalerController(
+        environment, Kinds(setting.discover), setting.read
     ),
     "job": lambda environment, _: JobController(environment),
     "kube-apiserver-serving-clustertrustbundle-publisher": lambda environment, setting: (

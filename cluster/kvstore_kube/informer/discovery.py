@@ -1,5 +1,6 @@
 """API discovery, for the controllers that handle every resource."""
 
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from kvstore_kube.informer.api import ApiError, Unreachable
@@ -23,6 +24,45 @@ class IncompleteDiscovery(Exception):
             f"unable to retrieve the complete list of server APIs: {', '.join(failed)}"
         )
         self.found = found
+
+
+class UnknownKind(Exception):
+    """The server has no resource of a kind."""
+
+
+class Kinds:
+    """Finds the resources of object references, and runs discovery when it meets a new kind."""
+
+    def __init__(self, discover: Callable[[], Awaitable[Sequence[Resource]]]) -> None:
+        self._discover = discover
+        self._resources: dict[tuple[str, str], Resource] = {}
+
+    async def resource_of(self, reference: JsonObject) -> Resource:
+        """Return the resource for a reference's group and kind, in its preferred version.
+
+        Raises:
+            UnknownKind, ApiError, Unreachable.
+        """
+        wanted = kind_of(reference)
+        if wanted not in self._resources:
+            try:
+                found = await self._discover()
+            except IncompleteDiscovery as error:
+                found = error.found
+            self._resources = {(one.group, one.kind): one for one in found}
+        if wanted not in self._resources:
+            raise UnknownKind(f"the server has no resource of kind {' '.join(wanted)}")
+        return self._resources[wanted]
+
+    def forget(self, reference: JsonObject) -> None:
+        """Discover a kind again next time, since its version may no longer be served."""
+        self._resources.pop(kind_of(reference), None)
+
+
+def kind_of(reference: JsonObject) -> tuple[str, str]:
+    """Return the group and kind of an object reference."""
+    group, _, _ = string_at(reference, "apiVersion").rpartition("/")
+    return group, string_at(reference, "kind")
 
 
 async def discover(reader: RawReader) -> list[Resource]:

@@ -13,7 +13,7 @@ from kvstore_kube.controllers.workloads.rollout import share
 from kvstore_kube.informer.api import ApiError, Ref, is_not_found
 from kvstore_kube.informer.conditions import with_conditions
 from kvstore_kube.informer.controller import Controller
-from kvstore_kube.informer.discovery import IncompleteDiscovery
+from kvstore_kube.informer.discovery import Kinds, UnknownKind, kind_of
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import (
     DEPLOYMENTS,
@@ -140,8 +140,7 @@ class DisruptionController(Controller):
         super().__init__(environment.clock)
         self._api = environment.api
         self._recorder = environment.recorder
-        self._discover = discover
-        self._resources: dict[tuple[str, str], Resource] = {}
+        self._kinds = Kinds(discover)
         """Resources of owners by group and kind, as discovered so far."""
         informers = environment.informers
         self._budgets = informers.store(POD_DISRUPTION_BUDGETS)
@@ -168,7 +167,7 @@ class DisruptionController(Controller):
         now = self.clock.unix()
         try:
             scale = await self._scale(pods) if _is_relative(budget) else 0
-        except UnknownScale as error:
+        except (UnknownScale, UnknownKind) as error:
             text = f"Failed to calculate the number of expected pods: {error}"
             self._recorder.warning(budget, "CalculateExpectedPodCountFailed", text)
             wanted = blocked_status(budget, str(error), now=now)
@@ -195,7 +194,7 @@ class DisruptionController(Controller):
             if reference is None or string_at(reference, "uid") in sizes:
                 continue
             namespace = string_at(pod, "metadata", "namespace")
-            if _kind_of(reference) not in self._owners:
+            if kind_of(reference) not in self._owners:
                 size = await self._subresource_scale(reference, namespace)
                 if size is not None:
                     sizes[string_at(reference, "uid")] = size
@@ -207,7 +206,7 @@ class DisruptionController(Controller):
 
     async def _subresource_scale(self, reference: JsonObject, namespace: str) -> int | None:
         """Read an owner's replicas from its scale subresource; None if it was recreated."""
-        resource = await self._resource_of(reference)
+        resource = await self._kinds.resource_of(reference)
         name = string_at(reference, "name")
         try:
             scale = await self._api.get(Ref(resource, namespace, name), "scale")
@@ -220,22 +219,10 @@ class DisruptionController(Controller):
         is_same = string_at(scale, "metadata", "uid") == string_at(reference, "uid")
         return integer_at(scale, "spec", "replicas") if is_same else None
 
-    async def _resource_of(self, reference: JsonObject) -> Resource:
-        wanted = _kind_of(reference)
-        if wanted not in self._resources:
-            try:
-                found = await self._discover()
-            except IncompleteDiscovery as error:
-                found = error.found
-            self._resources = {(one.group, one.kind): one for one in found}
-        if wanted not in self._resources:
-            raise UnknownScale(f"the server has no resource of kind {' '.join(wanted)}")
-        return self._resources[wanted]
-
     def _scaled_owner(self, value: JsonObject) -> JsonObject | None:
         """Return the owner that sets the number of pods: for a ReplicaSet, its Deployment."""
         reference = controller_of(value)
-        store = None if reference is None else self._owners.get(_kind_of(reference))
+        store = None if reference is None else self._owners.get(kind_of(reference))
         if reference is None or store is None:
             return None
         namespace = string_at(value, "metadata", "namespace")
@@ -264,11 +251,6 @@ def _is_relative(budget: JsonObject) -> bool:
     """Whether a budget depends on the desired replicas of the pods' controllers."""
     least = member(budget, "spec", "minAvailable")
     return isinstance(least, str) or member(budget, "spec", "maxUnavailable") is not None
-
-
-def _kind_of(reference: JsonObject) -> tuple[str, str]:
-    group, _, _ = string_at(reference, "apiVersion").rpartition("/")
-    return group, string_at(reference, "kind")
 
 
 def _selects(budget: JsonObject, pod: JsonObject) -> bool:
