@@ -39,6 +39,7 @@ LISTED = {
             "verbs": ["get", "list"],
         },
         {"name": "tulips/colour", "namespaced": True, "kind": "Colour", "verbs": ["get"]},
+        {"name": "pods/petals", "namespaced": True, "kind": "MetricValueList", "verbs": ["get"]},
     ],
 }
 
@@ -53,8 +54,8 @@ class Flowers(BaseHTTPRequestHandler):
         assert isinstance(connection, ssl.SSLSocket)
         seen = {name: self.headers.get_all(name) for name in self.headers}
         seen["certificate"] = connection.getpeercert()["subject"][-1][0][1]  # type: ignore[index]
-        is_list = self.path == f"/apis/{GROUP}/v1"
-        body = json.dumps(LISTED if is_list else {"path": self.path, "seen": seen}).encode()
+        lists = {f"/apis/{GROUP}/v1": LISTED, f"/apis/{GROUP}/v2": {"resources": []}}
+        body = json.dumps(lists.get(self.path, {"path": self.path, "seen": seen})).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
@@ -142,6 +143,13 @@ def test_a_group_version_is_served_by_the_server_that_its_api_service_names(
 
     assert kube.get(f"/apis/{GROUP}/v1")["resources"][0]["kind"] == "Tulip"
     assert GROUP in [one["name"] for one in kube.get("/apis")["groups"]]
+    # Metrics adapters list subresources without a parent, or nothing.
+    listed = [one["name"] for one in kube.get(f"/apis/{GROUP}/v1")["resources"]]
+    assert listed == ["tulips", "tulips/colour", "pods/petals"]
+    kube.create(SERVICES, {"metadata": {"name": f"v2.{GROUP}"}, "spec": spec | {"version": "v2"}})
+    until("v2 is discovered", lambda: len(kube.get(f"/apis/{GROUP}")["versions"]) == 2)
+    assert kube.get(f"/apis/{GROUP}/v2")["resources"] == []
+    assert kube.request("DELETE", f"{SERVICES}/v2.{GROUP}").code == 200
     sent = {
         **HEADERS,
         "Impersonate-User": "ann",

@@ -45,7 +45,7 @@ def aggregated(resources: Iterable[Resource], version: str, *, is_core: bool) ->
                 "versions": [
                     {
                         "version": name,
-                        "resources": [_aggregated_resource(resource) for resource in members],
+                        "resources": [_aggregated_resource(one) for one in members if one.plural],
                         "freshness": "Current",
                     }
                     for name, members in versions.items()
@@ -73,6 +73,8 @@ def _aggregated_resource(resource: Resource) -> JsonObject:
         "singularResource": resource.singular,
         "verbs": _verbs(resource),
     }
+    if not resource.kind:  # only its subresources exist
+        del entry["responseKind"]
     if resource.short_names:
         entry["shortNames"] = list(resource.short_names)
     if resource.categories:
@@ -142,7 +144,7 @@ def resource_list(
         return None
     entries = []
     for resource in members:
-        entries.append(_resource(resource))
+        entries += [_resource(resource)] if resource.kind else []
         entries += [_subresource(resource, sub) for sub in resource.subresources]
     if not group_name:  # the core group omits apiVersion, for the oldest clients
         return {"kind": "APIResourceList", "groupVersion": version, "resources": entries}

@@ -9,7 +9,7 @@ import base64
 import json
 import logging
 import ssl
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 from urllib.parse import quote
@@ -317,29 +317,36 @@ async def _upgraded(
 
 
 def _resources(group: str, version: str, document: JsonObject) -> Iterator[Resource]:
-    """Yield the resources of an APIResourceList."""
-    listed: Iterable[JsonObject] = list_at(document, "resources")
+    """Yield the resources of an APIResourceList.
+
+    Metrics adapters list subresources without their parent (`pods/requests`), or nothing at all. To
+    keep them in discovery, a resource without a kind stands for the parent, and one without a name
+    for the empty list.
+    """
+    listed: list[JsonObject] = list_at(document, "resources") or [{}]
+    parents: dict[str, JsonObject] = {}
     parts: dict[str, list[Subresource]] = {}
     for one in listed:
         plural, _, part = string_at(one, "name").partition("/")
         if part:
             kind = _kind(group, version, one)
             parts.setdefault(plural, []).append(Subresource(part, _texts(one, "verbs"), kind))
-    for one in listed:
-        plural = string_at(one, "name")
-        if "/" not in plural:
-            yield Resource(
-                group=group,
-                version=version,
-                kind=string_at(one, "kind"),
-                plural=plural,
-                singular=string_at(one, "singularName"),
-                is_namespaced=one.get("namespaced") is True,
-                verbs=_texts(one, "verbs"),
-                short_names=_texts(one, "shortNames"),
-                categories=_texts(one, "categories"),
-                subresources=tuple(parts.get(plural, ())),
-            )
+            parents.setdefault(plural, {"namespaced": one.get("namespaced")})
+        else:
+            parents[plural] = one
+    for plural, one in parents.items():
+        yield Resource(
+            group=group,
+            version=version,
+            kind=string_at(one, "kind"),
+            plural=plural,
+            singular=string_at(one, "singularName"),
+            is_namespaced=one.get("namespaced") is True,
+            verbs=_texts(one, "verbs"),
+            short_names=_texts(one, "shortNames"),
+            categories=_texts(one, "categories"),
+            subresources=tuple(parts.get(plural, ())),
+        )
 
 
 def _kind(group: str, version: str, listed: Mapping[str, object]) -> Kind:
