@@ -89,8 +89,13 @@ def local() -> None:
     "--nodes",
     type=click.IntRange(0, 250),
     default=0,
-    help="With --kube: also run the controllers, the scheduler, and this many nodes, which "
-    "run pods as processes.",
+    help="With --kube: also run the controllers, the scheduler, and this many nodes.",
+)
+@click.option(
+    "--process-pods/--no-process-pods",
+    default=None,
+    help="With --nodes: whether images such as busybox and python mean this machine's programs, "
+    "which are not isolated (default: yes). Later runs remember this.",
 )
 @click.option(
     "--network",
@@ -132,6 +137,7 @@ def up(  # noqa: PLR0913  # one per option
     kube: bool,
     kube_version: str | None,
     nodes: int,
+    process_pods: bool | None,
     network: str,
     origins: tuple[str, ...],
     hosts: tuple[str, ...],
@@ -157,6 +163,10 @@ def up(  # noqa: PLR0913  # one per option
         if companions and companions[0] != wanted[0]:
             raise click.ClickException(f"the cluster in {directory} uses a different --network")
         companions = wanted
+    if process_pods is not None:
+        if "kube-nodes" not in map(companion.short, companions):
+            raise click.UsageError("--process-pods and --no-process-pods require --nodes")
+        options["process-pods"] = "yes" if process_pods else "no"
     context.exit(bring_up(topology, is_detached=detach, companions=companions, options=options))
 
 
@@ -254,6 +264,8 @@ def rm(directory: Path, *, yes: bool) -> None:
     if not yes:
         click.echo("This removes the data and logs of " + ", ".join(plan.name for plan in plans))
         click.confirm(f"in {directory}. Continue?", abort=True)
+    port, profile = state.topology.base_port, state.topology.profile
+    companion.clean_up(companion.Place(directory=directory, base_port=port, profile=profile))
     for plan in plans:
         for data in (plan.data_dir, *old_data_dirs(plan)):
             _remove_folder(data)
@@ -262,7 +274,7 @@ def rm(directory: Path, *, yes: bool) -> None:
         _remove_folder(state.topology.tls_directory)
     for name in companion.remembered(directory):
         _remove_folder(directory / companion.short(name))
-    Contexts().remove_local(directory, state.topology.profile)
+    Contexts().remove_local(directory, profile)
     for name in (companion.STATE_FILE, STATE_FILE, LOCK_FILE, PROFILE_FILE, LOG_FILE):
         directory.joinpath(name).unlink(missing_ok=True)
     if not any(directory.iterdir()):  # keep the user's own files

@@ -1,7 +1,8 @@
 """Add-ons: processes from other distributions that run alongside a local cluster's members.
 
 An add-on registers a function from `Place` to `Plan` in the entry-point group `kvstore.companions`.
-A state file lists a cluster's add-ons, so that the next `up` starts them again.
+A state file lists a cluster's add-ons, so that the next `up` starts them again. If the
+function's module has a `clean_up(place)`, `rm` calls it.
 """
 
 import json
@@ -11,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from importlib import import_module
 from importlib.metadata import entry_points
 from pathlib import Path
 
@@ -115,6 +117,18 @@ def stop(directory: Path) -> list[str]:
         stop_pids([pid], timeout_s=STOP_TIMEOUT_S, runs=partial(_is_of, directory))
     _remember(directory, dict.fromkeys(_state(directory), 0))
     return list(pids)
+
+
+def clean_up(place: Place) -> None:
+    """Stop what a killed cluster has left running, and let its add-ons release what they hold."""
+    stop(place.directory)
+    orphans = [one.pid for one in listed(place.directory, {}) if one.pid]
+    stop_pids(orphans, timeout_s=STOP_TIMEOUT_S, runs=partial(_is_of, place.directory))
+    for name in reversed(remembered(place.directory)):
+        for entry_point in entry_points(group=GROUP, name=short(name)):
+            if release := getattr(import_module(entry_point.module), "clean_up", None):
+                extras.require(entry_point.name.partition("-")[0])
+                release(replace(place, argument=name.partition(":")[2]))
 
 
 class Companions:

@@ -24,7 +24,8 @@ COMMANDS = {
         "kvstore_kube.cli.kubeconfigs:kubeconfig",
         "Print or merge a cluster's kubeconfig.",
     ),
-    "kubelet": ("kvstore_kube.cli.kubelet:kubelet", "Run a node whose pods are local processes."),
+    "kubelet": ("kvstore_kube.cli.kubelet:kubelet", "Run a node's pods."),
+    "load": ("kvstore_kube.cli.load:load", "Load an image archive or a program into a cluster."),
     "nodes": (
         "kvstore_kube.cli.nodes:run_nodes",
         "Run the control plane and nodes on this machine.",

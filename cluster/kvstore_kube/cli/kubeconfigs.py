@@ -10,10 +10,7 @@ from kvstore_kube.launcher.kubeconfig import Document
 from kvstore_kube.launcher.own_kubeconfig import BadKubeconfig, OwnKubeconfig, default_path
 
 DIRECTORY_DEFAULT = Path(".kvstore") / "local"
-
-
-@click.command(epilog="Examples: `kvstore kube kubeconfig`, `kvstore kube kubeconfig --merge`")
-@click.option(
+directory_option = click.option(
     "--dir",
     "directory",
     type=click.Path(file_okay=False, path_type=Path),
@@ -21,6 +18,10 @@ DIRECTORY_DEFAULT = Path(".kvstore") / "local"
     show_default=True,
     help="The directory of the local cluster.",
 )
+
+
+@click.command(epilog="Examples: `kvstore kube kubeconfig`, `kvstore kube kubeconfig --merge`")
+@directory_option
 @click.option(
     "--merge", is_flag=True, help="Add the cluster to your kubeconfig and switch to its context."
 )

@@ -1,4 +1,4 @@
-"""`kvstore kube kubelet`: a node whose containers are local processes."""
+"""`kvstore kube kubelet`: runs the pods of one node."""
 
 import asyncio
 import socket
@@ -18,12 +18,14 @@ from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import SERVICES
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig, NodeKeeper
+from kvstore_kube.kubelet.oci.pulls import Pulls
+from kvstore_kube.kubelet.oci.store import ImageStore
 from kvstore_kube.kubelet.runtime.cgroups import MOUNT, control_groups
 from kvstore_kube.kubelet.runtime.process_runtime import (
-    ProcessRuntime,
     can_mount,
     can_mount_in_user_namespace,
 )
+from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
 from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
@@ -59,6 +61,18 @@ from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
     type=click.Path(file_okay=False, path_type=Path),
     default=None,
     help="Directory of images. Default: ROOT_DIR/images.",
+)
+@click.option(
+    "--no-process-pods",
+    is_flag=True,
+    help="Run only OCI images, and never this machine's programs.",
+)
+@click.option(
+    "--registries",
+    default="",
+    envvar="KVSTORE_REGISTRIES",
+    show_envvar=True,
+    help="Comma-separated registries (HOST or HOST:PORT) to pull from. Default: any.",
 )
 @click.option("--address", default="127.20.1.1", show_default=True, help="IP address of the node.")
 @click.option(
@@ -97,6 +111,8 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
     pod_manifest_path: Path | None,
     cgroup_root: str,
     images_dir: Path | None,
+    no_process_pods: bool,
+    registries: str,
     address: str,
     port: int,
     pod_cidr: str,
@@ -107,10 +123,10 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
     tls_private_key_file: Path | None,
     client_ca_file: Path | None,
 ) -> None:
-    """Run a kubelet, which runs the pods bound to its node as local processes.
+    """Run a kubelet, which runs the pods bound to its node.
 
-    See docs/guides/control_plane.md for how image names map to executables. A container should
-    listen on its pod's IP, which it gets in an environment variable with `fieldRef: status.podIP`.
+    OCI images run in runc, and a few image names mean this machine's programs; see
+    docs/guides/containers.md.
     """
     files = None
     if (
@@ -123,6 +139,10 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         raise click.UsageError(
             "--tls-cert-file, --tls-private-key-file and --client-ca-file must be used together"
         )
+    why_no_runc = why_unavailable()
+    if no_process_pods and why_no_runc:
+        raise click.ClickException(f"--no-process-pods: cannot run OCI images ({why_no_runc})")
+    images = images_dir or root_dir / "images"
     root_dir.mkdir(parents=True, exist_ok=True)
     config = NodeConfig(
         name=node_name,
@@ -131,16 +151,19 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         directory=root_dir,
         pod_cidr=pod_cidr,
         manifests=pod_manifest_path or root_dir / "manifests",
+        runtime="process://1" if why_no_runc else "runc://1",
     )
 
     async def work(environment: Environment, informers: SharedInformers) -> None:
         keeper = NodeKeeper(environment.api, environment.clock, config)
         node = await keeper.register()
-        runtime = ProcessRuntime(root_dir, control_groups(MOUNT / cgroup_root.lstrip("/")))
+        parent = cgroup_root.strip("/")
+        runtime = RuncRuntime(root_dir, control_groups(MOUNT / parent), parent and f"/{parent}")
+        pulls = Pulls(environment, ImageStore(images), registries.replace(",", " ").split())
         preparation = NodePreparation(
             environment.api,
             runtime,
-            Images(images_dir or root_dir / "images"),
+            Images(images, are_allowed=not no_process_pods, why_no_others=why_no_runc),
             environment.clock,
             node,
             services=informers.store(SERVICES),
@@ -149,6 +172,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
             dns=ClusterDns(cluster_dns, cluster_domain),
             networks=PodNetworks(address) if pod_networks else None,
             certificates=PodCertificates(environment, node_name),
+            pulls=None if why_no_runc else pulls,
         )
         component = Kubelet(environment, runtime, preparation, config)
         server = KubeletServer(
@@ -158,6 +182,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(keeper.run())
+                tasks.create_task(pulls.run())
                 await with_informers(informers, component.run)
         finally:
             await server.stop()

@@ -14,10 +14,10 @@ from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.resources import NODES
-from kvstore_kube.kubelet.runtime.process_runtime import ProcessRuntime
 from kvstore_kube.launcher import companion, nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
+from kvstore_kube.launcher.leftovers import end_containers, remove_pod_networks
 from kvstore_kube.launcher.supervisor import Supervisor
 
 _POLL_S = 0.2
@@ -46,15 +46,22 @@ _POLL_S = 0.2
 @click.option(
     "--without", multiple=True, help="Do not start this component, e.g. `scheduler`. Repeatable."
 )
-def run_nodes(
-    *, directory: Path, base_port: int, count: int, network: str, without: tuple[str, ...]
+@click.option("--no-process-pods", is_flag=True, help="Pass this flag to the kubelets.")
+def run_nodes(  # noqa: PLR0913  # one parameter per flag
+    *,
+    directory: Path,
+    base_port: int,
+    count: int,
+    network: str,
+    without: tuple[str, ...],
+    no_process_pods: bool,
 ) -> None:
     """Run the controllers, scheduler and DNS server, plus a kubelet and proxy for each node.
 
     Prints `ready: ` and the node names once all nodes are ready. Stops all containers on exit.
     """
     addresses = Addresses(base_port, Network(network))
-    programs = nodes.programs(directory, addresses, count)
+    programs = nodes.programs(directory, addresses, count, has_process_pods=not no_process_pods)
     supervisor = Supervisor([one for one in programs if one.name not in without], directory)
     stopping = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -68,7 +75,8 @@ def run_nodes(
             try:
                 supervisor.run(stopping)
             finally:
-                _end_containers(directory, addresses, count)
+                end_containers(directory)
+                remove_pod_networks(addresses)
     except CannotSetUp as error:
         raise click.ClickException(f"cannot set up pod networks: {error}") from error
 
@@ -99,9 +107,3 @@ async def _wait_until_ready(directory: Path, count: int, stopping: threading.Eve
                     return sorted(ready)
             await asyncio.sleep(_POLL_S)
     return []
-
-
-def _end_containers(directory: Path, addresses: Addresses, count: int) -> None:
-    """Stop all containers, which would otherwise outlive their kubelets."""
-    for node in addresses.nodes(count):
-        ProcessRuntime(nodes.node_directory(directory, node.name)).end_all()

@@ -1,4 +1,4 @@
-"""The kubelet: runs the pods of one node as host processes.
+"""The kubelet: runs the pods of one node, in runc or as host processes.
 
     idle_node  a node that only pretends to run containers, for tests
     server     the HTTP API: logs, exec, attach and port-forward
@@ -6,12 +6,15 @@
     node       node registration, status and Lease
     pods       the pod worker: lifecycle, probes, hooks and status
     sandbox    what a pod needs before it starts: network, volumes, container configuration
+    oci        pulls, loads and stores OCI images
     runtime    the container runtime
 
-Four modules run in separate processes, without site-packages, so they import little:
+These modules run in separate processes, without site-packages, so they import little:
 
     shim        a script: the parent process of each container
     enter       a script: runs a command in a container's namespaces
+    bundle      starts and removes a runc container
+    file_trees  handles directories that a container controls
     namespaces  sets up network, UTS, IPC and mount namespaces
     privileges  drops capabilities and switches the user
 

@@ -186,6 +186,16 @@ def _bind_entry(entry: os.DirEntry[str], place: str) -> None:
         (os.rmdir if is_directory else os.unlink)(place)
 
 
+def bind(source: str, target: str) -> None:
+    """Bind-mount a file or directory, with all mounts below it."""
+    _mount(source, target, _MS_BIND | _MS_REC)
+
+
+def mount_filesystem(kind: str, target: str, options: str) -> None:
+    """Mount a filesystem that has no device."""
+    _check(_LIBC.mount(kind.encode(), os.fsencode(target), kind.encode(), 0, options.encode()))
+
+
 def _mount(source: str, target: str, how: int) -> None:
     _check(_LIBC.mount(os.fsencode(source), os.fsencode(target), None, how, None))
 

@@ -52,6 +52,7 @@ class NodeConfig:
     """Overrides of the host's capacity, such as `{"cpu": "2"}`."""
     runs_probes: bool = True
     """If false, containers count as having no probes and no lifecycle hooks."""
+    runtime: str = "process://1"
 
 
 def node_object(config: NodeConfig, now: float) -> JsonObject:
@@ -59,9 +60,9 @@ def node_object(config: NodeConfig, now: float) -> JsonObject:
     labels = {
         "kubernetes.io/hostname": config.name,
         "kubernetes.io/os": "linux",
-        "kubernetes.io/arch": _architecture(),
+        "kubernetes.io/arch": architecture(),
         "beta.kubernetes.io/os": "linux",
-        "beta.kubernetes.io/arch": _architecture(),
+        "beta.kubernetes.io/arch": architecture(),
         **config.labels,
     }
     return {
@@ -120,7 +121,7 @@ def node_status(config: NodeConfig, before: JsonObject, now: float) -> JsonObjec
             {"type": "Hostname", "address": config.address},
         ],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": config.port}},
-        "nodeInfo": _node_info(),
+        "nodeInfo": _node_info(config.runtime),
         "conditions": conditions,
     }
 
@@ -135,22 +136,23 @@ def _machine(directory: Path) -> dict[str, str]:
     }
 
 
-def _architecture() -> str:
+def architecture() -> str:
+    """Return the machine's architecture, by its name in Go and in images."""
     return {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 
 
-def _node_info() -> JsonObject:
+def _node_info(runtime: str) -> JsonObject:
     return {
         "machineID": _first_line("/etc/machine-id"),
         "systemUUID": _first_line("/sys/class/dmi/id/product_uuid"),
         "bootID": _first_line("/proc/sys/kernel/random/boot_id"),
         "kernelVersion": platform.release(),
         "osImage": _os_name(),
-        "containerRuntimeVersion": "process://1",
+        "containerRuntimeVersion": runtime,
         "kubeletVersion": release.current().version,
         "kubeProxyVersion": "",
         "operatingSystem": "linux",
-        "architecture": _architecture(),
+        "architecture": architecture(),
     }
 
 

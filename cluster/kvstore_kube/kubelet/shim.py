@@ -7,6 +7,7 @@ imports little and runs without site-packages. It reads `config.json` from the d
 """
 
 import ctypes
+import errno
 import fcntl
 import json
 import os
@@ -24,6 +25,7 @@ from typing import Any
 
 if not __package__:  # run as a script, with only the standard library on the path
     sys.path.append(__file__.rpartition("/kvstore_kube/")[0])
+from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.namespaces import (
     MountNamespace,
     enter_network,
@@ -54,6 +56,39 @@ def main(directory: str) -> None:
     listener = _listen(directory)
     # As a subreaper, the shim adopts the container's orphaned processes.
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    # During an upgrade, an old kubelet, which writes fewer keys, may start the new shim.
+    running = {"image": config.get("image", "")}
+    log, bundle = _Log(config["log"]), Bundle(directory)
+    try:
+        if isolation := config.get("isolation"):
+            running |= {key: isolation[key] for key in ("image_id", "stop_signal")}
+            pid = _start_with_runc(config, streams, bundle)
+        else:
+            pid = _start_process(config, streams, directory)
+        running |= {"pid": pid, "born": start_time(pid), "started_at": time.time()}
+        _write(directory, "running.json", running)
+    except OSError as error:
+        bundle.delete()
+        _end_children()
+        failed = {"exit_code": 128, "signal": 0, "finished_at": time.time()}
+        _write(directory, "exited.json", {**failed, "start_error": str(error)})
+        return
+    ended = _Pump(streams, log, pid, listener, stdin_once=config["stdin_once"]).run()
+    listener.close()  # before recording the exit, so that no client can attach after seeing it
+    code, number = os.waitstatus_to_exitcode(ended), 0
+    if code < 0:
+        code, number = 128 - code, -code
+    group = config.get("control_group", "")
+    memory = group or bundle.cgroup("memory")
+    is_out_of_memory = code == 128 + signal.SIGKILL and bool(memory) and _was_oom_killed(memory)
+    if group:
+        _remove_group(group)
+    bundle.delete()
+    exited = {"exit_code": code, "signal": number, "finished_at": time.time()}
+    _write(directory, "exited.json", {**exited, "is_out_of_memory": is_out_of_memory})
+
+
+def _start_process(config: dict[str, Any], streams: "_Streams", directory: str) -> int:
     begun, end_of_setup = os.pipe()
     pid = os.fork()
     if pid == 0:
@@ -65,22 +100,17 @@ def main(directory: str) -> None:
     os.close(end_of_setup)
     os.read(begun, 1)
     os.close(begun)
-    # During an upgrade, an old kubelet, which writes no `image`, may start the new shim.
-    image = config.get("image", "")
-    running = {"pid": pid, "born": start_time(pid), "started_at": time.time(), "image": image}
-    _write(directory, "running.json", running)
-    log = _Log(config["log"])
-    ended = _Pump(streams, log, pid, listener, stdin_once=config["stdin_once"]).run()
-    listener.close()  # before recording the exit, so that no client can attach after seeing it
-    code, number = os.waitstatus_to_exitcode(ended), 0
-    if code < 0:
-        code, number = 128 - code, -code
-    group = config.get("control_group", "")
-    is_out_of_memory = number == signal.SIGKILL and bool(group) and _was_oom_killed(group)
-    if group:
-        _remove_group(group)
-    exited = {"exit_code": code, "signal": number, "finished_at": time.time()}
-    _write(directory, "exited.json", {**exited, "is_out_of_memory": is_out_of_memory})
+    return pid
+
+
+def _start_with_runc(config: dict[str, Any], streams: "_Streams", bundle: Bundle) -> int:
+    pid, terminal = bundle.start(config["runc_name"], config, streams.theirs)
+    streams.close_theirs()
+    if terminal is not None and streams.input is not None:
+        os.set_blocking(terminal, False)
+        os.dup2(terminal, streams.input, inheritable=False)  # the container's replaces ours
+        os.close(terminal)
+    return pid
 
 
 class _Streams:
@@ -175,11 +205,11 @@ def _set_up_namespaces(config: dict[str, Any], directory: str) -> None:
 
 def _was_oom_killed(group: str) -> bool:
     """Whether the OOM killer has killed a process in the cgroup."""
-    try:
-        with open(os.path.join(group, "memory.events")) as file:
-            return int(dict(line.split() for line in file).get("oom_kill", 0)) > 0
-    except FileNotFoundError:
-        return False
+    for name in ("memory.events", "memory.oom_control"):  # v2, v1
+        if os.path.exists(path := os.path.join(group, name)):
+            with open(path) as file:
+                return int(dict(line.split() for line in file).get("oom_kill", 0)) > 0
+    return False
 
 
 def _remove_group(group: str) -> None:
@@ -426,7 +456,17 @@ class _Log:
             os.replace(self._path, f"{self._path}.1")
             self._open()
         stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ").encode()
-        self._size += os.write(self._file, b"%b %b %b %b\n" % (stamp, name, tag, line))
+        record = b"%b %b %b %b\n" % (stamp, name, tag, line)
+        try:
+            written = os.write(self._file, record)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            written = 0
+        if written == len(record):
+            self._size += written
+        else:  # a full disk costs log lines, but not the container
+            os.ftruncate(self._file, self._size)
 
 
 def _write(directory: str, name: str, value: dict[str, Any]) -> None:

@@ -2,6 +2,7 @@
 
 companion         plans the API server process of `kvstore local up --kube`
 nodes             plans the other components, for `--nodes`
+leftovers         removes the containers, mounts and networks that outlive them
 supervisor        keeps those components running
 addresses         the IP ranges; `host_network` configures the host for pod namespaces
 pki               the CA, certificates and keys

@@ -5,7 +5,11 @@ import sys
 from functools import partial
 from pathlib import Path
 
+import click
+
 from kvstore.local.companion import Place, Plan
+from kvstore.local.supervision import LIST_FILE
+from kvstore_kube.kubelet.file_trees import remove_tree
 from kvstore_kube.launcher import companion, kubeconfig, pki
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.supervisor import Program
@@ -20,8 +24,8 @@ _KVSTORE = (sys.executable, "-P", "-m", "kvstore.cli.umbrella", "kube")
 def plan(place: Place) -> Plan:
     """Create each component's kubeconfig, and return the plan for starting their supervisor."""
     directory = place.directory / companion.DIRECTORY
-    wanted, _, network = place.argument.partition(":")
-    count, addresses = int(wanted), Addresses(place.base_port, Network(network or Network.LOOPBACK))
+    count, addresses = _layout(place)
+    has_process_pods, notes = _choose_pods(place, addresses)
     _, ca = pki.ensure(directory, companion.names(addresses))
     users: dict[str, tuple[str, list[str]]] = {
         # All controllers share one identity, so it needs all of their permissions.
@@ -52,10 +56,66 @@ def plan(place: Place) -> Plan:
             f"--base-port={place.base_port}",
             f"--nodes={count}",
             f"--network={addresses.network}",
+            *([] if has_process_pods else ["--no-process-pods"]),
         ),
         log_file=directory / "nodes.log",
-        announcement=("  kubectl get nodes",),
+        announcement=("  kubectl get nodes", *notes),
     )
+
+
+def _layout(place: Place) -> tuple[int, Addresses]:
+    count, _, network = place.argument.partition(":")
+    return int(count), Addresses(place.base_port, Network(network or Network.LOOPBACK))
+
+
+def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
+    """Return whether process pods are allowed, and what the user must know about isolation."""
+    from kvstore_kube.kubelet.runtime.runc_runtime import why_unavailable
+
+    marker = place.directory / companion.DIRECTORY / "no-process-pods"
+    is_allowed = place.options.get("process-pods", "no" if marker.exists() else "yes") == "yes"
+    why, notes = why_unavailable(), []
+    if is_allowed:
+        marker.unlink(missing_ok=True)
+        notes.append(
+            "process pods (images such as busybox and python) are not isolated: they run this "
+            "machine's programs with your rights, unless you pass --no-process-pods"
+        )
+    elif why:
+        raise click.ClickException(f"--no-process-pods: cannot run OCI images ({why})")
+    else:
+        marker.parent.mkdir(0o700, exist_ok=True)
+        marker.touch()
+    if why:
+        notes.append(f"these nodes cannot run OCI images ({why})")
+    elif os.geteuid():
+        notes.append(
+            "without root, containers have one user and no resource limits, and share this "
+            "machine's network, where they can reach the store"
+        )
+    elif addresses.network is Network.LOOPBACK:
+        notes.append(
+            "without --network namespaces, containers share this machine's network, where they "
+            "can reach the store"
+        )
+    return is_allowed, [f"note: {one}" for one in notes]
+
+
+def clean_up(place: Place) -> None:
+    """Remove the nodes' containers and files, also if the cluster was killed."""
+    from kvstore_kube.launcher import leftovers
+
+    directory = place.directory / companion.DIRECTORY
+    count, addresses = _layout(place)
+    leftovers.end_containers(directory)
+    if (directory / LIST_FILE).exists():  # an orderly stop removes it
+        leftovers.remove_network(addresses, count)
+    remove_tree(directory)
+
+
+def images_directory(directory: Path) -> Path:
+    """Return the directory of the images that all nodes share."""
+    return directory / "images"
 
 
 def kubeconfig_of(directory: Path, component: str) -> Path:
@@ -79,7 +139,9 @@ def dns_port() -> int:
     return DNS_PORT if os.geteuid() == 0 or first <= DNS_PORT else DNS_PORT_ELSE
 
 
-def programs(directory: Path, addresses: Addresses, count: int) -> list[Program]:
+def programs(
+    directory: Path, addresses: Addresses, count: int, *, has_process_pods: bool = True
+) -> list[Program]:
     """Return the processes of the control plane and the nodes, in startup order."""
 
     def program(name: str, component: str, *flags: str) -> Program:
@@ -113,7 +175,8 @@ def programs(directory: Path, addresses: Addresses, count: int) -> list[Program]
                 "kubelet",
                 f"--node-name={node.name}",
                 f"--root-dir={node_directory(directory, node.name)}",
-                f"--images-dir={directory / 'images'}",
+                f"--images-dir={images_directory(directory)}",
+                *([] if has_process_pods else ["--no-process-pods"]),
                 f"--address={node.address}",
                 f"--pod-cidr={node.pod_cidr}",
                 *(["--pod-networks"] if addresses.network is Network.NAMESPACES else []),

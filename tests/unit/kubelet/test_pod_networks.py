@@ -41,6 +41,12 @@ async def main():
         os.seteuid(65534)  # nobody: a pod's ports are all its own
         server.bind(("", 80))
         os.seteuid(0)
+    # Even a pod that sends its loopback traffic to the host reaches no loopback port there.
+    reroute = "ip addr flush lo; echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet"
+    assert os.system(f"ip netns exec pod-{OTHER} sh -ec '{reroute}'") == 0
+    with socket.create_server(("127.0.0.1", 20082)), await inside(networks, OTHER) as client:
+        client.settimeout(0.3)
+        assert client.connect_ex(("127.0.0.1", 20082)), "the host's loopback is closed"
     await networks.leave(POD)
     with socket.socket() as client:
         assert client.connect_ex((NODE, 20080)), "the port is closed"

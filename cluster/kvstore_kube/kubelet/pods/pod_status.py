@@ -101,7 +101,7 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
     found: JsonObject = {
         "name": name,
         "image": image,
-        "imageID": image if run is not None else "",
+        "imageID": (run.image_id or image) if run is not None else "",
         "state": _state(run, waiting, is_init_done=_are_inits_done(seen)),
         "lastState": {},
         "ready": is_running and health.is_ready and health.is_started,

@@ -28,6 +28,7 @@ from kvstore_kube.kube_api.objects import (
     string_at,
 )
 from kvstore_kube.kube_api.times import timestamp, unix_of
+from kvstore_kube.kubelet.oci.pulls import Pulling
 from kvstore_kube.kubelet.pods.hooks import run_hook
 from kvstore_kube.kubelet.pods.pod_lifecycle import (
     GRACE_MIN_S,
@@ -297,6 +298,8 @@ class PodWorker:
                     self._start_probes(run)
             if run.phase is Phase.EXITED and run.id not in self._counted:
                 self._counted.add(run.id)
+                if run.reason == "StartError":
+                    self._node.recorder.warning(self._pod, "Failed", f"Error: {run.message}")
                 before = max(self._failures.get(name, 0), run.id.attempt)
                 self._failures[name] = failures_after(run, before)
                 self._health.pop(run.id, None)
@@ -367,7 +370,7 @@ class PodWorker:
         if self._prepared_until is None or self._prepared_until <= now:
             try:
                 await self._node.preparation.prepare(self._pod)
-            except (CannotStart, ApiError, Unreachable) as error:
+            except (CannotStart, ApiError, Unreachable, OSError) as error:
                 self._node.recorder.warning(self._pod, "FailedMount", str(error))
                 if self._prepared_until is None:
                     self._resync_at = min(self._resync_at, now + _VOLUMES_RETRY_S)
@@ -387,6 +390,14 @@ class PodWorker:
             run_id = ContainerId(self._uid, name, start.attempt)
             config = node.preparation.config(self._pod, container, string_at(container, "image"))
             node.runtime.start(run_id, config)
+        except Pulling as pulling:
+            pulling.task.add_done_callback(lambda _: self._wake.set())
+            step.waiting[name] = WaitingState(pulling.reason, pulling.message)
+            return
+        except OSError as error:  # such as a full disk
+            failed = CannotStart("CreateContainerError", str(error))
+            self._cannot_start(step, container, failed, now)
+            return
         except CannotStart as error:
             self._cannot_start(step, container, error, now)
             return
@@ -394,13 +405,11 @@ class PodWorker:
         if object_at(container, "lifecycle", "postStart"):
             self._unsettled.add(run_id)
         self.runs_changed(latest_runs(node.runtime.runs(self._uid), self._uid))
-        image = string_at(container, "image")
-        for reason, message in (
-            ("Pulled", f'Container image "{image}" already present on machine'),
-            ("Created", f"Created container: {name}"),
-            ("Started", f"Started container {name}"),
-        ):
-            node.recorder.normal(self._pod, reason, message)
+        if config.isolation is None:  # otherwise its pull has reported
+            text = f'Container image "{config.image}" already present on machine'
+            node.recorder.normal(self._pod, "Pulled", text)
+        node.recorder.normal(self._pod, "Created", f"Created container: {name}")
+        node.recorder.normal(self._pod, "Started", f"Started container {name}")
 
     def _cannot_start(
         self, step: Step, container: JsonObject, error: CannotStart, now: float
@@ -413,7 +422,7 @@ class PodWorker:
         reason, message = error.reason, error.message
         if reason == "ErrImagePull":  # until the next attempt
             reason = "ImagePullBackOff"
-            message = f'Back-off pulling image "{image}"'
+            message = f'Back-off pulling image "{image}": {error.message}'
         self._start_failures[name] = _StartFailure(due, times, reason, message)
         self._resync_at = min(self._resync_at, due)
         step.waiting[name] = WaitingState(error.reason, error.message)

@@ -11,7 +11,7 @@ from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId
 
 MOUNT = Path("/sys/fs/cgroup")
 _NEEDED = ("cpu", "memory")
-_PERIOD_US = 100_000
+PERIOD_US = 100_000
 _QUOTA_US_MIN = 1_000
 
 
@@ -34,12 +34,16 @@ class ControlGroups:
         return group
 
 
+def quota_us(config: ContainerConfig) -> int:
+    """Return the CPU time that a run with a CPU limit may use in each period."""
+    return max(config.cpu_milli_max * PERIOD_US // 1000, _QUOTA_US_MIN)
+
+
 def limits(config: ContainerConfig) -> Mapping[str, str]:
     """Return the contents of a run's cgroup files, by file name."""
     found = {}
     if config.cpu_milli_max:
-        quota = max(config.cpu_milli_max * _PERIOD_US // 1000, _QUOTA_US_MIN)
-        found["cpu.max"] = f"{quota} {_PERIOD_US}"
+        found["cpu.max"] = f"{quota_us(config)} {PERIOD_US}"
     if config.memory_bytes_max:
         found["memory.max"] = str(config.memory_bytes_max)
         found["memory.oom.group"] = "1"  # an OOM kill takes the whole container

@@ -18,6 +18,15 @@ class ContainerId(NamedTuple):
         return f"process://{self.pod_uid}.{self.name}.{self.attempt}"
 
 
+CAPABILITIES = (
+    *("CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID"),
+    *("SETPCAP", "LINUX_IMMUTABLE", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW"),
+    *("IPC_LOCK", "IPC_OWNER", "SYS_MODULE", "SYS_RAWIO", "SYS_CHROOT", "SYS_PTRACE", "SYS_PACCT"),
+    *("SYS_ADMIN", "SYS_BOOT", "SYS_NICE", "SYS_RESOURCE", "SYS_TIME", "SYS_TTY_CONFIG", "MKNOD"),
+    *("LEASE", "AUDIT_WRITE", "AUDIT_CONTROL", "SETFCAP", "MAC_OVERRIDE", "MAC_ADMIN", "SYSLOG"),
+    *("WAKE_ALARM", "BLOCK_SUSPEND", "AUDIT_READ", "PERFMON", "BPF", "CHECKPOINT_RESTORE"),
+)
+"""The capability names, indexed by their kernel numbers."""
 UNKNOWN_EXIT_CODE = 137
 UNKNOWN_END = "The container could not be located when the pod was terminated"
 """The status message of a container whose exit was not recorded."""
@@ -45,6 +54,25 @@ class Run:
     message: str = ""
     image: str = ""
     """The image that the run was started from; empty if an older release started it."""
+    image_id: str = ""
+    """The name of its OCI image, with the digest; empty for a host process."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Isolation:
+    """The part of the configuration that only containers of OCI images have."""
+
+    image_directory: str
+    """The image's directory in the store."""
+    image_id: str
+    sub_paths: Mapping[str, str]
+    """Maps each mount source that is a `subPath` to the volume that it must be inside."""
+    seccomp: str
+    """The type of the seccomp profile; empty if the pod names none."""
+    has_host_pids: bool
+    has_host_ipc: bool
+    stop_signal: int
+    """The signal that the image wants instead of SIGTERM."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +120,8 @@ class ContainerConfig:
     """The container's hostname; empty keeps the host's."""
     network: str = ""
     """The path of the pod's network namespace; empty for the host network."""
+    isolation: Isolation | None = None
+    """None for a host process."""
 
 
 class Usage(NamedTuple):

@@ -15,12 +15,14 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 from kvstore_kube.kubelet import enter, shim
+from kvstore_kube.kubelet.file_trees import remove_tree
 from kvstore_kube.kubelet.namespaces import unshare_mounts
 from kvstore_kube.kubelet.runtime.cgroups import ControlGroups
 from kvstore_kube.kubelet.runtime.interface import (
@@ -44,6 +46,8 @@ _TERMINATION_MESSAGE_MAX = 4096
 _OUTPUT_BYTES_MAX = 10240
 _CLONE_NEWNS = 0x00020000
 _MNT_DETACH = 2
+_END_TIMEOUT_S = 20.0
+_POLL_S = 0.02
 
 
 class ProcessRuntime:
@@ -76,25 +80,42 @@ class ProcessRuntime:
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
         """Write the configuration to disk, then start a shim for it."""
-        if shutil.which(config.argv[0], path=config.env.get("PATH")) is None:
-            raise CannotStart("StartError", f'exec: "{config.argv[0]}": executable file not found')
+        program, path = config.argv[0], config.env.get("PATH")
+        if config.isolation is None and shutil.which(program, path=path) is None:
+            raise CannotStart("StartError", f'exec: "{program}": executable file not found')
         directory = self._directory(container)
         if (directory / "config.json").exists():
             return
         self._forget_runs(container)
+        try:
+            self._start_shim(container, config)
+        except (CannotStart, OSError):
+            remove_tree(directory)  # or it would count as a run that has exited
+            raise
+
+    def _set_up(self, container: ContainerId, config: ContainerConfig) -> dict[str, Any]:
+        """Create what a run needs, and return its shim's configuration."""
+        own = _own_directories(config, self._directory(container) / "volumes")
+        group = self._group(container, config)
+        return {**asdict(config), "mounts": {**own, **config.mounts}, "control_group": group}
+
+    def _release(self, directory: Path) -> None:
+        """Release what the run in `directory` still holds if its shim was killed."""
+
+    def _start_shim(self, container: ContainerId, config: ContainerConfig) -> None:
+        directory = self._directory(container)
         directory.mkdir(parents=True, exist_ok=True)
         log = config.log or str(self.log_path(container))
         Path(log).parent.mkdir(parents=True, exist_ok=True)
-        mounts = {**_own_directories(config, directory / "volumes"), **config.mounts}
+        mounts = dict(config.mounts)
         if config.termination_log:
             message_file = directory / _TERMINATION_LOG
             message_file.touch()
             message_file.chmod(0o666)  # the container may run as any user
             mounts[config.termination_log] = str(message_file)
         draft = directory / ".config.json"
-        group = self._group(container, config)
-        own = {"log": log, "mounts": mounts, "control_group": group}
-        draft.write_text(json.dumps({**asdict(config), **own}))
+        config = replace(config, log=log, mounts=mounts)
+        draft.write_text(json.dumps(self._set_up(container, config)))
         draft.chmod(0o600)  # environments hold secrets
         draft.rename(directory / "config.json")
         with (directory / "lock").open("wb") as lock:
@@ -112,8 +133,9 @@ class ProcessRuntime:
     def _forget_runs(self, latest: ContainerId) -> None:
         """Remove the files of a container's earlier runs, except the last one's."""
         for old in self._directory(latest).parent.glob("[0-9]*"):
+            self._release(old)
             if int(old.name) < latest.attempt - 1:
-                shutil.rmtree(old)
+                remove_tree(old)
                 self._ended.pop(latest._replace(attempt=int(old.name)), None)
 
     def _group(self, container: ContainerId, config: ContainerConfig) -> str:
@@ -129,6 +151,8 @@ class ProcessRuntime:
         """Send a signal to the run's main process, or SIGKILL to its whole process group."""
         running = _read(self._directory(container) / "running.json")
         if running is not None and _is_alive(running):
+            if number == signal.SIGTERM:
+                number = running.get("stop_signal", number)
             try:
                 send = os.killpg if number == signal.SIGKILL else os.kill
                 send(int(running["pid"]), number)
@@ -145,15 +169,17 @@ class ProcessRuntime:
             return 126, "the container is not running"
         try:
             async with asyncio.timeout(timeout_s):
-                output, _ = await process.communicate()
+                assert process.stdout is not None, "it is piped"
+                output = b""
+                while chunk := await process.stdout.read(1 << 16):
+                    output = (output + chunk)[:_OUTPUT_BYTES_MAX]
+                await process.wait()
         except TimeoutError:
             process.kill()
-            await process.wait()
+            await process.communicate()
             return 124, f"command timed out after {timeout_s:g}s"
         code = process.returncode or 0
-        return (code if code >= 0 else 128 - code), output[:_OUTPUT_BYTES_MAX].decode(
-            errors="replace"
-        )
+        return (code if code >= 0 else 128 - code), output.decode(errors="replace")
 
     async def open(
         self,
@@ -168,10 +194,16 @@ class ProcessRuntime:
         running, config = _read(directory / "running.json"), _read(directory / "config.json")
         if running is None or config is None or not _is_alive(running):
             return None
+        return await self._enter(directory, running["pid"], command, (stdin, stdout, stderr))
+
+    async def _enter(
+        self, directory: Path, pid: int, command: Sequence[str], stdio: tuple[int, int, int]
+    ) -> asyncio.subprocess.Process:
+        stdin, stdout, stderr = stdio
         script = [sys.executable, "-I", "-S", enter.__file__]
         return await asyncio.create_subprocess_exec(
             *script,
-            str(running["pid"]),
+            str(pid),
             str(directory / "config.json"),
             *command,
             stdin=stdin,
@@ -218,19 +250,28 @@ class ProcessRuntime:
             os.close(directory)
 
     def end_all(self) -> None:
-        """Kill every container, and unmount all tmpfs volumes."""
-        for run in self.runs():
-            if run.phase is not Phase.EXITED:
+        """Kill every container, wait for the shims, and unmount all volumes."""
+        for _ in range(round(_END_TIMEOUT_S / _POLL_S)):
+            alive = [run for run in self.runs() if run.phase is not Phase.EXITED]
+            if not alive:
+                break
+            for run in alive:  # repeatedly: one that is starting has no process yet
                 self.signal(run.id, signal.SIGKILL)
+            threading.Event().wait(_POLL_S)
         for directory in self._root.iterdir():
-            unmount_tmpfs(directory)
+            self._release_pod(directory)
+
+    def _release_pod(self, directory: Path) -> None:
+        for run in directory.glob("containers/*/*"):
+            self._release(run)
+        unmount_tmpfs(directory)
 
     def forget(self, pod_uid: str) -> None:
         """Remove a pod's directory."""
         for container in [one for one in self._ended if one.pod_uid == pod_uid]:
             del self._ended[container]
-        unmount_tmpfs(self._root / pod_uid)
-        shutil.rmtree(self._root / pod_uid, ignore_errors=True)
+        self._release_pod(self._root / pod_uid)
+        remove_tree(self._root / pod_uid)
 
     def directory(self, pod_uid: str) -> Path:
         """Return a pod's directory."""
@@ -261,10 +302,11 @@ class ProcessRuntime:
         exited = _read(directory / "exited.json")
         started_at = float(running["started_at"]) if running is not None else 0.0
         image = str(running.get("image", "")) if running is not None else ""
+        image_id = str((running or {}).get("image_id", ""))
         if exited is None:
             if _is_locked(directory) or (running is not None and _is_alive(running)):
                 phase = Phase.STARTING if running is None else Phase.RUNNING
-                return Run(container, phase, started_at, image=image)
+                return Run(container, phase, started_at, image=image, image_id=image_id)
             exited = _read(directory / "exited.json")  # it may have exited since the first read
         if exited is None:
             run = Run(
@@ -276,18 +318,21 @@ class ProcessRuntime:
                 reason="ContainerStatusUnknown",
                 message=UNKNOWN_END,
                 image=image,
+                image_id=image_id,
             )
         else:
             code, number = int(exited["exit_code"]), int(exited["signal"])
             run = Run(
                 container,
                 Phase.EXITED,
-                started_at,
+                started_at or float(exited["finished_at"]),
                 float(exited["finished_at"]),
                 code,
                 number,
                 reason=_reason(exited),
-                message=self._termination_message(container, has_failed=code != 0),
+                message=exited.get("start_error")
+                or self._termination_message(container, has_failed=code != 0),
+                image_id=image_id,
                 image=image,
             )
         self._ended[container] = run
@@ -297,8 +342,10 @@ class ProcessRuntime:
         """Return the container's termination message."""
         directory = self._directory(container)
         try:
-            message = (directory / _TERMINATION_LOG).read_bytes()[-_TERMINATION_MESSAGE_MAX:]
-        except FileNotFoundError:
+            with (directory / _TERMINATION_LOG).open("rb") as file:  # it may have any size
+                file.seek(max(file.seek(0, os.SEEK_END) - _TERMINATION_MESSAGE_MAX, 0))
+                message = file.read(_TERMINATION_MESSAGE_MAX)
+        except (FileNotFoundError, PermissionError):  # the container can change its mode
             message = b""
         config = _read(directory / "config.json") or {}
         if not message and has_failed and config.get("log_explains"):
@@ -328,13 +375,15 @@ def can_mount_in_user_namespace() -> bool:
 
 
 def unmount_tmpfs(pod_directory: Path) -> None:
-    """Unmount a pod's tmpfs volumes."""
+    """Unmount a pod's tmpfs volumes, and its IPC namespace."""
     for place in pod_directory.glob("volumes/*"):
-        if not place.is_symlink() and place.is_mount():
+        if os.path.ismount(place):
             ctypes.CDLL(None).umount2(os.fsencode(place), _MNT_DETACH)
 
 
 def _reason(exited: dict[str, Any]) -> str:
+    if exited.get("start_error"):
+        return "StartError"
     if exited.get("is_out_of_memory"):
         return "OOMKilled"
     return "Completed" if exited["exit_code"] == 0 else "Error"

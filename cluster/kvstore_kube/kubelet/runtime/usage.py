@@ -1,5 +1,6 @@
 """Measures the CPU time and memory of the machine and of containers."""
 
+import errno
 import os
 from collections import defaultdict
 from pathlib import Path
@@ -51,6 +52,23 @@ class ProcessTable:
             pages += process.resident_pages
             waiting += self._children[child]
         return Usage(ticks / _TICKS_PER_S, pages * _PAGE_BYTES)
+
+
+def cgroup_usage(cpu: Path, memory: Path) -> Usage | None:
+    """Return the usage of a cgroup, which has two directories in v1; None if it is gone."""
+    try:
+        counters = _counters(memory / "memory.stat")
+        if (cpu / "cpuacct.usage").exists():
+            cpu_s = int((cpu / "cpuacct.usage").read_text()) / 1e9
+            used = int((memory / "memory.usage_in_bytes").read_text())
+        else:
+            cpu_s = _counters(cpu / "cpu.stat")["usage_usec"] / 1e6
+            used = int((memory / "memory.current").read_text())
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENODEV):
+            raise
+        return None
+    return Usage(cpu_s, max(used - counters["inactive_file"], 0))
 
 
 def machine_usage() -> Usage:

@@ -10,4 +10,5 @@ pod_certificates  the keys and certificates of `podCertificate` sources
 images            resolves image names to local executables
 security          capabilities and sysctls (pure)
 container_config  a container's command, environment and mounts (pure)
+isolated_config   what an OCI image adds to that
 """

@@ -315,7 +315,7 @@ def identity_of(pod: JsonObject, container: JsonObject) -> tuple[int, ...]:
         # Pod Security lets such a pod be root, because it expects a user namespace.
         text = "hostUsers: false is not supported for a container that runs as root"
         raise CannotStart("CreateContainerConfigError", text)
-    groups = [*list_at(general, "supplementalGroups"), member(general, "fsGroup")]
+    groups = [*list_at(context, "supplementalGroups"), member(general, "fsGroup")]
     more = [group for group in groups if group is not None]
     if user is None and context.get("runAsGroup") is None and not more:
         return ()

@@ -1,4 +1,4 @@
-"""Resolves image names to executables on this node. There is no registry.
+"""Resolves the image names of process pods to executables on this node.
 
 The first matching rule applies:
 
@@ -8,7 +8,7 @@ The first matching rule applies:
 2. A name that ends in `python` or `python:X` is the interpreter that runs the kubelet.
 3. `busybox`, `alpine`, `debian` and `ubuntu` use the host's shell and binaries.
 4. `pause` sleeps until it is stopped.
-5. Any other image is missing: ErrImagePull, then ImagePullBackOff.
+5. Any other name is that of an OCI image.
 
 `REPOSITORY` is the name without registry, tag and digest. `TAG` defaults to `latest`.
 """
@@ -17,10 +17,10 @@ import json
 import os
 import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from kvstore_kube.kube_api.objects import list_at, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kubelet.runtime.interface import CannotStart
 
 _MACHINE = ("busybox", "alpine", "debian", "ubuntu")
@@ -52,10 +52,14 @@ def split_image(name: str) -> tuple[str, str]:
 
 
 class Images:
-    """The node's image store, in `directory`, which need not exist."""
+    """The node's process images, in `directory`, which need not exist."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(
+        self, directory: Path, *, are_allowed: bool = True, why_no_others: str = ""
+    ) -> None:
         self._directory = directory
+        self._are_allowed = are_allowed
+        self._hint = f", and cannot run OCI images ({why_no_others})" if why_no_others else ""
 
     def find(self, name: str) -> Image:
         """Return the image called `name`.
@@ -63,6 +67,16 @@ class Images:
         Raises:
             CannotStart: with the reason ErrImagePull or InvalidImageName.
         """
+        found = self.get(name)
+        if found is None:
+            text = f'Failed to pull image "{name}": this node has no such image{self._hint}'
+            raise CannotStart("ErrImagePull", text)
+        return found
+
+    def get(self, name: str) -> Image | None:
+        """Like `find`, but return None if `name` is not a process image."""
+        if not self._are_allowed:
+            return None
         repository, tag = split_image(name)
         if not repository or ".." in repository.split("/") or tag in (".", ".."):
             raise CannotStart("InvalidImageName", f'couldn\'t parse image name "{name}"')
@@ -77,8 +91,7 @@ class Images:
             return Image(command=["sh"], env={"PATH": path})
         if last == "pause":
             return Image(entrypoint=["sleep", "infinity"], env={"PATH": path})
-        text = f'Failed to pull image "{name}": this node has no such image'
-        raise CannotStart("ErrImagePull", text)
+        return None
 
 
 def _read(directory: Path) -> Image:
@@ -87,12 +100,17 @@ def _read(directory: Path) -> Image:
     except ValueError as error:
         text = f"{directory.name}: image.json is not valid JSON: {error}"
         raise CannotStart("ErrImagePull", text) from error
+    image = image_of(config, os.environ.get("PATH") or _PATH, str(directory))
+    return replace(image, env={**image.env, "PATH": f"{directory / 'bin'}:{image.env['PATH']}"})
+
+
+def image_of(config: JsonObject, path: str = _PATH, working_directory: str = "/") -> Image:
+    """Read an OCI image configuration; the other arguments are defaults."""
     env = dict(str(one).partition("=")[::2] for one in list_at(config, "Env"))
-    path = env.get("PATH") or os.environ.get("PATH") or _PATH
     return Image(
         [str(one) for one in list_at(config, "Entrypoint")],
         [str(one) for one in list_at(config, "Cmd")],
-        {**env, "PATH": f"{directory / 'bin'}:{path}"},
-        string_at(config, "WorkingDir") or str(directory),
+        {**env, "PATH": env.get("PATH") or path},
+        string_at(config, "WorkingDir") or working_directory,
         list(object_at(config, "Volumes")),
     )

@@ -9,6 +9,7 @@ import asyncio
 import ctypes
 import logging
 import os
+import shutil
 import socket
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +36,14 @@ _COMPLETE = "joined"
 _PUBLIC = "+ports"
 """The alias suffix of a pod that has an nftables table for host ports."""
 _CLONE_NEWNET = 0x40000000
+_GUARD = """\
+add table ip {0}-guard
+add chain ip {0}-guard raw {{ type filter hook prerouting priority -300; }}
+add rule ip {0}-guard raw iifname "{0}" ip daddr 127.0.0.0/8 drop
+add rule ip {0}-guard raw iifname "{0}" ip saddr 127.0.0.0/8 drop
+"""
+"""`route_localnet` would open the host's loopback ports, such as the store's, to a pod. These rules
+come before NAT, so Services can still lead there."""
 
 
 class PodNetworks:
@@ -64,6 +73,8 @@ class PodNetworks:
             f"link set {interface} up",
             f"route replace {address}/32 dev {interface} src {self._node}",
         )
+        if shutil.which("nft"):
+            await _nft(_GUARD.format(interface))
         for setting in ("forwarding", "route_localnet"):  # the API server listens at 127.0.0.1
             (_SETTINGS / interface / setting).write_text("1")
         await _ip(
@@ -90,6 +101,8 @@ class PodNetworks:
             if (_INTERFACES / interface).exists():
                 await _ip(f"link del {interface}")
             if namespace.exists():
+                if shutil.which("nft"):
+                    await _nft(removal(f"{interface}-guard"))
                 await _ip(f"netns del {namespace.name}")
         except CannotStart as error:
             logger.warning("failed to remove a pod network: %s", error.message)

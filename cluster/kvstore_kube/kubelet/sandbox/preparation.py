@@ -20,12 +20,14 @@ from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, objec
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.volume_claims import claim_of
+from kvstore_kube.kubelet.oci.pulls import Pulls
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, Runtime
 from kvstore_kube.kubelet.sandbox import dns, volumes
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_config
 from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
 from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.trust_bundles import TrustBundles
@@ -88,8 +90,10 @@ class NodePreparation:
         dns: ClusterDns | None = None,
         networks: PodNetworks | None = None,
         certificates: PodCertificates | None = None,
+        pulls: Pulls | None = None,
     ) -> None:
         self._api = api
+        self._pulls = pulls
         self._runtime = runtime
         self._images = images
         self._clock = clock
@@ -196,7 +200,7 @@ class NodePreparation:
 
     def _write_files(self, pod: JsonObject, directory: Path, address: str) -> dict[str, str]:
         """Write the pod's resolv.conf and hosts; return them by the paths that they replace."""
-        if not self._can_mount:
+        if not self._can_mount and self._pulls is None:
             return {}
         own = {path: Path(path).read_text() for path in (RESOLV_CONF, HOSTS) if Path(path).exists()}
         texts = {HOSTS: dns.hosts_of(pod, address, self._dns.domain, own.get(HOSTS, ""))}
@@ -208,6 +212,7 @@ class NodePreparation:
         for path, file in files.items():
             if not file.exists() or file.read_text() != texts[path]:
                 file.write_text(texts[path])  # in place: containers have this file bind-mounted
+                file.chmod(0o644)
         return {path: str(file) for path, file in files.items()}
 
     def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
@@ -215,7 +220,12 @@ class NodePreparation:
         uid = string_at(pod, "metadata", "uid")
         facts, sources = self._prepared[uid]
         facts = replace(facts, pod=pod)  # its annotations may have changed since
-        config = container_config(container, self._images.find(image), facts, sources)
+        pulls = self._pulls
+        if pulls is not None and (pulls.is_loaded(image) or self._images.get(image) is None):
+            config = isolated_config(container, pulls.image(pod, container), facts, sources)
+        else:
+            facts = facts if self._can_mount else replace(facts, files={})
+            config = container_config(container, self._images.find(image), facts, sources)
         if not self._can_mount and not self._has_user_namespaces:
             config = volumes.without_mounts(config)
         for source in config.mounts.values():
@@ -245,6 +255,8 @@ class NodePreparation:
     def forget(self, uid: str) -> None:
         """Drop the cached state of a deleted pod."""
         self._prepared.pop(uid, None)
+        if self._pulls is not None:
+            self._pulls.forget(uid)
         if self._certificates is not None:
             self._certificates.forget(uid)
         for key in [key for key in self._tokens if key[0] == uid]:

@@ -3,16 +3,8 @@
 from collections.abc import Mapping
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kubelet.runtime.interface import CAPABILITIES
 
-_CAPABILITIES = (
-    *("CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID"),
-    *("SETPCAP", "LINUX_IMMUTABLE", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW"),
-    *("IPC_LOCK", "IPC_OWNER", "SYS_MODULE", "SYS_RAWIO", "SYS_CHROOT", "SYS_PTRACE", "SYS_PACCT"),
-    *("SYS_ADMIN", "SYS_BOOT", "SYS_NICE", "SYS_RESOURCE", "SYS_TIME", "SYS_TTY_CONFIG", "MKNOD"),
-    *("LEASE", "AUDIT_WRITE", "AUDIT_CONTROL", "SETFCAP", "MAC_OVERRIDE", "MAC_ADMIN", "SYSLOG"),
-    *("WAKE_ALARM", "BLOCK_SUSPEND", "AUDIT_READ", "PERFMON", "BPF", "CHECKPOINT_RESTORE"),
-)
-"""The capability names, indexed by their kernel numbers."""
 _DEFAULT_CAPABILITIES = frozenset(
     {
         *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_RAW"),
@@ -45,11 +37,11 @@ def capabilities_of(container: JsonObject) -> tuple[int, ...] | None:
         }
         for change in ("add", "drop")
     }
-    kept = frozenset(_CAPABILITIES) if "ALL" in changes["add"] else _DEFAULT_CAPABILITIES
+    kept = frozenset(CAPABILITIES) if "ALL" in changes["add"] else _DEFAULT_CAPABILITIES
     if "ALL" in changes["drop"]:
         kept = frozenset()
     kept = (kept | changes["add"]) - changes["drop"]
-    return tuple(number for number, name in enumerate(_CAPABILITIES) if name in kept)
+    return tuple(number for number, name in enumerate(CAPABILITIES) if name in kept)
 
 
 def settings_of(pod: JsonObject) -> Mapping[str, str]:

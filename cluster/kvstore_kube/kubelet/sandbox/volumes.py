@@ -5,10 +5,10 @@ atomically. As in the upstream kubelet, they live behind the symlink `..data`, s
 either all old files or all new ones.
 """
 
-import ctypes
 import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -22,6 +22,8 @@ from kvstore_kube.kube_api.objects import (
     string_at,
 )
 from kvstore_kube.kube_api.quantity import parse_quantity
+from kvstore_kube.kubelet.file_trees import open_inside, path_of
+from kvstore_kube.kubelet.namespaces import mount_filesystem
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig
 from kvstore_kube.kubelet.sandbox.container_config import (
     PodFacts,
@@ -34,7 +36,6 @@ from kvstore_kube.kubelet.sandbox.container_config import (
 _MODE = 0o644
 _PRIVATE_MODE = 0o600
 _DATA = "..data"
-_LIBC = ctypes.CDLL(None, use_errno=True)
 _HOST_PATH_KINDS: Mapping[str, Callable[[Path], bool]] = {
     "Directory": Path.is_dir,
     "DirectoryOrCreate": Path.is_dir,
@@ -139,9 +140,15 @@ def _apply_fs_group(directory: Path, group: int) -> None:
     """Apply `fsGroup` recursively: the group can read and write current and future files."""
     for folder, _, names in os.walk(directory):
         for path in (Path(folder), *(Path(folder) / name for name in names)):
-            os.chown(path, -1, group, follow_symlinks=False)
-            if not path.is_symlink():
-                _open_to(path, path.stat().st_mode & 0o7777 | 0o660, group)
+            if path.is_symlink():
+                continue
+            descriptor = open_inside(path, directory)  # another pod may be changing the volume
+            try:
+                opened = Path(path_of(descriptor))
+                os.chown(opened, -1, group)  # first, since it clears the setuid bit
+                _open_to(opened, opened.stat().st_mode & 0o7777 | 0o660, group)
+            finally:
+                os.close(descriptor)
 
 
 def _mount_tmpfs(place: Path, size: str) -> None:
@@ -150,9 +157,10 @@ def _mount_tmpfs(place: Path, size: str) -> None:
         return
     limit = parse_quantity(size).units if size else 0
     options = f"size={limit}" if limit else ""
-    if _LIBC.mount(b"tmpfs", os.fsencode(place), b"tmpfs", 0, options.encode()):
-        why = os.strerror(ctypes.get_errno())
-        raise FailedMount(f'volume "{place.name}" cannot be in memory: {why}')
+    try:
+        mount_filesystem("tmpfs", str(place), options)
+    except OSError as error:
+        raise FailedMount(f'volume "{place.name}" cannot be in memory: {error.strerror}') from error
 
 
 def without_mounts(config: ContainerConfig) -> ContainerConfig:
@@ -185,15 +193,18 @@ def make_sub_path(path: str, places: Iterable[str]) -> None:
     place = next((Path(one) for one in places if path.startswith(f"{one}/")), None)
     if place is None:
         return
-    if not Path(path).resolve().is_relative_to(place.resolve()):
+    if not Path(os.path.realpath(path)).is_relative_to(place.resolve()):
         sub = Path(path).relative_to(place)
         raise CannotStart("CreateContainerConfigError", f'subPath "{sub}" leaves the volume')
     facts = place.stat()
     missing = [one for one in (Path(path), *Path(path).parents) if not one.exists()]
     for one in reversed(missing):
-        one.mkdir()
-        os.chown(one, facts.st_uid, facts.st_gid)
-        one.chmod(facts.st_mode & 0o7777)
+        with ExitStack() as opened:  # by descriptors: a container may swap in symlinks meanwhile
+            opened.callback(os.close, parent := open_inside(one.parent, place))
+            os.mkdir(one.name, dir_fd=parent)
+            opened.callback(os.close, made := open_inside(one, place))
+            os.chown(path_of(made), facts.st_uid, facts.st_gid)
+            Path(path_of(made)).chmod(facts.st_mode & 0o7777)
 
 
 def contents(

@@ -80,6 +80,7 @@ def main() -> int:
     parser.add_argument("pattern", nargs="?", default="")
     arguments = parser.parse_args()
     logs = Path(os.environ["KVSTORE_CONFORMANCE_LOGS"])
+    os.environ["KVSTORE_REGISTRIES"] = "127.0.0.1"  # an image without a substitute is not pulled
     not_run = dict(_rows(HERE / "not_run.tsv"))
     with tempfile.TemporaryDirectory() as directory:
         cluster = Path(directory) / "cluster"

@@ -1,0 +1,143 @@
+"""Adds images to the store, from registries, archives and local programs.
+
+All functions raise ImageError or OSError, and leave the store unchanged if they do.
+"""
+
+import hashlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import tarfile
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kubelet.file_trees import path_of
+from kvstore_kube.kubelet.node import architecture
+from kvstore_kube.kubelet.oci import tools
+from kvstore_kube.kubelet.oci.reference import Reference, parse
+from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
+from kvstore_kube.kubelet.oci.tools import ImageError
+
+_LAYOUT = "layout:image"
+_COPY = ("skopeo", "copy", "--quiet", "--remove-signatures")
+_INDEX_BYTES_MAX = 4 << 20
+
+
+async def pull(
+    store: ImageStore, name: Reference, logins: JsonObject, report: Callable[[int], None]
+) -> StoredImage:
+    """Ask the registry which image a name means, and download it unless the store has it.
+
+    `logins` is the `auths` of a Docker configuration. `report` gets the bytes received so far.
+    """
+    async with store.draft(name) as draft:
+        with tempfile.TemporaryFile(dir=draft, buffering=0) as file:
+            file.write(json.dumps({"auths": logins}).encode())
+            flags = [f"authfile={path_of(file.fileno())}"]
+            if name.is_loopback:
+                flags.append("tls-verify=false")
+            check = tools.Download(draft, report).check
+            run = partial(tools.run, directory=draft, check=check, descriptors=[file.fileno()])
+            manifest = await run(
+                "skopeo", "inspect", "--raw", *(f"--{one}" for one in flags), f"docker://{name}"
+            )
+            digest = f"sha256:{hashlib.sha256(manifest).hexdigest()}"
+            if name.digest not in ("", digest):
+                raise ImageError(f"the registry sent a manifest with the digest {digest}")
+            if not store.has(digest):
+                source = f"docker://{name._replace(digest=digest)}"  # the tag may move meanwhile
+                await run(*_COPY, *(f"--src-{one}" for one in flags), source, f"oci:{_LAYOUT}")
+                await _unpack(store, draft, digest)
+        return store.name(name, digest, is_loaded=False)
+
+
+async def load_archive(store: ImageStore, archive: Path, name: str = "") -> StoredImage:
+    """Add the one image of an OCI or Docker archive, by default under the name that it has."""
+    is_oci, own_name = _describe(archive)
+    if not name and not own_name:
+        raise ImageError("the archive does not name its image; use --name")
+    reference = parse(name or own_name)
+    async with store.draft(reference) as draft:
+        (draft / "archive").symlink_to(Path.cwd() / archive)  # skopeo splits paths at colons
+        source = "docker-archive:archive"
+        if is_oci:  # skopeo would restore the files' owners, which only root may
+            extract = "tar", "--no-same-owner", "--one-top-level=source", "-xf", "archive"
+            await tools.run(*extract, directory=draft)
+            source = "oci:source"
+        flags = f"--tmpdir={draft}", "--digestfile=digest"
+        await tools.run(*_COPY, *flags, source, f"oci:{_LAYOUT}", directory=draft)
+        digest = (draft / "digest").read_text()
+        if not store.has(digest):
+            await _unpack(store, draft, digest)
+        return store.name(reference, digest, is_loaded=True)
+
+
+def _describe(archive: Path) -> tuple[bool, str]:
+    """Return whether an archive is in the OCI format, and the name of its image, if it has one."""
+    indexes = {}
+    try:
+        with tarfile.open(archive) as files:
+            for entry in files:
+                name = entry.name.removeprefix("./")
+                if name in ("manifest.json", "index.json") and (file := files.extractfile(entry)):
+                    indexes[name] = json.loads(file.read(_INDEX_BYTES_MAX))
+    except (tarfile.TarError, EOFError, KeyError, ValueError) as error:
+        raise ImageError("it is neither an ELF program nor a complete image archive") from error
+    docker, oci = list_at(indexes, "manifest.json"), list_at(indexes, "index.json", "manifests")
+    if len(docker or oci) != 1:
+        raise ImageError(f"expected an archive of one image, found {len(docker or oci)} images")
+    if docker:
+        return False, str(next(iter(list_at(docker[0], "RepoTags")), ""))
+    keys = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
+    names = [string_at(oci[0], "annotations", key) for key in keys]
+    return True, next((one for one in names if ":" in one), "")  # others are only tags
+
+
+async def _unpack(store: ImageStore, draft: Path, digest: str) -> None:
+    run = partial(tools.run, directory=draft)
+    config = json.loads(await run("skopeo", "inspect", "--config", f"oci:{_LAYOUT}"))
+    platform = f"{string_at(config, 'os')}/{string_at(config, 'architecture')}"
+    if platform != f"linux/{architecture()}":
+        raise ImageError(f"the image is for {platform}, but this node is linux/{architecture()}")
+    (draft / "image").mkdir()
+    flags = ["--rootless"] if os.geteuid() else []
+    await run("umoci", "raw", "unpack", *flags, f"--image={_LAYOUT}", "image/rootfs")
+    await store.add(digest, draft / "image/rootfs", object_at(config, "config"))
+
+
+async def load_program(store: ImageStore, program: Path, name: str, user: str = "") -> StoredImage:
+    """Add an image that has only a program, in `/`, and its shared libraries."""
+    reference = parse(name)
+    files = {f"/{program.name}": program, **{one: Path(one) for one in libraries_of(program)}}
+    # The image has no ld.so.cache, so the loader knows only its built-in directories.
+    folders = sorted({str(Path(one).parent) for one in files})
+    env = ["PATH=/", f"LD_LIBRARY_PATH={':'.join(folders)}"]
+    config = {"Entrypoint": [f"/{program.name}"], "Env": env, "User": user}
+    contents = hashlib.sha256(json.dumps(config).encode())
+    async with store.draft(reference) as draft:
+        rootfs = draft / "image/rootfs"
+        for path, source in files.items():
+            target = rootfs / os.path.normpath(path).lstrip("/")  # noqa: ASYNC240  # no I/O
+            target.parent.mkdir(parents=True, exist_ok=True)
+            contents.update(shutil.copyfile(source, target).read_bytes())
+        for made in rootfs.rglob("*"):
+            made.chmod(0o755)
+        (rootfs / "tmp").mkdir(exist_ok=True)
+        (rootfs / "tmp").chmod(0o1777)
+        digest = f"sha256:{contents.hexdigest()}"
+        await store.add(digest, rootfs, config)
+        return store.name(reference, digest, is_loaded=True)
+
+
+def libraries_of(program: Path) -> list[str]:
+    """Return the paths of a program's loader and shared libraries; none for a static one."""
+    command = ["ldd", str(program.resolve())]
+    listed = subprocess.run(command, capture_output=True, text=True, check=False).stdout  # noqa: S603
+    if missing := re.findall(r"(\S+) => not found", listed):
+        raise ImageError(f"this machine lacks its libraries: {', '.join(missing)}")
+    return re.findall(r"\s(/.*?)(?= \(0x| => )", listed)

@@ -1,0 +1,54 @@
+"""Resolves a container's user and groups with the files of its image."""
+
+import os
+import re
+from pathlib import Path
+
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at
+from kvstore_kube.kubelet.runtime.interface import CannotStart
+
+_FILE_BYTES_MAX = 1 << 20
+_NUMBER = "[0-9]{1,10}"
+_USER = re.compile(rf"^([^:\n]+):[^:\n]*:({_NUMBER}):({_NUMBER}):", re.MULTILINE)
+_GROUP = re.compile(rf"^([^:\n]+):[^:\n]*:({_NUMBER}):(.*)", re.MULTILINE)
+_ID_MAX = (1 << 31) - 1
+
+
+def with_user(pod: JsonObject, container: JsonObject, rootfs: Path, default: str) -> JsonObject:
+    """Return a container whose `securityContext` is completed from its image.
+
+    `default` is the image's `USER[:GROUP]`, in names or numbers.
+
+    Raises:
+        CannotStart: the image has no user or group of that name.
+    """
+    own = object_at(container, "securityContext")
+    context = {**object_at(pod, "spec", "securityContext"), **own}
+    users, groups = _USER.findall(_read(rootfs, "passwd")), _GROUP.findall(_read(rootfs, "group"))
+    user, _, group = str(context.get("runAsUser", default)).partition(":")
+    uid = _number("user", user or "0", users)
+    name, _, primary = next((one for one in users if int(one[1]) == uid), (None, "", "0"))
+    gid = _number("group", str(context.get("runAsGroup", group or primary)), groups)
+    more = [gid, *list_at(context, "supplementalGroups")]
+    if context.get("supplementalGroupsPolicy") != "Strict":
+        more += [int(number) for _, number, members in groups if name in members.split(",")]
+    found = {"runAsUser": uid, "runAsGroup": gid, "supplementalGroups": more}
+    return {**container, "securityContext": {**own, **found}}
+
+
+def _number(kind: str, wanted: str, entries: list[tuple[str, str, str]]) -> int:
+    number = wanted
+    if not re.fullmatch(_NUMBER, wanted):
+        number = ({"root": "0"} | {name: one for name, one, _ in entries}).get(wanted, "")
+    if not number or int(number) > _ID_MAX:
+        raise CannotStart("CreateContainerError", f'the image has no {kind} "{wanted}"')
+    return int(number)
+
+
+def _read(rootfs: Path, name: str) -> str:
+    """Read a file in /etc, unless it is a device or a pipe, or a link leads out of the image."""
+    path = Path(os.path.realpath(rootfs / "etc" / name))
+    if not path.is_relative_to(rootfs) or not path.is_file():
+        return ""
+    with path.open(errors="replace") as file:
+        return file.read(_FILE_BYTES_MAX)

@@ -1,0 +1,172 @@
+"""Translates a container's configuration into that of the OCI runtime specification. Pure."""
+
+import posixpath
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from kvstore_kube.kube_api.objects import JsonObject, list_at
+from kvstore_kube.kubelet.bundle import pinned
+from kvstore_kube.kubelet.runtime.cgroups import PERIOD_US, quota_us
+from kvstore_kube.kubelet.runtime.interface import (
+    CAPABILITIES,
+    CannotStart,
+    ContainerConfig,
+    Isolation,
+)
+
+SHARED_MEMORY = "/dev/shm"  # noqa: S108  # a mount point
+_TASKS_MAX = 8192
+_MASKED = (
+    *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
+    *("/proc/latency_stats", "/proc/sched_debug", "/proc/scsi", "/proc/timer_list"),
+    *("/proc/timer_stats", "/sys/devices/virtual/powercap", "/sys/firmware"),
+)
+_READ_ONLY = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Machine:
+    """What a machine can give to containers."""
+
+    architecture: str
+    capabilities: Collection[int]
+    """The kubelet's bounding set."""
+    seccomp: JsonObject | None
+    """The default profile, in the format of containers-common; None if it is not installed."""
+    can_limit_swap: bool
+    user: int
+    group: int
+
+
+def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) -> JsonObject:
+    """Return a bundle's `config.json`. `ipc` is the path of the pod's IPC namespace, if any.
+
+    Raises:
+        CannotStart: the container's seccomp profile is not available.
+    """
+    isolation = config.isolation
+    assert isolation is not None, "only OCI images run in runc"
+    user, group, *groups = config.identity
+    is_privileged = config.capabilities is None
+    capabilities = [
+        f"CAP_{name}"
+        for number, name in enumerate(CAPABILITIES)
+        if number in machine.capabilities
+        and (is_privileged or number in (config.capabilities or ()))
+    ]
+    linux: JsonObject = {"namespaces": _namespaces(config, isolation, ipc)}
+    if not is_privileged:
+        linux |= {"maskedPaths": _MASKED, "readonlyPaths": _READ_ONLY}
+        linux["seccomp"] = _seccomp(isolation.seccomp, machine, capabilities)
+    if config.has_user_namespace:
+        # Only one ID can be mapped, and runc needs it to be 0. Other users get no capabilities.
+        capabilities = [] if user else capabilities
+        user, group, groups = 0, 0, []
+        linux["uidMappings"] = [{"containerID": user, "hostID": machine.user, "size": 1}]
+        linux["gidMappings"] = [{"containerID": group, "hostID": machine.group, "size": 1}]
+    else:
+        linux |= {"cgroupsPath": cgroup, "resources": _resources(config, machine)}
+        linux["sysctl"] = {
+            name: value
+            for name, value in config.kernel_settings.items()
+            if config.network or not name.startswith("net.")  # never change the host's network
+        }
+    return {
+        "ociVersion": "1.0.2",
+        "root": {"path": "rootfs", "readonly": config.has_fixed_root},
+        "hostname": config.hostname,
+        "process": {
+            "args": config.argv,
+            "env": [f"{name}={value}" for name, value in config.env.items()],
+            "cwd": posixpath.join("/", config.working_directory),
+            "terminal": config.tty,
+            "user": {"uid": user, "gid": group, "additionalGids": groups},
+            "noNewPrivileges": config.gains_nothing,
+            "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
+        },
+        "mounts": [*_kernel_mounts(config), *_volumes(config, isolation)],
+        "linux": linux,
+    }
+
+
+def _namespaces(config: ContainerConfig, isolation: Isolation, ipc: str) -> list[JsonObject]:
+    wanted = {
+        "mount": True,
+        "uts": True,
+        "cgroup": True,
+        "user": config.has_user_namespace,
+        "pid": not isolation.has_host_pids,
+        "ipc": not isolation.has_host_ipc,
+        "network": bool(config.network),
+    }
+    paths = {"ipc": ipc, "network": config.network}
+    return [{"type": kind, "path": paths.get(kind, "")} for kind in wanted if wanted[kind]]
+
+
+def _resources(config: ContainerConfig, machine: Machine) -> JsonObject:
+    found: JsonObject = {
+        "devices": [{"allow": config.capabilities is None, "access": "rwm"}],
+        "pids": {"limit": _TASKS_MAX},
+    }
+    if config.memory_bytes_max:
+        limits = ("limit", "swap") if machine.can_limit_swap else ("limit",)  # swap is the sum
+        found["memory"] = dict.fromkeys(limits, config.memory_bytes_max)
+    if config.cpu_milli_max:
+        found["cpu"] = {"quota": quota_us(config), "period": PERIOD_US}
+    return found
+
+
+def _kernel_mounts(config: ContainerConfig) -> list[JsonObject]:
+    inert, access = "nosuid,noexec,nodev", "rw" if config.capabilities is None else "ro"
+    terminals = "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620"
+    found = [
+        _mount("proc", "/proc", inert),
+        _mount("tmpfs", "/dev", "nosuid,mode=755,size=64m"),
+        _mount("devpts", "/dev/pts", terminals),
+        _mount("mqueue", "/dev/mqueue", inert),
+    ]
+    if config.has_user_namespace:  # only the owner of a network namespace may mount sysfs
+        return [*found, _mount("bind", "/sys", f"rbind,rro,{inert}", "/sys")]
+    options = f"{inert},{access}"
+    return [*found, _mount("sysfs", "/sys", options), _mount("cgroup", "/sys/fs/cgroup", options)]
+
+
+def _volumes(config: ContainerConfig, isolation: Isolation) -> list[JsonObject]:
+    places = {source: pinned(number) for number, source in enumerate(isolation.sub_paths)}
+    found = []
+    for path in sorted(config.mounts, key=lambda one: posixpath.normpath(one).count("/")):
+        source, access = config.mounts[path], "ro" if path in config.read_only else "rw"
+        found.append(_mount("bind", path, f"rbind,rprivate,{access}", places.get(source, source)))
+    return found
+
+
+def _mount(kind: str, path: str, options: str, source: str = "") -> JsonObject:
+    place = {"source": source or kind, "destination": path}
+    return {"type": kind, **place, "options": options.split(",")}
+
+
+def _seccomp(kind: str, machine: Machine, capabilities: Collection[str]) -> JsonObject | None:
+    """Return the rules of the default profile that hold for a container on this machine."""
+    profile = machine.seccomp
+    if kind == "Unconfined" or (not kind and profile is None):
+        return None
+    if kind == "Localhost":
+        text = "seccomp profiles of type Localhost are not supported; use RuntimeDefault"
+        raise CannotStart("CreateContainerConfigError", text)
+    if profile is None:
+        text = "this node has no default seccomp profile; install containers-common"
+        raise CannotStart("CreateContainerConfigError", text)
+
+    def holds(rule: JsonObject) -> bool:
+        return (
+            machine.architecture in (list_at(rule, "includes", "arches") or [machine.architecture])
+            and machine.architecture not in list_at(rule, "excludes", "arches")
+            and set(list_at(rule, "includes", "caps")).issubset(capabilities)
+            and set(list_at(rule, "excludes", "caps")).isdisjoint(capabilities)
+        )
+
+    return {
+        "defaultAction": profile["defaultAction"],
+        "defaultErrnoRet": profile.get("defaultErrnoRet"),
+        "syscalls": list(filter(holds, list_at(profile, "syscalls"))),
+    }

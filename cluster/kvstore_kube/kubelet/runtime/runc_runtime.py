@@ -1,0 +1,148 @@
+"""Runs the containers of OCI images with runc, and all others as host processes.
+
+Both kinds have the same shim and the same files. A runc container also has a `Bundle`.
+"""
+
+import asyncio
+import hashlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import uuid
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+
+from kvstore_kube.kubelet.bundle import Bundle
+from kvstore_kube.kubelet.namespaces import mount_filesystem
+from kvstore_kube.kubelet.node import architecture
+from kvstore_kube.kubelet.runtime.cgroups import MOUNT, ControlGroups
+from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
+from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, spec
+from kvstore_kube.kubelet.runtime.process_runtime import (
+    ProcessRuntime,
+    can_mount,
+    can_mount_in_user_namespace,
+)
+from kvstore_kube.kubelet.runtime.usage import cgroup_usage
+
+_SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
+
+
+def why_unavailable() -> str:
+    """Return why this process cannot run OCI images; empty if it can."""
+    if missing := [one for one in ("runc", "skopeo", "umoci") if shutil.which(one) is None]:
+        return f"not on the PATH: {', '.join(missing)}"
+    if os.geteuid():
+        return "" if can_mount_in_user_namespace() else "user namespaces are not allowed"
+    return "" if can_mount() else "root lacks CAP_SYS_ADMIN"
+
+
+class RuncRuntime(ProcessRuntime):
+    """Implements `Runtime`. Without a `cgroup_root`, runc puts cgroups near the kubelet's own."""
+
+    def __init__(
+        self, root: Path, groups: ControlGroups | None = None, cgroup_root: str = ""
+    ) -> None:
+        super().__init__(root.resolve(), groups)
+        self._cgroup_root = cgroup_root
+        self._commands: set[asyncio.Future[None]] = set()
+
+    def usage(self) -> Mapping[Run, Usage]:
+        """Measure containers by their cgroups, if they have any."""
+        found = dict(super().usage())
+        for run, of_processes in found.items():
+            bundle = Bundle(str(self._directory(run.id)))
+            if (cpu := bundle.cgroup("cpuacct")) and (memory := bundle.cgroup("memory")):
+                found[run] = cgroup_usage(Path(cpu), Path(memory)) or of_processes
+        return found
+
+    def _set_up(self, container: ContainerId, config: ContainerConfig) -> dict[str, Any]:
+        if config.isolation is None:
+            return super()._set_up(container, config)
+        directory = self._directory(container)
+        name = f"kvstore-{hashlib.sha256(bytes(directory)).hexdigest()[:24]}"
+        with suppress(FileExistsError):  # an earlier start has failed after this
+            Path(config.isolation.image_directory, "users", name).symlink_to(directory)
+        ipc, memory = "", SHARED_MEMORY
+        if not config.isolation.has_host_ipc:
+            ipc, memory = self._share_ipc(container.pod_uid, can_pin=not config.has_user_namespace)
+        config = replace(config, mounts={SHARED_MEMORY: memory, **config.mounts})
+        document = spec(config, _machine(), cgroup=str(Path(self._cgroup_root, name)), ipc=ipc)
+        bundle = Path(Bundle(str(directory)).path)
+        bundle.mkdir(exist_ok=True)
+        (bundle / "config.json").write_text(json.dumps(document))
+        return {**asdict(config), "runc_name": name}
+
+    def _share_ipc(self, pod_uid: str, *, can_pin: bool) -> tuple[str, str]:
+        """Return the paths of a pod's IPC namespace and /dev/shm, which end with its volumes."""
+        volumes = self.directory(pod_uid) / "volumes"
+        ipc, memory = volumes / ".ipc", volumes / ".shm"
+        memory.mkdir(parents=True, exist_ok=True)
+        if not can_pin:
+            return "", str(memory)
+        if not memory.is_mount():
+            mount_filesystem("tmpfs", str(memory), "size=64m,mode=1777")
+        if not os.path.ismount(ipc):
+            ipc.touch()
+            command = ["unshare", f"--ipc={ipc}", "true"]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603
+            if done.returncode:
+                raise OSError(done.stderr.strip())
+        return str(ipc), str(memory)
+
+    async def _enter(
+        self, directory: Path, pid: int, command: Sequence[str], stdio: tuple[int, int, int]
+    ) -> asyncio.subprocess.Process:
+        bundle = Bundle(str(directory))
+        if not (directory / "bundle").exists():
+            return await super()._enter(directory, pid, command, stdio)
+        pid_file = Path(bundle.path, f"exec-{uuid.uuid4()}")
+        has_terminal = os.isatty(stdio[0])
+        process = await asyncio.create_subprocess_exec(
+            *(["setsid", "--ctty"] if has_terminal else []),  # runc resizes on SIGWINCH
+            *(*bundle.runc, "exec", f"--pid-file={pid_file}"),
+            *(["--tty", "--env=TERM=xterm"] if has_terminal else []),
+            *(bundle.name(), *command),
+            stdin=stdio[0],
+            stdout=stdio[1],
+            stderr=stdio[2],
+            env={"PATH": os.environ.get("PATH", os.defpath)},
+            start_new_session=not has_terminal,
+        )
+        task = asyncio.ensure_future(_end_with(process, pid_file))
+        self._commands.add(task)
+        task.add_done_callback(self._commands.discard)
+        return process
+
+    def _release(self, directory: Path) -> None:
+        Bundle(str(directory)).delete()
+
+
+async def _end_with(runc: asyncio.subprocess.Process, pid_file: Path) -> None:
+    """Kill a command if its `runc exec` is killed, which cannot pass that signal on."""
+    _finish(pid_file, is_killed=await runc.wait() == -signal.SIGKILL)
+
+
+def _finish(pid_file: Path, *, is_killed: bool) -> None:
+    if is_killed:
+        with suppress(FileNotFoundError, ProcessLookupError):  # it is not running
+            os.killpg(int(pid_file.read_text()), signal.SIGKILL)
+    pid_file.unlink(missing_ok=True)
+
+
+def _machine() -> Machine:
+    bounding = int(Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0], 16)
+    swap_limits = ("cgroup.controllers", "memory/memory.memsw.limit_in_bytes")  # v2, v1
+    return Machine(
+        architecture=architecture(),
+        capabilities=[one for one in range(bounding.bit_length()) if bounding >> one & 1],
+        seccomp=next((json.loads(one.read_bytes()) for one in _SECCOMP if one.exists()), None),
+        can_limit_swap=any((MOUNT / one).exists() for one in swap_limits),
+        user=os.geteuid(),
+        group=os.getegid(),
+    )

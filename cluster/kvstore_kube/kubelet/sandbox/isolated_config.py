@@ -1,0 +1,81 @@
+"""Builds the runtime configuration of a container that has an OCI image."""
+
+import os
+import signal
+from dataclasses import replace
+from pathlib import Path
+
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kubelet.oci.store import StoredImage
+from kvstore_kube.kubelet.oci.users import with_user
+from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig, Isolation
+from kvstore_kube.kubelet.sandbox.container_config import PodFacts, Sources, container_config
+from kvstore_kube.kubelet.sandbox.dns import RESOLV_CONF
+from kvstore_kube.kubelet.sandbox.images import image_of
+
+_PROJECTED = frozenset({"configMap", "secret", "downwardAPI", "projected"})
+
+
+def isolated_config(
+    container: JsonObject, image: StoredImage, facts: PodFacts, sources: Sources
+) -> ContainerConfig:
+    """Build the configuration.
+
+    Raises:
+        CannotStart: something that the container needs is missing or not supported.
+    """
+    spec, rootfs = object_at(facts.pod, "spec"), image.directory / "rootfs"
+    if spec.get("shareProcessNamespace") is True:
+        raise CannotStart("CreateContainerConfigError", "shareProcessNamespace is not supported")
+    container = with_user(facts.pod, container, rootfs, string_at(image.config, "User"))
+    files = {**({RESOLV_CONF: RESOLV_CONF} if Path(RESOLV_CONF).exists() else {}), **facts.files}
+    # runc applies capabilities and hostnames without privileges, too.
+    able = replace(facts, can_mount=True, files=files)
+    config = container_config(container, image_of(image.config), able, sources)
+    sub_paths = {
+        source: facts.mounts[mount["name"]]
+        for mount in list_at(container, "volumeMounts")
+        if mount.get("subPath") or mount.get("subPathExpr")
+        for source in config.mounts.values()
+        if source.startswith(f"{facts.mounts[mount['name']]}/")
+    }
+    # The kubelet rewrites most of these, and must not meet a container's symlinks there.
+    fixed = {*files.values(), *(facts.mounts[name] for name in _read_only_volumes(spec))}
+    read_only = [path for path, one in config.mounts.items() if sub_paths.get(one, one) in fixed]
+    mounts = dict(config.mounts)
+    for path in config.own_directories if config.has_fixed_root else ():
+        # The image's volumes stay writable: the bundle's `rootfs` is mounted there once more.
+        real = Path(os.path.realpath(f"{rootfs}/{path}".replace("\0", "")))
+        is_covered = any(Path(path).is_relative_to(one) for one in mounts)
+        if not is_covered and rootfs in real.parents and real.is_dir():
+            mounts[path] = str(real.relative_to(image.directory))
+    security = {**object_at(spec, "securityContext"), **object_at(container, "securityContext")}
+    return replace(
+        config,
+        mounts=mounts,
+        read_only=[*config.read_only, *read_only],
+        has_user_namespace=not facts.can_mount,
+        isolation=Isolation(
+            image_directory=str(image.directory),
+            image_id=image.id,
+            sub_paths=sub_paths,
+            seccomp=string_at(security, "seccompProfile", "type"),
+            has_host_pids=spec.get("hostPID") is True,
+            has_host_ipc=spec.get("hostIPC") is True,
+            stop_signal=_signal(string_at(image.config, "StopSignal")),
+        ),
+    )
+
+
+def _read_only_volumes(spec: JsonObject) -> list[str]:
+    return [
+        volume["name"]
+        for volume in list_at(spec, "volumes")
+        if _PROJECTED & volume.keys() or member(volume, "persistentVolumeClaim", "readOnly") is True
+    ]
+
+
+def _signal(text: str) -> int:
+    names = (text.upper(), f"SIG{text.upper()}")
+    known = (one for one in signal.Signals if one.name in names or str(one.value) == text)
+    return next(known, signal.SIGTERM).value

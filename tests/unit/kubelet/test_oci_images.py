@@ -1,0 +1,226 @@
+"""Pulling, loading and cleaning up images, with the real skopeo, umoci and a registry."""
+
+import asyncio
+import base64
+import json
+import socket
+import subprocess
+import tarfile
+import time
+from collections.abc import Iterator
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from kvstore_kube.cli.load import load
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import SECRETS
+from kvstore_kube.kubelet.oci import sources, tools
+from kvstore_kube.kubelet.oci.pulls import Pulling, Pulls
+from kvstore_kube.kubelet.oci.reference import parse
+from kvstore_kube.kubelet.oci.store import UNUSED_S_MAX, UNUSED_S_MIN, ImageStore, StoredImage
+from kvstore_kube.kubelet.oci.users import with_user
+from kvstore_kube.kubelet.runtime.interface import CannotStart
+from tests.support.kube_fake_api import FakeApi, SettableClock
+from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
+from tests.support.oci_images import (
+    PASSWORD,
+    USER,
+    Registry,
+    archive,
+    extracted,
+    need,
+    running_registry,
+)
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
+    with running_registry(tmp_path_factory.mktemp("registry")) as running:
+        yield running
+
+
+class Node:
+    """The pulls of a node, in a cluster with the Secrets `right` and `wrong`."""
+
+    def __init__(self, directory: Path, registry: Registry) -> None:
+        api = FakeApi(clock := SettableClock())
+        for name, password in (("right", PASSWORD), ("wrong", "guess")):
+            config = {"auths": {registry.address: {"username": USER, "password": password}}}
+            data = {".dockerconfigjson": base64.b64encode(json.dumps(config).encode()).decode()}
+            api.put(SECRETS, {"metadata": {"name": name, "namespace": "default"}, "data": data})
+        self.store, self.recorder = ImageStore(directory), SilentRecorder()
+        environment = Environment(api, LateInformers(api), self.recorder, clock, CountingEntropy())
+        self.pulls = Pulls(environment, self.store, ["127.0.0.1"])
+
+    async def get(self, image: str, policy: str = "Always", secrets: str = "right") -> StoredImage:
+        spec = {"imagePullSecrets": [{"name": one} for one in secrets.split()]}
+        pod = {"metadata": {"uid": "u", "namespace": "default"}, "spec": spec}
+        while True:
+            try:
+                return self.pulls.image(pod, {"image": image, "imagePullPolicy": policy})
+            except Pulling as pulling:
+                await pulling.task
+
+    async def fails(self, why: str, image: str, **how: str) -> None:
+        with pytest.raises(CannotStart, match=why):
+            await self.get(image, **how)
+        assert list(self.store.directory.glob("*/*")) == []
+
+
+@pytest.fixture
+def node(tmp_path: Path, registry: Registry) -> Node:
+    return Node(tmp_path, registry)
+
+
+def files(image: StoredImage) -> list[str]:
+    return sorted(one.name for one in image.directory.glob("rootfs/*"))
+
+
+def test_names_are_completed_as_by_docker() -> None:
+    assert str(parse("nginx")) == "docker.io/library/nginx:latest"
+    assert str(parse("team/web:1")) == "docker.io/team/web:1"
+    assert parse("localhost:5000/web").is_loopback
+    assert not parse("127.0.0.1.example.org/web").is_loopback
+
+
+@pytest.mark.parametrize("name", ["", "Web", "-x", "a/../b", "a@sha256:1", "dir:/a", "a" * 600])
+def test_malformed_names_are_refused(name: str) -> None:
+    with pytest.raises(CannotStart, match="couldn't parse"):
+        parse(name)
+
+
+async def test_the_policy_decides_whether_a_moved_tag_is_followed(
+    node: Node, registry: Registry
+) -> None:
+    name = registry.push("moved", {"one": b"", "gone": b""}, {".wh.gone": b""})
+    await node.fails("policy of Never", name, policy="Never")
+    first = await node.get(name)
+    assert [reason for _, reason, _ in node.recorder.events][-2:] == ["Pulling", "Pulled"]
+    registry.push("moved", {"two": b""})
+    assert files(await node.get(name, "IfNotPresent")) == ["one"]
+    assert files(await node.get(name)) == ["two"]
+    assert files(await node.get(first.id)) == ["one"]
+
+
+async def test_nodes_share_one_download(node: Node, registry: Registry, tmp_path: Path) -> None:
+    name = registry.push("shared", {"shared": b""})
+    first, second = await asyncio.gather(node.get(name), Node(tmp_path, registry).get(name))
+    assert first == second
+    assert (registry.directory / "log").read_text().count('"GET /v2/shared/manifests/sha') == 1
+
+
+async def test_each_pull_secret_is_tried(node: Node, registry: Registry) -> None:
+    name = registry.push("private", {"a": b""})
+    await node.fails("imagePullSecrets", name, secrets="")
+    assert files(await node.get(name, secrets="absent wrong right")) == ["a"]
+
+
+async def test_pods_do_not_get_the_logins_of_the_kubelets_user(
+    node: Node, registry: Registry, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    name = registry.push("personal", {"a": b""})
+    login = {"auth": base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()}
+    (tmp_path / ".docker").mkdir()
+    (tmp_path / ".docker/config.json").write_text(json.dumps({"auths": {registry.address: login}}))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    await node.fails("imagePullSecrets", name, secrets="")
+
+
+async def test_bad_images_are_explained_and_leave_nothing(node: Node, registry: Registry) -> None:
+    await node.fails("is for linux/mips", registry.push("foreign", {"b": b""}, machine="mips"))
+    await node.fails("manifest unknown", f"{registry.address}/foreign@sha256:{'0' * 64}")
+    await node.fails("pulls only from", registry.address.replace("127.0.0.1", "localhost") + "/a")
+    before = set(registry.directory.rglob("data"))
+    name = registry.push("damaged", {"damaged": b""})
+    for blob in set(registry.directory.rglob("data")) - before:
+        if (content := blob.read_bytes()).startswith(b"\x1f\x8b"):
+            blob.write_bytes(content[:-1] + b"x")
+    await node.fails("(?i)digest did not match", name)
+
+
+async def test_a_registry_that_is_gone_or_silent_fails_the_pull(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with socket.socket() as server:
+        server.bind(("127.0.0.1", 0))
+        name = f"127.0.0.1:{server.getsockname()[1]}/web"
+        await node.fails("connection refused", name)
+        server.listen()
+        monkeypatch.setattr(tools, "SILENCE_S_MAX", 0.2)
+        await node.fails("has sent nothing", name)
+
+
+async def test_a_pull_leaves_the_rest_of_the_disk(
+    node: Node, registry: Registry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tools, "FREE_BYTES_MIN", 1 << 60)
+    await node.fails("MiB are free", f"{registry.address}/web")
+
+
+@pytest.mark.parametrize("kind", ["dots", "absolute", "symlink", "hard link", "whiteout"])
+async def test_a_layer_cannot_touch_files_outside_its_image(tmp_path: Path, kind: str) -> None:
+    need("skopeo", "umoci")
+    (outside := tmp_path / "outside").write_bytes(b"mine")
+    link = {"out": (tarfile.SYMTYPE, str(tmp_path))}
+    layers = {
+        "dots": [{f"{'../' * 20}{outside}": b"theirs"}],
+        "absolute": [{str(outside): b"theirs"}],
+        "symlink": [link, {"out/outside": b"theirs"}],
+        "hard link": [{"out": (tarfile.LNKTYPE, str(outside))}],
+        "whiteout": [link, {"out/.wh.outside": b""}],
+    }[kind]
+    with pytest.raises(tools.ImageError, match="umoci") if kind == "hard link" else nullcontext():
+        await sources.load_archive(ImageStore(tmp_path), archive(tmp_path / "a", *layers), "a")
+    assert (outside.read_bytes(), outside.stat().st_nlink) == (b"mine", 1)
+
+
+def test_users_are_not_looked_up_outside_the_image(tmp_path: Path) -> None:
+    (tmp_path / "passwd").write_text("app:x:70:71::/:\n")
+    (rootfs := tmp_path / "rootfs").mkdir()
+    (rootfs / "etc").symlink_to(tmp_path)
+    with pytest.raises(CannotStart, match='no user "app"'):
+        with_user({}, {}, rootfs, "app")
+
+
+async def test_the_clean_up_keeps_what_is_used_loaded_or_recent(
+    node: Node, registry: Registry, tmp_path: Path
+) -> None:
+    used, idle = [await node.get(registry.push(one, {one: b""})) for one in ("used", "idle")]
+    replaced, loaded = [
+        await sources.load_archive(node.store, archive(tmp_path / one, {one: b""}), "own")
+        for one in "ab"
+    ]
+    (used.directory / "users/run").symlink_to(tmp_path)
+    (idle.directory / "users/run").symlink_to(tmp_path / "ended")
+    (node.store.directory / "drafts/of-a-killed-kubelet").mkdir()
+    for age_s, kept in (
+        (0, [used, idle, replaced, loaded]),
+        (2 * UNUSED_S_MIN, [used, idle, loaded]),
+        (2 * UNUSED_S_MAX, [used, loaded]),
+    ):
+        node.store.clean_up(time.time() + age_s)
+        assert set(node.store.directory.glob("[ud]*/*")) == {one.directory for one in kept}
+    assert await node.get("own") == loaded
+
+
+def test_load_takes_a_docker_archive_and_explains_other_files(tmp_path: Path) -> None:
+    need("skopeo", "umoci")
+
+    def run(file: Path) -> str:
+        return CliRunner().invoke(load, [str(file), f"--dir={tmp_path}"]).output
+
+    oci, docker = archive(tmp_path / "oci", {"a": b"a"}), tmp_path / "docker"
+    places = [extracted(oci), f"docker-archive:{docker}:team/web:1"]
+    subprocess.run(["skopeo", "copy", "--quiet", *places], check=True)
+    assert "no Kubernetes cluster" in run(docker)
+    (tmp_path / "kube").mkdir()
+    (tmp_path / "kube/kubeconfig").touch()
+    assert run(docker).startswith("loaded: docker.io/team/web@sha256:")
+    assert "use --name" in run(oci)
+    docker.write_bytes(docker.read_bytes()[:1000])
+    assert "complete image archive" in run(docker)

@@ -1,0 +1,203 @@
+"""Containers in the real runc, from a pod's spec on: as root, or rootless for any other user."""
+
+import asyncio
+import os
+import signal
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kvstore_kube.kubelet.bundle import Bundle
+from kvstore_kube.kubelet.oci import sources
+from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
+from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerId, Phase, Run, Size
+from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
+from kvstore_kube.kubelet.sandbox.container_config import PodFacts
+from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config
+from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
+from tests.support.kube_nodes import processes
+from tests.support.oci_images import archive, base
+from tests.unit.kubelet.test_process_runtime import Output, _until, whole
+
+pytestmark = pytest.mark.slow
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+ROOT = {"runAsUser": 0}
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory: pytest.TempPathFactory) -> StoredImage:
+    if why := why_unavailable():
+        pytest.skip(why)
+    directory = tmp_path_factory.mktemp("images")
+    config = {"User": "app", "Cmd": ["sleep", "999"], "StopSignal": "QUIT", "Volumes": {"/tmp": {}}}
+    file = archive(directory / "base.tar", base(), **config)
+    return asyncio.run(sources.load_archive(ImageStore(directory), file, "base"))
+
+
+class Pod:
+    """A pod with the volumes `data` and `settings`, in a private runtime."""
+
+    def __init__(self, directory: Path, image: StoredImage) -> None:
+        self.runtime, self.image = RuncRuntime(directory / "a b:c"), image
+        volumes = [{"name": "data", "emptyDir": {}}, {"name": "settings", "configMap": {}}]
+        mounts = {name: str(directory / name) for name in ("data", "settings")}
+        for path in mounts.values():
+            Path(path).mkdir()
+        pod = {"metadata": {"name": "web"}, "spec": {"volumes": volumes}}
+        self._facts = PodFacts(pod, "", "", mounts=mounts, can_mount=os.geteuid() == 0)
+
+    async def start(self, name: str = "c", **container: Any) -> ContainerId:
+        config = isolated_config(container, self.image, self._facts, LoadedSources())
+        self.runtime.start(ContainerId("uid", name, 0), config)
+        await _until(lambda: self.run(name).phase is not Phase.STARTING)
+        return self.run(name).id
+
+    def run(self, name: str = "c") -> Run:
+        return next(one for one in self.runtime.runs() if one.id.name == name)
+
+    async def ended(self) -> Run:
+        await _until(lambda: self.run().phase is Phase.EXITED)
+        return self.run()
+
+    async def sh(self, script: str, name: str = "c") -> str:
+        assert self.run(name).phase is Phase.RUNNING, self.run(name).message
+        return (await self.runtime.execute(self.run(name).id, ["sh", "-c", script], 60))[1].strip()
+
+
+@pytest.fixture
+async def pod(tmp_path: Path, image: StoredImage) -> AsyncIterator[Pod]:
+    yield (one := Pod(tmp_path, image))
+    one.runtime.end_all()
+    for shim in one.runtime._shims.values():
+        shim.wait()
+    one.runtime.forget("uid")
+    assert traces(tmp_path) == []
+
+
+def traces(directory: Path) -> list[object]:
+    mounts = [one for one in Path("/proc/mounts").read_text().split() if str(directory) in one]
+    return [*mounts, *directory.glob("*/pods/*")]
+
+
+async def test_a_container_sees_neither_files_nor_processes_of_the_machine(pod: Pod) -> None:
+    await pod.start(securityContext=ROOT)
+    assert "No such file" in await pod.sh(f"cat {__file__}")
+    assert await pod.sh("exec ps -o comm") == "COMMAND\nsleep\nps"
+    status = (await pod.sh("cat /proc/1/status")).splitlines()
+    assert {"Seccomp:\t2", "CapEff:\t00000000a80425fb"} <= set(status)
+
+
+async def test_a_container_has_its_images_user_and_its_own_files(pod: Pod) -> None:
+    await pod.start()
+    await pod.start("other")
+    assert await pod.sh("hostname") == "web"
+    if os.geteuid() == 0:
+        assert await pod.sh("echo $(id -u) $(id -G) $HOME") == "70 71 50 /home/app"
+    assert "CapEff:\t0000000000000000" in await pod.sh("cat /proc/1/status")
+    assert await pod.sh("touch /tmp/own /dev/shm/shared") == ""
+    assert await pod.sh("find /tmp /dev/shm -type f", "other") == "/dev/shm/shared"
+    assert pod.run().image_id == pod.image.id
+
+
+@needs_root
+async def test_the_containers_of_a_pod_share_an_ipc_namespace(pod: Pod) -> None:
+    await pod.start()
+    await pod.start("other", securityContext={"privileged": True})
+    first, second = [await pod.sh("stat -Lc %i /proc/self/ns/ipc", one) for one in ("c", "other")]
+    assert int(first) == int(second) != os.stat("/proc/self/ns/ipc").st_ino  # noqa: PTH116
+
+
+async def test_only_volumes_for_data_are_writable_under_a_read_only_root(
+    pod: Pod, tmp_path: Path
+) -> None:
+    (tmp_path / "data/part").mkdir()
+    mounts = [
+        {"name": "data", "mountPath": "/data", "subPath": "part"},
+        {"name": "settings", "mountPath": "/settings"},
+    ]
+    await pod.start(volumeMounts=mounts, securityContext={**ROOT, "readOnlyRootFilesystem": True})
+    script = "for d in /etc /data /settings /tmp; do touch $d/a 2>/dev/null && echo $d; done"
+    assert await pod.sh(script) == "/data\n/tmp"
+    assert (tmp_path / "data/part/a").exists()
+
+
+async def test_a_sub_path_that_has_become_a_link_is_not_mounted(pod: Pod, tmp_path: Path) -> None:
+    (tmp_path / "data/part").symlink_to(tmp_path)
+    await pod.start(volumeMounts=[{"name": "data", "mountPath": "/data", "subPath": "part"}])
+    assert (await pod.ended()).message == 'subPath "part" leaves the volume'
+
+
+async def test_what_cannot_start_says_why(pod: Pod) -> None:
+    with pytest.raises(CannotStart, match="Localhost"):
+        await pod.start(securityContext={"seccompProfile": {"type": "Localhost"}})
+    assert pod.runtime.runs() == []
+    await pod.start(command=["absent"])
+    assert pod.run().reason == "StartError"
+    assert '"absent": executable file not found' in pod.run().message
+
+
+async def test_a_container_gets_its_images_stop_signal(pod: Pod) -> None:
+    script = "trap 'echo bye >/dev/end; exit 3' QUIT; echo ready >/dev/stdout; sleep 999 & wait"
+    container = await pod.start(command=["sh", "-c", script], terminationMessagePath="/dev/end")
+    await _until(lambda: "stdout F ready" in pod.runtime.log_path(container).read_text())
+    pod.runtime.signal(container, signal.SIGTERM)
+    assert ((await pod.ended()).exit_code, pod.run().message) == (3, "bye\n")
+
+
+async def test_exec_and_attach_have_terminals_that_can_be_resized(pod: Pod) -> None:
+    container = await pod.start(command=["sh"], stdin=True, tty=True)
+    command = await pod.runtime.command(container, ["sh"], stdin=True, tty=True)
+    for session, code in ((command, 4), (await pod.runtime.attach(container), 0)):
+        assert session is not None
+        session.resize(Size(91, 17))
+        await session.write(b"until stty size | grep 91; do sleep 0.1; done; exit 4\n")
+        captured, ended = await whole(session)
+        assert (b"17 91" in b"".join(captured.values()), ended) == (True, code)
+    assert (await pod.ended()).exit_code == 4
+
+
+async def test_a_command_ends_when_its_client_hangs_up(pod: Pod) -> None:
+    marker, output = f"sleep 98{os.getpid()}", Output()
+    argv = ["sh", "-c", f"echo ready; {marker}"]
+    session = await pod.runtime.command(await pod.start(), argv, stdin=False, tty=False)
+    assert session is not None
+    copying = asyncio.ensure_future(session.copy_output(output))
+    await output.until(b"ready")
+    session.hang_up()
+    await copying
+    await _until(lambda: not processes(marker))
+
+
+@needs_root
+async def test_memory_is_measured_and_limited(pod: Pod) -> None:
+    script = (
+        "until test -e /tmp/go; do sleep 0.1; done; dd if=/dev/zero of=/dev/null bs=99M count=1"
+    )
+    limits = {"memory": "40Mi", "cpu": "500m"}
+    await pod.start(command=["sh", "-c", script], resources={"limits": limits})
+    assert "50000" in await pod.sh("cd /sys/fs/cgroup; cat cpu.max cpu/cpu.cfs_quota_us")
+    await pod.sh("dd if=/dev/zero of=/dev/shm/a bs=1M count=10")
+    assert 10 << 20 < pod.runtime.usage()[pod.run()].working_set_bytes < 40 << 20
+    await pod.sh("touch /tmp/go")
+    assert (await pod.ended()).reason == "OOMKilled"
+
+
+@needs_root
+async def test_a_container_whose_shim_was_killed_is_still_removed(pod: Pod) -> None:
+    container = await pod.start()
+    group = Path(Bundle(str(pod.runtime.log_path(container).parent)).cgroup("memory"))
+    pod.runtime._shims[container].kill()
+    assert await pod.sh("echo alive") == "alive"
+    assert (group / "cgroup.procs").exists()
+    pod.runtime.end_all()
+    assert not (group / "cgroup.procs").exists()
+
+
+async def test_a_local_program_runs_as_an_image(pod: Pod, tmp_path: Path) -> None:
+    pod.image = await sources.load_program(ImageStore(tmp_path), Path("/usr/bin/id"), "id", "7:8")
+    container = await pod.start(securityContext={"runAsNonRoot": True})
+    await pod.ended()
+    expected = "uid=0 gid=0" if os.geteuid() else "uid=7 gid=8"
+    assert expected in pod.runtime.log_path(container).read_text()
