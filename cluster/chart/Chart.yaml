@@ -1,0 +1,4 @@
+apiVersion: v2
+name: kvstore
+description: A Raft-replicated key-value store that speaks etcd's v3 API
+version: 0.1.0

@@ -1,0 +1,8 @@
+{{- define "kvstore.labels" -}}
+{app.kubernetes.io/name: kvstore, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{/* The domain under which each member has its name. */}}
+{{- define "kvstore.domain" -}}
+{{ .Release.Name }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
