@@ -12,8 +12,10 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
+from kubernetes.client import CoreV1Api
+from kubernetes.config import new_client_from_config
 
-from tests.support.kube_nodes import processes, until
+from tests.support.kube_nodes import close_client, processes, until
 from tests.support.oci_images import PASSWORD, USER, Registry, base, program, running_registry
 from tests.support.ports import free_base_port
 
@@ -92,6 +94,9 @@ class Cluster:
         container: dict[str, Any] = {"name": name, "image": f"{self.registry}/{name}:1"}
         container["resources"] = {"limits": {"memory": "256Mi", "cpu": "500m"}}
         container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+        container["resizePolicy"] = [
+            {"resourceName": "memory", "restartPolicy": "RestartContainer"}
+        ]
         if port:
             container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 1}
             ports = [{"port": 8000, "targetPort": port}]
@@ -169,6 +174,17 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
     assert "true" in output("curl", "-s", f"127.0.0.1:{cluster.port}/health")
     for host in ("127.0.0.1", cluster.kubectl("get pod busybox -o jsonpath={.status.hostIP}")):
         assert cluster.sh("busybox", f"curl -sm2 {host}:{cluster.port}/health || echo no") == "no"
+
+    for name, amount, restarts in (("cpu", "300m", "0"), ("memory", "128Mi", "1")):
+        resources = {part: {name: amount} for part in ("requests", "limits")}
+        patch = {"spec": {"containers": [{"name": "nginx", "resources": resources}]}}
+        api = new_client_from_config(f"{cluster.directory}/kube/kubeconfig")
+        CoreV1Api(api).patch_namespaced_pod_resize("nginx", "default", patch)  # kubectl may be old
+        close_client(api)
+        field = f".status.containerStatuses[0].resources.limits.{name}"
+        cluster.kubectl(f"wait pod/nginx --for=jsonpath={{{field}}}={amount} --timeout=120s")
+        assert cluster.kubectl("get pod nginx -o jsonpath={..restartCount}") == restarts
+        assert "30000" in cluster.sh("nginx", "cd /sys/fs/cgroup; cat cpu.max cpu/*quota_us")
 
     cluster.kvstore("kube", "load", "/usr/bin/id", "--user=7")
     cluster.kubectl("run id --image=id --restart=Never")

@@ -61,7 +61,7 @@ def main(directory: str) -> None:
     log, bundle = _Log(config["log"]), Bundle(directory)
     try:
         if isolation := config.get("isolation"):
-            running |= {key: isolation[key] for key in ("image_id", "stop_signal")}
+            running |= {key: isolation[key] for key in ("image_id", "resources", "stop_signal")}
             pid = _start_with_runc(config, streams, bundle)
         else:
             pid = _start_process(config, streams, directory)

@@ -3,7 +3,8 @@
 import asyncio
 import os
 import signal
-from collections.abc import AsyncIterator
+import subprocess
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ import pytest
 from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.oci import sources
 from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
+from kvstore_kube.kubelet.pods.resizing import resized
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerId, Phase, Run, Size
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts
@@ -77,7 +79,7 @@ async def pod(tmp_path: Path, image: StoredImage) -> AsyncIterator[Pod]:
 
 
 def traces(directory: Path) -> list[object]:
-    mounts = [one for one in Path("/proc/mounts").read_text().split() if str(directory) in one]
+    mounts = [one for one in Path("/proc/mounts").read_text().split() if f"{directory}/" in one]
     return [*mounts, *directory.glob("*/pods/*")]
 
 
@@ -171,7 +173,7 @@ async def test_a_command_ends_when_its_client_hangs_up(pod: Pod) -> None:
 
 
 @needs_root
-async def test_memory_is_measured_and_limited(pod: Pod) -> None:
+async def test_memory_is_measured_limited_and_resized(pod: Pod) -> None:
     script = (
         "until test -e /tmp/go; do sleep 0.1; done; dd if=/dev/zero of=/dev/null bs=99M count=1"
     )
@@ -180,6 +182,14 @@ async def test_memory_is_measured_and_limited(pod: Pod) -> None:
     assert "50000" in await pod.sh("cd /sys/fs/cgroup; cat cpu.max cpu/cpu.cfs_quota_us")
     await pod.sh("dd if=/dev/zero of=/dev/shm/a bs=1M count=10")
     assert 10 << 20 < pod.runtime.usage()[pod.run()].working_set_bytes < 40 << 20
+    assert "uses more" in str(await pod.runtime.resize(pod.run().id, {"limits": {"memory": "8Mi"}}))
+    larger = {"resources": {"limits": {"memory": "60Mi", "cpu": "500m"}}}
+    assert resized(larger, pod.run()) == {"memory"}
+    assert await pod.runtime.resize(pod.run().id, larger["resources"]) is None
+    assert resized(larger, pod.run()) == set()
+    assert str(60 << 20) in await pod.sh(
+        "cd /sys/fs/cgroup; cat memory.max memory/*.limit_in_bytes"
+    )
     await pod.sh("touch /tmp/go")
     assert (await pod.ended()).reason == "OOMKilled"
 
@@ -201,3 +211,24 @@ async def test_a_local_program_runs_as_an_image(pod: Pod, tmp_path: Path) -> Non
     await pod.ended()
     expected = "uid=0 gid=0" if os.geteuid() else "uid=7 gid=8"
     assert expected in pod.runtime.log_path(container).read_text()
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path, image: StoredImage) -> Iterator[Path]:
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", tmp_path], check=True)
+    yield tmp_path
+    subprocess.run(["umount", "--lazy", tmp_path], check=True)
+
+
+@needs_root
+async def test_a_full_disk_stops_new_containers_but_not_running_ones(
+    small_disk: Path, pod: Pod
+) -> None:
+    await pod.start(securityContext=ROOT)
+    assert "No space" in await pod.sh("cat /dev/zero > /tmp/full")
+    assert await pod.sh("head -c 200000 /dev/zero > /proc/1/fd/1 && echo logged") == "logged"
+    with pytest.raises(OSError, match="No space"):
+        await pod.start("other")
+    await pod.sh("rm /tmp/full")
+    await pod.start("other")
+    assert await pod.sh("echo started", "other") == "started"

@@ -3,6 +3,7 @@
 pod_worker     one pod's sync loop
 pod_lifecycle  decides which containers to start and stop (pure)
 pod_status     computes the pod's status (pure)
+resizing       which resources of a running container have changed (pure)
 probes         startup, readiness and liveness probes
 hooks          postStart and preStop hooks
 static_pods    reads manifest files, and maintains mirror pods

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from kvstore_kube.kube_api.container_restarts import should_restart
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, member, string_at
 from kvstore_kube.kube_api.pod_resources import containers_of
+from kvstore_kube.kubelet.pods.resizing import needs_restart
 from kvstore_kube.kubelet.runtime.interface import Phase, Run
 
 BACKOFF_FIRST_S = 10.0
@@ -224,7 +225,9 @@ def final_status(pod: JsonObject, name: str) -> JsonObject:
 
 
 def _is_outdated(pod: JsonObject, run: Run) -> bool:
-    """Whether the spec's image for a main container differs from the one that was started."""
+    """Whether a main container's image has changed, or a resize needs a restart."""
+    if needs_restart(_container(pod, run.id.name), run):
+        return True
     return bool(run.image) and any(
         string_at(one, "name") == run.id.name and string_at(one, "image") != run.image
         for one in list_at(pod, "spec", "containers")

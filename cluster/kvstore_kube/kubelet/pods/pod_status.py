@@ -1,5 +1,6 @@
 """Computes a pod's status from the state of its containers. Pure."""
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -110,6 +111,8 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
     }
     if run is not None:
         found["containerID"] = str(run.id)
+        if run.resources:
+            found["resources"] = json.loads(run.resources)
         last = (
             run if waiting is not None and run.phase is Phase.EXITED else report.previous.get(name)
         )

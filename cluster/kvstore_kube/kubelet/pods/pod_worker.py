@@ -45,6 +45,7 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
 )
 from kvstore_kube.kubelet.pods.pod_status import Report, latest_runs, status
 from kvstore_kube.kubelet.pods.probes import ContainerHealth, Exec, NetworkProber
+from kvstore_kube.kubelet.pods.resizing import resized
 from kvstore_kube.kubelet.runtime.interface import (
     CannotStart,
     ContainerConfig,
@@ -240,6 +241,7 @@ class PodWorker:
         step = next_step(self._observation(), now)
         if not step.is_over:
             await self._act(step, now)
+            await self._resize(step, now)
         self._stop(step)
         if step.resync_at is not None:
             self._resync_at = min(self._resync_at, step.resync_at)
@@ -364,6 +366,16 @@ class PodWorker:
         if self._prepared_until is not None:
             for start in step.start:
                 self._start(step, start, now)
+
+    async def _resize(self, step: Step, now: float) -> None:
+        node = self._node
+        for name, run in self._runs.items():
+            container = self._container(name)
+            if run.phase is Phase.RUNNING and name not in step.stop and resized(container, run):
+                why = await node.runtime.resize(run.id, object_at(container, "resources"))
+                if why is not None:
+                    node.recorder.warning(self._pod, "ResizeError", f"Container {name}: {why}")
+                    self._resync_at = min(self._resync_at, now + _CONFIG_RETRY_S)
 
     async def _prepare(self, now: float) -> None:
         """Create the pod's volumes, and refresh them periodically."""

@@ -34,16 +34,16 @@ class ControlGroups:
         return group
 
 
-def quota_us(config: ContainerConfig) -> int:
+def quota_us(cpu_milli: int) -> int:
     """Return the CPU time that a run with a CPU limit may use in each period."""
-    return max(config.cpu_milli_max * PERIOD_US // 1000, _QUOTA_US_MIN)
+    return max(cpu_milli * PERIOD_US // 1000, _QUOTA_US_MIN)
 
 
 def limits(config: ContainerConfig) -> Mapping[str, str]:
     """Return the contents of a run's cgroup files, by file name."""
     found = {}
     if config.cpu_milli_max:
-        found["cpu.max"] = f"{quota_us(config)} {PERIOD_US}"
+        found["cpu.max"] = f"{quota_us(config.cpu_milli_max)} {PERIOD_US}"
     if config.memory_bytes_max:
         found["memory.max"] = str(config.memory_bytes_max)
         found["memory.oom.group"] = "1"  # an OOM kill takes the whole container

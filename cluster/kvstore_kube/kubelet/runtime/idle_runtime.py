@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from kvstore.base.clock import Clock
+from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.runtime.interface import (
     ContainerConfig,
     ContainerId,
@@ -56,6 +57,10 @@ class IdleRuntime:
             runs[container.name] = replace(
                 run, phase=Phase.EXITED, finished_at=now, exit_code=code, signal=number
             )
+
+    async def resize(self, container: ContainerId, resources: JsonObject) -> str | None:
+        """Refuse."""
+        return "idle nodes have no limits"
 
     async def execute(
         self, container: ContainerId, command: Sequence[str], timeout_s: float

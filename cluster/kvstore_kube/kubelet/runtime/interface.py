@@ -6,6 +6,8 @@ from enum import Enum, IntEnum
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from kvstore_kube.kube_api.objects import JsonObject
+
 
 class ContainerId(NamedTuple):
     """One run of one container of one pod; `attempt` counts its restarts."""
@@ -56,6 +58,8 @@ class Run:
     """The image that the run was started from; empty if an older release started it."""
     image_id: str = ""
     """The name of its OCI image, with the digest; empty for a host process."""
+    resources: str = ""
+    """The `resources` in effect, as JSON; empty if the run cannot be resized."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,6 +69,8 @@ class Isolation:
     image_directory: str
     """The image's directory in the store."""
     image_id: str
+    resources: str
+    """As in `Run`."""
     sub_paths: Mapping[str, str]
     """Maps each mount source that is a `subPath` to the volume that it must be inside."""
     seccomp: str
@@ -213,6 +219,10 @@ class Runtime(Protocol):
 
         SIGKILL goes to all its processes.
         """
+        ...
+
+    async def resize(self, container: ContainerId, resources: JsonObject) -> str | None:
+        """Change a running container's limits. Return an error message, or None on success."""
         ...
 
     async def execute(

@@ -104,15 +104,21 @@ def _namespaces(config: ContainerConfig, isolation: Isolation, ipc: str) -> list
 
 
 def _resources(config: ContainerConfig, machine: Machine) -> JsonObject:
-    found: JsonObject = {
+    return {
         "devices": [{"allow": config.capabilities is None, "access": "rwm"}],
         "pids": {"limit": _TASKS_MAX},
+        **limits(config.memory_bytes_max, config.cpu_milli_max, machine),
     }
-    if config.memory_bytes_max:
-        limits = ("limit", "swap") if machine.can_limit_swap else ("limit",)  # swap is the sum
-        found["memory"] = dict.fromkeys(limits, config.memory_bytes_max)
-    if config.cpu_milli_max:
-        found["cpu"] = {"quota": quota_us(config), "period": PERIOD_US}
+
+
+def limits(memory_bytes: int, cpu_milli: int, machine: Machine) -> JsonObject:
+    """Return the `resources` for a memory and a CPU limit, each of which may be 0 for none."""
+    found: JsonObject = {}
+    if memory_bytes:
+        keys = ("limit", "swap") if machine.can_limit_swap else ("limit",)  # swap is the sum
+        found["memory"] = dict.fromkeys(keys, memory_bytes)
+    if cpu_milli:
+        found["cpu"] = {"quota": quota_us(cpu_milli), "period": PERIOD_US}
     return found
 
 

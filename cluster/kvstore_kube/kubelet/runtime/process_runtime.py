@@ -21,6 +21,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
+from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet import enter, shim
 from kvstore_kube.kubelet.file_trees import remove_tree
 from kvstore_kube.kubelet.namespaces import unshare_mounts
@@ -158,6 +159,10 @@ class ProcessRuntime:
                 send(int(running["pid"]), number)
             except ProcessLookupError:
                 return  # it has just exited
+
+    async def resize(self, container: ContainerId, resources: JsonObject) -> str | None:
+        """Refuse."""
+        return "process pods cannot be resized"
 
     async def execute(
         self, container: ContainerId, command: Sequence[str], timeout_s: float
@@ -301,12 +306,11 @@ class ProcessRuntime:
         running = _read(directory / "running.json")
         exited = _read(directory / "exited.json")
         started_at = float(running["started_at"]) if running is not None else 0.0
-        image = str(running.get("image", "")) if running is not None else ""
-        image_id = str((running or {}).get("image_id", ""))
+        known = {key: (running or {}).get(key, "") for key in ("image", "image_id", "resources")}
         if exited is None:
             if _is_locked(directory) or (running is not None and _is_alive(running)):
                 phase = Phase.STARTING if running is None else Phase.RUNNING
-                return Run(container, phase, started_at, image=image, image_id=image_id)
+                return Run(container, phase, started_at, **known)
             exited = _read(directory / "exited.json")  # it may have exited since the first read
         if exited is None:
             run = Run(
@@ -317,8 +321,7 @@ class ProcessRuntime:
                 UNKNOWN_EXIT_CODE,
                 reason="ContainerStatusUnknown",
                 message=UNKNOWN_END,
-                image=image,
-                image_id=image_id,
+                **known,
             )
         else:
             code, number = int(exited["exit_code"]), int(exited["signal"])
@@ -332,8 +335,7 @@ class ProcessRuntime:
                 reason=_reason(exited),
                 message=exited.get("start_error")
                 or self._termination_message(container, has_failed=code != 0),
-                image_id=image_id,
-                image=image,
+                **known,
             )
         self._ended[container] = run
         return run

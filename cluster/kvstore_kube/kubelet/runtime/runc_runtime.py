@@ -17,12 +17,15 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
+from kvstore.base.atomic_file import write_atomically
+from kvstore_kube.kube_api.objects import JsonObject, object_at
+from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.namespaces import mount_filesystem
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.runtime.cgroups import MOUNT, ControlGroups
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
-from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, spec
+from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, limits, spec
 from kvstore_kube.kubelet.runtime.process_runtime import (
     ProcessRuntime,
     can_mount,
@@ -56,10 +59,28 @@ class RuncRuntime(ProcessRuntime):
         """Measure containers by their cgroups, if they have any."""
         found = dict(super().usage())
         for run, of_processes in found.items():
-            bundle = Bundle(str(self._directory(run.id)))
-            if (cpu := bundle.cgroup("cpuacct")) and (memory := bundle.cgroup("memory")):
-                found[run] = cgroup_usage(Path(cpu), Path(memory)) or of_processes
+            found[run] = _usage(Bundle(str(self._directory(run.id)))) or of_processes
         return found
+
+    async def resize(self, container: ContainerId, resources: JsonObject) -> str | None:
+        """Update the container's cgroup, unless it uses more memory than the new limit."""
+        directory, wanted = self._directory(container), object_at(resources, "limits")
+        memory, cpu = (parse_quantity(str(wanted.get(name, "0"))) for name in ("memory", "cpu"))
+        bundle, record = Bundle(str(directory)), directory / "running.json"
+        if (usage := _usage(bundle)) and 0 < memory.units < usage.working_set_bytes:
+            return f"it uses more memory than the new limit of {wanted['memory']}"
+        change = json.dumps(limits(memory.units, cpu.milli, _machine()))
+        command, piped = (*bundle.runc, "update", "--resources=-", bundle.name()), subprocess.PIPE
+        try:
+            runc = await asyncio.create_subprocess_exec(*command, stdin=piped, stderr=piped)
+            _, errors = await runc.communicate(change.encode())
+            if runc.returncode:
+                return errors.decode(errors="replace").strip()
+            running = json.loads(record.read_bytes()) | {"resources": json.dumps(resources)}
+            write_atomically(record, json.dumps(running).encode())
+        except OSError as error:
+            return str(error)
+        return None
 
     def _set_up(self, container: ContainerId, config: ContainerConfig) -> dict[str, Any]:
         if config.isolation is None:
@@ -121,6 +142,11 @@ class RuncRuntime(ProcessRuntime):
 
     def _release(self, directory: Path) -> None:
         Bundle(str(directory)).delete()
+
+
+def _usage(bundle: Bundle) -> Usage | None:
+    cpu, memory = bundle.cgroup("cpuacct"), bundle.cgroup("memory")
+    return cgroup_usage(Path(cpu), Path(memory)) if cpu and memory else None
 
 
 async def _end_with(runc: asyncio.subprocess.Process, pid_file: Path) -> None:

@@ -1,5 +1,6 @@
 """Builds the runtime configuration of a container that has an OCI image."""
 
+import json
 import os
 import signal
 from dataclasses import replace
@@ -58,6 +59,7 @@ def isolated_config(
         isolation=Isolation(
             image_directory=str(image.directory),
             image_id=image.id,
+            resources=json.dumps(object_at(container, "resources")) if facts.can_mount else "",
             sub_paths=sub_paths,
             seccomp=string_at(security, "seccompProfile", "type"),
             has_host_pids=spec.get("hostPID") is True,
