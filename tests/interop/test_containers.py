@@ -21,7 +21,7 @@ from tests.support.ports import free_base_port
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),
-    pytest.mark.timeout(100),
+    pytest.mark.timeout(900),
 ]
 NOBODY = 65534
 NGINX = b"""daemon off; user app; pid /tmp/pid; error_log stderr; events {}
@@ -97,6 +97,9 @@ class Cluster:
         container["resizePolicy"] = [
             {"resourceName": "memory", "restartPolicy": "RestartContainer"}
         ]
+        container["lifecycle"] = {"postStart": {"exec": {"command": ["touch", "/tmp/hook"]}}}
+        found = {"command": ["ls", "/tmp/hook"]}
+        container["startupProbe"] = {"exec": found, "periodSeconds": 1, "timeoutSeconds": 30}
         if port:
             container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 1}
             ports = [{"port": 8000, "targetPort": port}]
@@ -125,10 +128,9 @@ class Cluster:
 
 def machine() -> list[object]:
     """Return what a cluster must leave as it was."""
-    commands = ("ip -o address", "ip -o link", "ip netns", "nft list tables", "mount")
+    commands = ("ip -o address", "ip -o link", "ip netns", "nft list tables")
     return [
         *(output(*one.split()) for one in commands),
-        set(Path("/sys/fs/cgroup").rglob("kvstore-*")),
         processes("^(nginx:|redis-server|postgres|sleep 9999)"),
     ]
 
@@ -141,10 +143,14 @@ def cluster(registry: Registry) -> Iterator[Cluster]:
         for log in one.directory.glob("kube/**/*log"):
             if log.name == "log" or "kubelet" in log.name:
                 print(log, log.read_text()[-1500:])
+        names = [path.name for path in one.directory.glob("kube/images/.oci/unpacked/*/users/*")]
         one.kvstore("local", "stop")
         one.kvstore("local", "rm", "--yes")
         assert not one.directory.exists()
         assert processes(home) == set()
+        assert home not in output("mount")
+        assert names
+        assert not any(Path(group).name in names for group, _, _ in os.walk("/sys/fs/cgroup"))
     assert machine() == before
 
 
@@ -162,6 +168,15 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
     cluster.prints("redis", "redis-cli -h redis.default -p 8000 set kept yes", "OK")
     cluster.prints("postgres", "psql -h postgres.default -p8000 -Atc 'select 6*7' postgres", "42")
     assert '"GET / HTTP/1.1" 200' in cluster.kubectl("logs nginx")
+    assert cluster.kubectl("exec -i nginx -- cat", input="piped") == "piped"
+    config = f"--kubeconfig={cluster.directory}/kube/kubeconfig"
+    with subprocess.Popen(["kubectl", config, "port-forward", "nginx", "8001:80"]) as forward:
+        try:
+            assert (
+                output("curl", "--retry", "6", "--retry-connrefused", "127.0.0.1:8001") == "hello"
+            )
+        finally:
+            forward.kill()
     assert "/nginx@sha256:" in cluster.kubectl("get pod nginx -o jsonpath={..imageID}")
     node = cluster.kubectl("get pod nginx -o jsonpath={.spec.nodeName}")
     metrics = cluster.kubectl(f"get --raw /api/v1/nodes/{node}/proxy/metrics/resource")

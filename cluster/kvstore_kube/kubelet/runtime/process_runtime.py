@@ -181,7 +181,7 @@ class ProcessRuntime:
                 await process.wait()
         except TimeoutError:
             process.kill()
-            await process.communicate()
+            await process.wait()
             return 124, f"command timed out after {timeout_s:g}s"
         code = process.returncode or 0
         return (code if code >= 0 else 128 - code), output.decode(errors="replace")
