@@ -12,14 +12,16 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
+from kubernetes.client import CoreV1Api
+from kubernetes.config import new_client_from_config
 
-from tests.support.kube_nodes import processes, until
+from tests.support.kube_nodes import close_client, processes, until
 from tests.support.oci_images import PASSWORD, USER, Registry, base, program, running_registry
 from tests.support.ports import free_base_port
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),
-    pytest.mark.timeout(100),
+    pytest.mark.timeout(900),
 ]
 NOBODY = 65534
 NGINX = b"""daemon off; user app; pid /tmp/pid; error_log stderr; events {}
@@ -92,6 +94,12 @@ class Cluster:
         container: dict[str, Any] = {"name": name, "image": f"{self.registry}/{name}:1"}
         container["resources"] = {"limits": {"memory": "256Mi", "cpu": "500m"}}
         container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+        container["resizePolicy"] = [
+            {"resourceName": "memory", "restartPolicy": "RestartContainer"}
+        ]
+        container["lifecycle"] = {"postStart": {"exec": {"command": ["touch", "/tmp/hook"]}}}
+        found = {"command": ["ls", "/tmp/hook"]}
+        container["startupProbe"] = {"exec": found, "periodSeconds": 1, "timeoutSeconds": 30}
         if port:
             container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 1}
             ports = [{"port": 8000, "targetPort": port}]
@@ -120,10 +128,9 @@ class Cluster:
 
 def machine() -> list[object]:
     """Return what a cluster must leave as it was."""
-    commands = ("ip -o address", "ip -o link", "ip netns", "nft list tables", "mount")
+    commands = ("ip -o address", "ip -o link", "ip netns", "nft list tables")
     return [
         *(output(*one.split()) for one in commands),
-        set(Path("/sys/fs/cgroup").rglob("kvstore-*")),
         processes("^(nginx:|redis-server|postgres|sleep 9999)"),
     ]
 
@@ -136,10 +143,14 @@ def cluster(registry: Registry) -> Iterator[Cluster]:
         for log in one.directory.glob("kube/**/*log"):
             if log.name == "log" or "kubelet" in log.name:
                 print(log, log.read_text()[-1500:])
+        names = [path.name for path in one.directory.glob("kube/images/.oci/unpacked/*/users/*")]
         one.kvstore("local", "stop")
         one.kvstore("local", "rm", "--yes")
         assert not one.directory.exists()
         assert processes(home) == set()
+        assert home not in output("mount")
+        assert names
+        assert not any(Path(group).name in names for group, _, _ in os.walk("/sys/fs/cgroup"))
     assert machine() == before
 
 
@@ -157,6 +168,15 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
     cluster.prints("redis", "redis-cli -h redis.default -p 8000 set kept yes", "OK")
     cluster.prints("postgres", "psql -h postgres.default -p8000 -Atc 'select 6*7' postgres", "42")
     assert '"GET / HTTP/1.1" 200' in cluster.kubectl("logs nginx")
+    assert cluster.kubectl("exec -i nginx -- cat", input="piped") == "piped"
+    config = f"--kubeconfig={cluster.directory}/kube/kubeconfig"
+    with subprocess.Popen(["kubectl", config, "port-forward", "nginx", "8001:80"]) as forward:
+        try:
+            assert (
+                output("curl", "--retry", "6", "--retry-connrefused", "127.0.0.1:8001") == "hello"
+            )
+        finally:
+            forward.kill()
     assert "/nginx@sha256:" in cluster.kubectl("get pod nginx -o jsonpath={..imageID}")
     node = cluster.kubectl("get pod nginx -o jsonpath={.spec.nodeName}")
     metrics = cluster.kubectl(f"get --raw /api/v1/nodes/{node}/proxy/metrics/resource")
@@ -169,6 +189,17 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
     assert "true" in output("curl", "-s", f"127.0.0.1:{cluster.port}/health")
     for host in ("127.0.0.1", cluster.kubectl("get pod busybox -o jsonpath={.status.hostIP}")):
         assert cluster.sh("busybox", f"curl -sm2 {host}:{cluster.port}/health || echo no") == "no"
+
+    for name, amount, restarts in (("cpu", "300m", "0"), ("memory", "128Mi", "1")):
+        resources = {part: {name: amount} for part in ("requests", "limits")}
+        patch = {"spec": {"containers": [{"name": "nginx", "resources": resources}]}}
+        api = new_client_from_config(f"{cluster.directory}/kube/kubeconfig")
+        CoreV1Api(api).patch_namespaced_pod_resize("nginx", "default", patch)  # kubectl may be old
+        close_client(api)
+        field = f".status.containerStatuses[0].resources.limits.{name}"
+        cluster.kubectl(f"wait pod/nginx --for=jsonpath={{{field}}}={amount} --timeout=120s")
+        assert cluster.kubectl("get pod nginx -o jsonpath={..restartCount}") == restarts
+        assert "30000" in cluster.sh("nginx", "cd /sys/fs/cgroup; cat cpu.max cpu/*quota_us")
 
     cluster.kvstore("kube", "load", "/usr/bin/id", "--user=7")
     cluster.kubectl("run id --image=id --restart=Never")
