@@ -3,7 +3,12 @@
 import pytest
 
 from kvstore_kube.controllers.workloads.revisions import REVISION_LABEL
-from kvstore_kube.controllers.workloads.stateful_plan import Versions, ordinal_of, plan
+from kvstore_kube.controllers.workloads.stateful_plan import (
+    Versions,
+    is_stale_claim,
+    ordinal_of,
+    plan,
+)
 from kvstore_kube.kube_api.objects import JsonObject
 
 VERSIONS = Versions(current="db-old", update="db-new")
@@ -30,6 +35,11 @@ def pod(number: int, *, ready: bool = True, revision: str = "db-old") -> JsonObj
 
 def ended(one: JsonObject, *pods: JsonObject) -> list[int | None]:
     return [ordinal_of(one, gone) for gone in plan(one, pods, VERSIONS, now=2e9).delete]
+
+
+def test_a_new_pod_waits_for_its_deleted_claim_to_go() -> None:
+    assert is_stale_claim({"metadata": {"deletionTimestamp": "2020-01-01T00:00:00Z"}}, "db-0")
+    assert not is_stale_claim({"metadata": {}}, "db-0")
 
 
 def test_a_new_template_reaches_a_broken_pod_of_a_parallel_set() -> None:

@@ -262,9 +262,10 @@ def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[
 
 
 def is_stale_claim(claim: JsonObject, pod: str) -> bool:
-    """Whether a PVC is owned by an earlier pod of this name, and so is about to be deleted."""
+    """Whether a PVC is being deleted, or will be because an earlier pod of this name owns it."""
     owners = list_at(claim, "metadata", "ownerReferences")
-    return any((one.get("kind"), one.get("name")) == ("Pod", pod) for one in owners)
+    is_owned = any((one.get("kind"), one.get("name")) == ("Pod", pod) for one in owners)
+    return is_owned or is_deleting(claim)
 
 
 def status(
