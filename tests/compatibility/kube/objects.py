@@ -92,7 +92,8 @@ def losses(kube: KubeClient, before: Objects) -> Iterator[str]:
             yield f"{path} is gone"
         elif old["kind"] not in _RENEWED:
             yield from _differences(_lasting(old), now[path], path)
-    yield from (f"{path} is new" for path in now.keys() - before if f"/{NAMESPACE}/" in path)
+    stored = {path for path, one in now.items() if one["kind"] != "PodMetrics"}
+    yield from (f"{path} is new" for path in stored.difference(before) if f"/{NAMESPACE}/" in path)
 
 
 def _lasting(obj: JsonObject) -> JsonObject:

@@ -37,6 +37,7 @@ STORED_MINOR = 33
 _PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 _WEB = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web"
 _RUNNING_PODS = 9
+_NODE_BINDING = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:node"
 _WATCHED_S = 10
 """How long the controllers get to do something needless."""
 _until = partial(wait_until, timeout_s=180)
@@ -133,6 +134,7 @@ def _record(before: Objects, port: int) -> None:
 
 def _findings(kube: KubeClient, before: Objects, minor: int, since: str) -> list[str]:
     assert kube.get("/version")["minor"] == str(minor)
+    assert not kube.get(_NODE_BINDING).get("subjects")
     _settle(kube, since)
     time.sleep(_WATCHED_S)
     return [
@@ -153,6 +155,7 @@ def check(directory: Path, last: Release, *, records: bool) -> Iterator[str]:
         before = objects.everything(kube)
         if records:
             _record(before, port)
+    del before[_NODE_BINDING]["subjects"]  # the Node authorizer replaces them
     since = _now()
     with running(directory) as kube:
         yield from _findings(kube, before, STORED_MINOR, since)
