@@ -137,7 +137,7 @@ def machine() -> list[object]:
 
 @pytest.fixture
 def cluster(registry: Registry) -> Iterator[Cluster]:
-    before = machine()
+    before, mounts = machine(), set(output("mount").splitlines())
     with TemporaryDirectory() as home:  # pytest's directories are closed to other users
         yield (one := Cluster(Path(home), registry))
         for log in one.directory.glob("kube/**/*log"):
@@ -148,7 +148,7 @@ def cluster(registry: Registry) -> Iterator[Cluster]:
         one.kvstore("local", "rm", "--yes")
         assert not one.directory.exists()
         assert processes(home) == set()
-        assert home not in output("mount")
+        assert set(output("mount").splitlines()) - mounts == set()
         assert names
         assert not any(Path(group).name in names for group, _, _ in os.walk("/sys/fs/cgroup"))
     assert machine() == before

@@ -201,6 +201,14 @@ def test_an_image_name_is_repository_and_tag(name: str, expected: tuple[str, str
     assert split_image(name) == expected
 
 
+def test_forbidden_process_images_are_not_found(tmp_path: Any) -> None:
+    (tmp_path / "web/latest").mkdir(parents=True)
+    (tmp_path / "web/latest/image.json").write_text("{}")
+    for name in ("web", "busybox", "python:3", "pause"):
+        assert Images(tmp_path).get(name) is not None
+        assert Images(tmp_path, are_allowed=False).get(name) is None
+
+
 def test_local_images_are_loaded_and_unknown_ones_fail_to_pull(
     tmp_path: Any,
 ) -> None:
