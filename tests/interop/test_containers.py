@@ -23,6 +23,7 @@ pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),
     pytest.mark.timeout(900),
 ]
+SERVERS = ("nginx", "redis-server", "postgres", "sleep 9999")
 NOBODY = 65534
 NGINX = b"""daemon off; user app; pid /tmp/pid; error_log stderr; events {}
 http { access_log /dev/stdout; server { listen 80; root /data; } }"""
@@ -131,7 +132,8 @@ def machine() -> list[object]:
     commands = ("ip -o address", "ip -o link", "ip netns", "nft list tables")
     return [
         *(output(*one.split()) for one in commands),
-        processes("^(nginx:|redis-server|postgres|sleep 9999)"),
+        # Not the zombies, shown in brackets: without their shims, they wait for init to reap them.
+        [one for one in output("ps", "-eo", "args").splitlines() if one.startswith(SERVERS)],
     ]
 
 
