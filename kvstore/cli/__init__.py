@@ -2,6 +2,7 @@
 
 - `server`: `kvstored`, one member, with etcd's flags (parsed by `kvstore.server.config.flags`).
 - `control`: `kvstorectl`, the etcdctl replacement. Its commands are in `kvstore.ctl`.
+  `lazy_imports` shortens its start.
 - `umbrella`: `kvstore`, which imports its subcommands on demand. `chaos`, `check`, `proto`,
   `tls`, `ui`, `shell` (with `shell_keys`), `top` (with `top_view`) and `doctor` (with
   `doctor_findings`) are here; `kvstore local` is in `kvstore.local`.

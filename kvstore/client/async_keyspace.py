@@ -19,7 +19,7 @@ from kvstore.client.async_runtime import finish
 from kvstore.client.async_scan import AsyncScan
 from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.calls import Call
-from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, split_endpoints
+from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, require_seconds, split_endpoints
 from kvstore.client.keys import Keys, Text, encoded
 from kvstore.client.operations import (
     Comparison,
@@ -32,7 +32,6 @@ from kvstore.client.operations import (
     integer,
     lease_id_of,
     put_request,
-    require_seconds,
     txn_request,
 )
 from kvstore.client.paging import Pager

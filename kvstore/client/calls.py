@@ -1,7 +1,10 @@
 """Describes each unary call as a value: its request, its decoder, and whether it is idempotent.
 
-Both clients send these, so neither builds requests or decodes responses itself.
+Both clients send these, so neither builds requests or decodes responses itself. Only the
+bodies of functions use `operations` and `values`, which kvstorectl loads lazily.
 """
+
+from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -11,25 +14,9 @@ from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
-from kvstore.client import decoding, values
+from kvstore.client import decoding, operations, values
 from kvstore.client.keys import Keys, Text
 from kvstore.client.namespacing import add_prefix
-from kvstore.client.operations import (
-    Comparison,
-    Delete,
-    Get,
-    LeaseId,
-    Operation,
-    Put,
-    SortTarget,
-    Txn,
-    delete_request,
-    get_request,
-    integer,
-    lease_id_of,
-    put_request,
-    txn_request,
-)
 from kvstore.wire.pb import rpc_pb2
 
 Reply = TypeVar("Reply", bound=Message)
@@ -91,8 +78,8 @@ def _is_local(request: Message) -> bool:
         case rpc_pb2.MemberListRequest():
             return not request.linearizable
         case rpc_pb2.TxnRequest():
-            operations = (*request.success, *request.failure)
-            return all(operation.request_range.serializable for operation in operations)
+            both = (*request.success, *request.failure)
+            return all(operation.request_range.serializable for operation in both)
         case _:
             return False
 
@@ -113,7 +100,7 @@ def idempotent(call: Call[Reply, Result_co]) -> Call[Reply, Result_co]:
 def get(
     keys: Keys, *, revision: int, serializable: bool
 ) -> Call[rpc_pb2.RangeResponse, values.KeyValue | None]:
-    request = get_request(Get(keys, revision=revision, limit=1))
+    request = operations.get_request(operations.Get(keys, revision=revision, limit=1))
     request.serializable = serializable
     return Call("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse, decoding.first)
 
@@ -136,23 +123,25 @@ def range_stream(
 
 
 def range_request(
-    get: Get,
+    get: operations.Get,
     *,
     serializable: bool = False,
-    sort_by: SortTarget | None = None,
+    sort_by: operations.SortTarget | None = None,
     descending: bool = False,
 ) -> rpc_pb2.RangeRequest:
     if sort_by is not None or descending:
         get = replace(get, sort_by=sort_by, descending=descending)
-    request = get_request(get)
+    request = operations.get_request(get)
     request.serializable = serializable
     return request
 
 
 def put(
-    key: Text, value: Text, *, lease: LeaseId, previous: bool
+    key: Text, value: Text, *, lease: operations.LeaseId, previous: bool
 ) -> Call[rpc_pb2.PutResponse, values.PutResult]:
-    return put_call(put_request(Put(key, value, lease=lease, previous=previous)))
+    return put_call(
+        operations.put_request(operations.Put(key, value, lease=lease, previous=previous))
+    )
 
 
 def put_call(request: rpc_pb2.PutRequest) -> Call[rpc_pb2.PutResponse, values.PutResult]:
@@ -162,7 +151,7 @@ def put_call(request: rpc_pb2.PutRequest) -> Call[rpc_pb2.PutResponse, values.Pu
 
 
 def delete(keys: Keys, *, previous: bool) -> Call[rpc_pb2.DeleteRangeResponse, values.DeleteResult]:
-    return delete_call(delete_request(Delete(keys, previous=previous)))
+    return delete_call(operations.delete_request(operations.Delete(keys, previous=previous)))
 
 
 def delete_call(
@@ -178,9 +167,11 @@ def delete_call(
 
 
 def txn(
-    compare: Sequence[Comparison], success: Sequence[Operation], failure: Sequence[Operation]
+    compare: Sequence[operations.Comparison],
+    success: Sequence[operations.Operation],
+    failure: Sequence[operations.Operation],
 ) -> Call[rpc_pb2.TxnResponse, values.TxnResult]:
-    return txn_call(txn_request(Txn(compare, success, failure)))
+    return txn_call(operations.txn_request(operations.Txn(compare, success, failure)))
 
 
 def txn_call(request: rpc_pb2.TxnRequest) -> Call[rpc_pb2.TxnResponse, values.TxnResult]:
@@ -202,7 +193,9 @@ def _only_reads(request: rpc_pb2.TxnRequest) -> bool:
 def compact(revision: int, *, physical: bool) -> Call[rpc_pb2.CompactionResponse, values.Header]:
     return Call(
         "/etcdserverpb.KV/Compact",
-        rpc_pb2.CompactionRequest(revision=integer(revision, "revision"), physical=physical),
+        rpc_pb2.CompactionRequest(
+            revision=operations.integer(revision, "revision"), physical=physical
+        ),
         rpc_pb2.CompactionResponse,
         decoding.compaction,
         Effect.ONCE,
@@ -212,27 +205,29 @@ def compact(revision: int, *, physical: bool) -> Call[rpc_pb2.CompactionResponse
 def grant(ttl_s: int, *, lease_id: int) -> Call[rpc_pb2.LeaseGrantResponse, values.GrantedLease]:
     return Call(
         "/etcdserverpb.Lease/LeaseGrant",
-        rpc_pb2.LeaseGrantRequest(TTL=integer(ttl_s, "a TTL in seconds"), ID=lease_id_of(lease_id)),
+        rpc_pb2.LeaseGrantRequest(
+            TTL=operations.integer(ttl_s, "a TTL in seconds"), ID=operations.lease_id_of(lease_id)
+        ),
         rpc_pb2.LeaseGrantResponse,
         decoding.granted_lease,
         Effect.ONCE,
     )
 
 
-def revoke(lease_id: LeaseId) -> Call[rpc_pb2.LeaseRevokeResponse, values.Header]:
+def revoke(lease_id: operations.LeaseId) -> Call[rpc_pb2.LeaseRevokeResponse, values.Header]:
     return Call(
         "/etcdserverpb.Lease/LeaseRevoke",
-        rpc_pb2.LeaseRevokeRequest(ID=lease_id_of(lease_id)),
+        rpc_pb2.LeaseRevokeRequest(ID=operations.lease_id_of(lease_id)),
         rpc_pb2.LeaseRevokeResponse,
         decoding.revocation,
         Effect.ONCE,
     )
 
 
-def keep_alive(lease_id: LeaseId) -> Call[rpc_pb2.LeaseKeepAliveResponse, int]:
+def keep_alive(lease_id: operations.LeaseId) -> Call[rpc_pb2.LeaseKeepAliveResponse, int]:
     return Call(
         "/etcdserverpb.Lease/LeaseKeepAlive",
-        rpc_pb2.LeaseKeepAliveRequest(ID=lease_id_of(lease_id)),
+        rpc_pb2.LeaseKeepAliveRequest(ID=operations.lease_id_of(lease_id)),
         rpc_pb2.LeaseKeepAliveResponse,
         decoding.remaining_ttl,
         is_stream=True,
@@ -240,11 +235,11 @@ def keep_alive(lease_id: LeaseId) -> Call[rpc_pb2.LeaseKeepAliveResponse, int]:
 
 
 def time_to_live(
-    lease_id: LeaseId, *, keys: bool
+    lease_id: operations.LeaseId, *, keys: bool
 ) -> Call[rpc_pb2.LeaseTimeToLiveResponse, values.LeaseState]:
     return Call(
         "/etcdserverpb.Lease/LeaseTimeToLive",
-        rpc_pb2.LeaseTimeToLiveRequest(ID=lease_id_of(lease_id), keys=keys),
+        rpc_pb2.LeaseTimeToLiveRequest(ID=operations.lease_id_of(lease_id), keys=keys),
         rpc_pb2.LeaseTimeToLiveResponse,
         decoding.lease_state,
     )

@@ -1,5 +1,7 @@
 """Converts protobuf responses to the dataclasses in `values`."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable
 from itertools import chain, repeat
 

@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING, Self, SupportsFloat
 
 from kvstore.base import errors
 from kvstore.base.clock import Clock
@@ -27,8 +27,9 @@ from kvstore.client.errors import (
     token_is_stale,
     was_never_sent,
 )
-from kvstore.client.operations import require_seconds
-from kvstore.client.values import ClusterMember
+
+if TYPE_CHECKING:
+    from kvstore.client.values import ClusterMember
 
 Metadata = tuple[tuple[str, str | bytes], ...]
 """gRPC metadata (request headers)."""
@@ -99,6 +100,14 @@ class Tls:
             key=Path(key).read_bytes() if key else None,
             server_name=server_name,
             verifies=verifies,
+        )
+
+
+def require_seconds(value: object, what: str) -> None:
+    """Raise TypeError unless `value` is a number."""
+    if not isinstance(value, float | int | SupportsFloat):
+        raise TypeError(
+            f"{what} must be a number of seconds, not {type(value).__name__} ({value!r:.40})"
         )
 
 
@@ -218,7 +227,7 @@ class Rotation:
         self.current = endpoints[(index + 1) % len(endpoints)]
         return True
 
-    def follow(self, members: Sequence[ClusterMember]) -> None:
+    def follow(self, members: Sequence["ClusterMember"]) -> None:
         """Use the client URLs of the voting members, and then the endpoints that were given.
 
         Those stay because members may advertise addresses that this client cannot reach. A client

@@ -16,7 +16,6 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from kvstore.base.errors import Code, ProtocolError
-from kvstore.base.limits import KIB, MIB
 from kvstore.client.endpoints import Endpoint, Metadata
 from kvstore.client.errors import AttemptFailed
 from kvstore.wire.http2 import frames
@@ -36,10 +35,10 @@ COMMON_HEADERS = (
 
 _WINDOW = 65_535
 """The initial flow-control window of a connection and of a stream (RFC 9113 §6.9.2)."""
-_CALL_WINDOW = 8 * MIB
+_CALL_WINDOW = 8 * 1024 * 1024
 _PREFIX_BYTES = 5
 """A gRPC message starts with a compression flag (we never request compression) and a length."""
-_HEADERS_BYTES_MAX = 64 * KIB
+_HEADERS_BYTES_MAX = 64 * 1024
 _TIMEOUT_MS_MAX = 10**8 - 1
 """`grpc-timeout` allows at most eight digits."""
 _ID_MAX = frames.STREAM_ID_MASK

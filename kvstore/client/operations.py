@@ -12,7 +12,7 @@ For example:
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from operator import index
-from typing import Literal, Protocol, SupportsFloat, SupportsIndex, TypeVar, get_args
+from typing import Literal, Protocol, SupportsIndex, TypeVar, get_args
 
 from kvstore.client.keys import Keys, Text, encoded, on_the_wire
 from kvstore.client.namespacing import add_prefix
@@ -48,14 +48,6 @@ def integer(value: object, what: str) -> int:
     if isinstance(value, bool) or not isinstance(value, SupportsIndex):
         raise TypeError(f"{what} must be an int, not {type(value).__name__} ({value!r:.40})")
     return index(value)
-
-
-def require_seconds(value: object, what: str) -> None:
-    """Raise TypeError unless `value` is a number."""
-    if not isinstance(value, float | int | SupportsFloat):
-        raise TypeError(
-            f"{what} must be a number of seconds, not {type(value).__name__} ({value!r:.40})"
-        )
 
 
 def lease_id_of(lease: LeaseId) -> int:

@@ -15,7 +15,7 @@ from kvstore.base.errors import RequestRefused, Unavailable
 from kvstore.base.key_range import KeyRange
 from kvstore.client import calls, namespacing, values
 from kvstore.client.calls import Call
-from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, split_endpoints
+from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, require_seconds, split_endpoints
 from kvstore.client.keys import Keys, Text, encoded
 from kvstore.client.operations import (
     Comparison,
@@ -28,7 +28,6 @@ from kvstore.client.operations import (
     integer,
     lease_id_of,
     put_request,
-    require_seconds,
     txn_request,
 )
 from kvstore.client.paging import Pager

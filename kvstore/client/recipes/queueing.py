@@ -17,6 +17,7 @@ from enum import Enum
 from typing import Final
 
 from kvstore.base.clock import Clock
+from kvstore.client.endpoints import require_seconds
 from kvstore.client.keys import Keys, Text, encoded, prefix
 from kvstore.client.operations import (
     Comparison,
@@ -26,7 +27,6 @@ from kvstore.client.operations import (
     Put,
     Txn,
     integer,
-    require_seconds,
 )
 from kvstore.client.recipes.lock_errors import RecipeConflict
 from kvstore.client.values import Event, KeyValue
