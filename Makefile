@@ -36,12 +36,12 @@ COMPILE := true
 WITH_COMPILED :=
 endif
 
-# A command prefix that finds or builds etcd 3.7, with its `benchmark` tool if possible.
+# A command prefix that finds or builds etcd 3.7, with the tool $(1) if possible.
 ifndef KVSTORE_REFERENCE_ETCD
-WITH_ETCD := etcd=$$(tools/build_etcd.sh etcd benchmark || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
+WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
 endif
 
-.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -105,20 +105,24 @@ conformance: $(READY) ## Run the Kubernetes conformance tests against our cluste
 	@$(COMPILE)
 	@$(WITH_COMPILED) bash tests/interop/scripts/conformance.sh
 
-bench: $(READY) ## Benchmark against etcd 3.7 with the standard workloads
+bench: bench-needs-go $(READY) ## Benchmark against etcd 3.7 under a production-like load (needs Go; ARGS=...)
 	@$(COMPILE)
-	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench
+	@$(call WITH_ETCD,etcdctl) $(WITH_COMPILED) $(BIN)/python -m bench production $(ARGS)
 
-bench-full: $(READY) ## Benchmark against etcd 3.7 with every workload (CURVES=1: scaling only)
+bench-production: bench
+
+# This comes before the minutes that the environment and the compiler take.
+bench-needs-go:
+	@command -v go >/dev/null || { \
+	  echo "make: go not found: the load generator needs Go 1.26 or newer (https://go.dev/doc/install)."; \
+	  echo "Without Go, put etcd 3.7 on PATH and run: make bench-full ARGS=--quick"; exit 1; } >&2
+
+bench-full: $(READY) ## Benchmark against etcd 3.7 with every other workload (CURVES=1: scaling only; ARGS=...)
 	@$(COMPILE)
-	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench $(if $(CURVES),--curves,--full)
-	@$(if $(CURVES),,$(WITH_COMPILED) $(BIN)/python -m bench.kubernetes)
+	@$(call WITH_ETCD,benchmark) $(WITH_COMPILED) $(BIN)/python -m bench $(or $(strip $(ARGS) $(if $(CURVES),--curves)),--full)
+	@$(if $(CURVES)$(ARGS),,$(WITH_COMPILED) $(BIN)/python -m bench.kubernetes)
 
-bench-production: $(READY) ## Benchmark against etcd 3.7 under a production-like load (needs Go; ARGS=...)
-	@$(COMPILE)
-	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench production $(ARGS)
-
-bench-soak: $(READY) ## Check that memory, files and p99 stay flat for an hour (needs Go; ARGS=...)
+bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay flat for an hour (needs Go; ARGS=...)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m bench soak --check-goals $(ARGS)
 

@@ -5,26 +5,37 @@ from pathlib import Path
 import click
 
 from bench import publishing
-from kvstore_bench.cli import RESULTS, bench, measured
-from kvstore_bench.workload import load_workloads
+from kvstore_bench.cli import PRODUCTION_RESULTS, RESULTS, bench, measured
+
+ROOT = Path(__file__).parent.parent
 
 
 @bench.command()
-@click.argument(
-    "file", required=False, type=click.Path(exists=True, dir_okay=False, path_type=Path)
-)
-def publish(file: Path | None) -> None:
-    """Write a run's results into README.md and the performance page (default: the latest run)."""
-    file = file or max(RESULTS.glob("*.jsonl"), default=None)
-    if file is None:
-        raise click.ClickException(f"no results in {RESULTS}: run `make bench` first")
-    results = measured(file)
-    if any(name not in load_workloads() for name, _ in results.cells) or not results.cells:
-        raise click.ClickException(
-            f"{file} is not from `make bench`, whose workloads are published"
-        )
-    for path in publishing.publish(results, Path(__file__).parent.parent):
-        click.echo(f"written: {path}")
+@click.argument("files", nargs=-1, type=click.Path(exists=True, dir_okay=False, path_type=Path))
+def publish(files: tuple[Path, ...]) -> None:
+    """Write results into README.md and the performance page.
+
+    The default is the latest complete run of `make bench`, and that of `make bench-full`. A table
+    without a run stays as it is.
+    """
+    files = files or tuple(filter(None, map(_latest_complete, (PRODUCTION_RESULTS, RESULTS))))
+    if not files:
+        raise click.ClickException(f"no complete run in {RESULTS}: run `make bench` first")
+    for file in files:
+        try:
+            written = publishing.publish(measured(file), ROOT)
+        except ValueError as error:
+            raise click.ClickException(f"cannot publish {file}: {error}") from error
+        for path in written:
+            click.echo(f"written: {path}, from {file}")
+
+
+def _latest_complete(directory: Path) -> Path | None:
+    for file in sorted(directory.glob("*.jsonl"), reverse=True):
+        if not (why := publishing.flaw(measured(file))):
+            return file
+        click.echo(f"skipped {file}: {why}")
+    return None
 
 
 if __name__ == "__main__":

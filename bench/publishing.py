@@ -1,20 +1,23 @@
-"""Publishes a run: five rows in README.md, and the full table on the performance page."""
+"""Writes a run into the documents.
+
+The production load has the first table of the performance page, and five rows in README.md. The
+workloads have the second table of that page.
+"""
 
 from pathlib import Path
 
+from kvstore_bench.cli import OBJECTS
+from kvstore_bench.production.rounds import MIX, SECONDS_MIN
+from kvstore_bench.production.rows import ROWS
 from kvstore_bench.results import OURS, REFERENCE, Cell, Results, result_text
-from kvstore_bench.workload import load_workloads
+from kvstore_bench.workload import Driver, load_workloads
 
-BEGIN, END = "<!-- benchmark -->", "<!-- /benchmark -->"
+PRODUCTION = ("<!-- benchmark -->", "<!-- /benchmark -->")
+WORKLOADS = ("<!-- workloads -->", "<!-- /workloads -->")
 README = Path("README.md")
 PERFORMANCE = Path("docs", "reference", "performance.md")
-README_ROWS: tuple[Cell, ...] = (
-    ("put", 256),
-    ("put-auth", 256),
-    ("range-many-lengths", 256),
-    ("txn-update", 256),
-    ("watch-many-streams", 8),
-)
+README_ROWS = ("throughput", "cpu-1000", "p99.9", "memory", "disk")
+_COLUMNS = ["measurement", "etcd", "kvstore", "kvstore / etcd", "spread"]
 _LEVELS = {
     "in_flight": "{:,} in flight",
     "arrivals_per_s": "{:,} requests/s",
@@ -26,32 +29,75 @@ _LEVELS = {
 
 
 def publish(results: Results, root: Path) -> list[Path]:
-    """Replace the tables between the markers of both documents; return their paths.
+    """Replace the tables that the run measured, and return the paths of their documents.
 
     Raises:
-        ValueError: a document lacks the markers; nothing was written.
+        ValueError: a production run has a `flaw`, or a document lacks the markers. Nothing was
+            written.
     """
-    tables = {README: _summary_table(results), PERFORMANCE: _full_table(results)}
-    texts = {root / path: _with_table(root / path, table) for path, table in tables.items()}
+    if _is_of_workloads(results):
+        markers, tables = WORKLOADS, {PERFORMANCE: _workloads_table(results)}
+    elif why := flaw(results):
+        raise ValueError(why)
+    else:
+        markers = PRODUCTION
+        tables = {README: _readme_table(results), PERFORMANCE: _production_table(results)}
+    texts = {root / path: _with_table(root / path, one, markers) for path, one in tables.items()}
     for path, text in texts.items():
         path.write_text(text)
     return list(texts)
 
 
-def _with_table(document: Path, table: str) -> str:
-    before, begin, rest = document.read_text().partition(BEGIN)
-    _, end, after = rest.partition(END)
+def flaw(results: Results) -> str:
+    """Say how a run falls short of what the documents describe; empty if it does not."""
+    cells = set(results.cells)
+    if _is_of_workloads(results):
+        needed = [one for one in load_workloads().values() if one.driver != Driver.ETCD_BENCHMARK]
+        main = {(one.name, level) for one in needed for level in one.default_levels}
+        return "" if main <= cells else "it lacks some of the main workloads"
+    if missing := [name for name, row in ROWS.items() if not cells.issuperset(row.cells)]:
+        return f"it lacks rows of `make bench`: {', '.join(missing)}"
+    first = results.rounds[MIX, OURS][0]
+    flaws = {
+        "its last round is incomplete": len(set(map(len, results.rounds.values()))) > 1,
+        f"its rounds are shorter than {SECONDS_MIN} s": first["seconds"] < SECONDS_MIN,
+        f"it did not store {OBJECTS:,} objects": first["objects"] != OBJECTS,
+        "it ran under a profiler": first["is_profiled"],
+        "it compares etcd with itself": first.get("is_stand_in"),
+    }
+    return ", and ".join(text for text, applies in flaws.items() if applies)
+
+
+def _is_of_workloads(results: Results) -> bool:
+    return bool(results.cells) and all(name in load_workloads() for name, _ in results.cells)
+
+
+def _with_table(document: Path, table: str, markers: tuple[str, str]) -> str:
+    before, begin, rest = document.read_text().partition(markers[0])
+    _, end, after = rest.partition(markers[1])
     if not begin or not end:
-        raise ValueError(f"{document} has no {BEGIN} and {END}")
-    return f"{before}{BEGIN}\n{table}{END}{after}"
+        raise ValueError(f"{document} has no {' and '.join(markers)}")
+    return f"{before}{begin}\n{table}{end}{after}"
 
 
-def _summary_table(results: Results) -> str:
-    rows = [_summary(results, cell) for cell in README_ROWS if cell in results.cells]
-    return _markdown(["workload", "etcd", "kvstore", "ratio"], rows)
+def _readme_table(results: Results) -> str:
+    rows = []
+    for name in README_ROWS:
+        title, *figures, _goal, verdict = ROWS[name].texts(results)
+        rows.append([f"{title} ({verdict})" if verdict == "overloaded" else title, *figures])
+    return _markdown(_COLUMNS, rows)
 
 
-def _full_table(results: Results) -> str:
+def _production_table(results: Results) -> str:
+    rows = [[*row.texts(results), f"`{name}`"] for name, row in ROWS.items()]
+    return (
+        f"Compared with {results.reference} on {results.machine}. "
+        f"Rounds: {results.round_count(MIX)}.\n\n"
+        + _markdown([*_COLUMNS, "goal", "result", "name"], rows)
+    )
+
+
+def _workloads_table(results: Results) -> str:
     columns = ["workload", "etcd", "kvstore", "ratio", "spread", "etcd p99", "kvstore p99"]
     columns += ["etcd CPU/op", "kvstore CPU/op", "etcd memory", "kvstore memory", "name"]
     rows = [_summary(results, cell) + _details(results, cell) for cell in results.cells]

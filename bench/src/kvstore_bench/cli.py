@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from kvstore_bench.workload import Workload
 
 RESULTS = Path(".kvstore", "bench")
+PRODUCTION_RESULTS = RESULTS / "production"
+OBJECTS = 20_000
 _file = click.Path(exists=True, dir_okay=False, path_type=Path)
 _directory = click.option(
     "--directory",
@@ -44,7 +46,7 @@ _check_goals = click.option("--check-goals", is_flag=True, help="Fail if a goal 
 _objects = click.option(
     "--objects",
     type=click.IntRange(1000, 500_000),
-    default=20_000,
+    default=OBJECTS,
     show_default=True,
     help="Number of stored objects.",
 )
@@ -167,7 +169,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
 @click.option("--only", type=_STORES, help="Measure one store, and compare nothing.")
 @_profiler
 @_directory
-@_out(default=RESULTS / "production")
+@_out(default=PRODUCTION_RESULTS)
 @_etcd
 @_etcd_twice
 @_check_goals

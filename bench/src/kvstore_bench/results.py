@@ -32,6 +32,10 @@ FIELDS = (
     "driver_cpu_us",
     "data_mib",
     "quota_bytes",
+    "seconds",
+    "objects",
+    "is_profiled",
+    "is_stand_in",
 )
 """The measurement fields to read; files of older runs may lack the last ones."""
 

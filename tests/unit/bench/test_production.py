@@ -180,8 +180,8 @@ def test_the_help_names_every_row() -> None:
     assert ", ".join(ROWS) in (bench.commands["production"].epilog or "")
 
 
-def test_its_results_can_be_compared_but_not_published(tmp_path: Path) -> None:
+def test_a_partial_run_can_be_compared_but_not_published(tmp_path: Path) -> None:
     results_of(tmp_path, {rounds.MIX_200: [(measured(200), measured(200))]})
     (file,) = map(str, tmp_path.glob("*.jsonl"))
     assert rounds.AT_A_RATE in CliRunner().invoke(bench, ["compare", file, file]).output
-    assert "is not from `make bench`" in CliRunner().invoke(bench, ["publish", file]).output
+    assert "lacks rows of `make bench`" in CliRunner().invoke(bench, ["publish", file]).output

@@ -21,6 +21,8 @@ from kvstore_bench.results import OURS, REFERENCE
 
 _QUOTA_BYTES = 8 * 1024**3
 _GETS = 10
+_FAST_LOGINS = "--bcrypt-cost=4"
+"""Setting up a cluster hashes ten passwords, and a measurement none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +206,7 @@ def fresh(
     with Members(
         store.program,
         size,
-        flags=(f"--quota-backend-bytes={quota_bytes}",),
+        flags=(f"--quota-backend-bytes={quota_bytes}", _FAST_LOGINS),
         directory=setup.directory,
         is_secured=True,
         has_auth=True,

@@ -6,9 +6,9 @@ from dataclasses import replace
 from kvstore_bench import records
 from kvstore_bench.drivers.go_client import Mix, Plan
 from kvstore_bench.measurement import Measurement
-from kvstore_bench.production.cluster import Cluster, Setup, Store, fresh
+from kvstore_bench.production.cluster import KVSTORE, Cluster, Setup, Store, fresh
 from kvstore_bench.report import Report
-from kvstore_bench.results import Cell
+from kvstore_bench.results import OURS, Cell
 
 SECONDS_MIN = 30
 """A shorter round has too few compactions and checkpoints."""
@@ -32,6 +32,8 @@ _CLUSTERS: tuple[tuple[Cell, ...], ...] = (
 """The cells that are measured on one cluster."""
 
 _WARM_UP_S = 2.0
+_USERS_KEYS = 2000
+"""Checking a permission costs the same with more keys, which take longer to store."""
 _SMALL_BYTES = 100
 _SMALL_QUOTA_BYTES = 4 * 1024**2
 """Both stores notice a full quota late, the more so with many members and requests in flight. One
@@ -54,7 +56,7 @@ def plan_of(cell: Cell, *, objects: int, seconds: float, seed: int) -> Plan:
     )
     if cell in (WITH_USERS, WITHOUT_USERS):
         # They share a round. Without compactions, neither pays for the history of the other.
-        return replace(plan, seconds=seconds / 2, warm_up_s=0.0)
+        return replace(plan, keys=plan.keys[:_USERS_KEYS], seconds=seconds / 2, warm_up_s=0.0)
     plan = replace(plan, compact_every_s=COMPACT_EVERY_S)
     if cell == LARGE_PUTS:
         return replace(plan, values=records.documents(4096, 4096))
@@ -112,6 +114,7 @@ def run(  # noqa: PLR0913  # keyword options
                     round_index,
                     objects=setup.objects,
                     is_profiled=setup.profiler is not None,
+                    is_stand_in=store.name == OURS and store != KVSTORE,
                 )
 
 

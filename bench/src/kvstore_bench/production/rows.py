@@ -60,6 +60,19 @@ class Row:
         bound = f"{'≥' if self.field == 'rate' else '≤'} {self.goal:g}"
         return f"kvstore {bound}{self.unit}" if self.is_goal_absolute else f"{bound}x"
 
+    def texts(self, results: Results) -> list[str]:
+        """Format the title, etcd's and kvstore's medians, the ratio, spread, goal and verdict."""
+        ratios = self.ratios(results)
+        sides = (median(self.figures(results, server)) for server in (REFERENCE, OURS))
+        return [
+            self.title,
+            *(_number(side) + self.unit for side in sides),
+            f"{median(ratios):.2f}x",
+            f"{min(ratios):.2f}x to {max(ratios):.2f}x" if len(ratios) > 1 else "one round",
+            self.goal_text(),
+            self.verdict(results),
+        ]
+
     def _kept_up(self, results: Results, server: str) -> bool:
         name, arrivals_per_s = self.cell
         rates = (one["rate"] for one in results.rounds[self.cell, server])
@@ -92,19 +105,7 @@ ROWS = {
 def table(results: Results, rows: Sequence[Row]) -> str:
     """Format the rows: medians over the rounds, and the range of the rounds' ratios."""
     lines = [["", results.reference, OURS, "kvstore / etcd", "spread", "goal", ""]]
-    for row in rows:
-        ratios = row.ratios(results)
-        sides = (median(row.figures(results, server)) for server in (REFERENCE, OURS))
-        lines.append(
-            [
-                row.title,
-                *(_number(side) + row.unit for side in sides),
-                f"{median(ratios):.2f}x",
-                f"{min(ratios):.2f}x to {max(ratios):.2f}x" if len(ratios) > 1 else "one round",
-                row.goal_text(),
-                row.verdict(results),
-            ]
-        )
+    lines += [row.texts(results) for row in rows]
     first, *widths = (max(map(len, column)) for column in zip(*lines, strict=True))
     return "\n".join(
         "  ".join([title.ljust(first), *map(str.rjust, rest, widths)]).rstrip()
