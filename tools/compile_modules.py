@@ -32,14 +32,16 @@ MODULES = {
     "apply": "alarms command deferred demand meta operations reply requests slicing"
     " state_machine txn",
     "apply/fast": "operations planning replies runs short",
+    "auth": "permissions store",
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
     " lmdb_backend lmdb_page lmdb_txn replaced_pages",
-    "base": "histogram",
-    "lease": "expiry_queue lessor",
+    "base": "histogram key_range",
+    "lease": "expiry_queue lease_keys lessor",
     "member": "cluster failures keyspace lease_keeper member node",
     "member/loop": "admission applier commit_announcer forwarding proposals"
     " proposer publisher reads ready syncer",
-    "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
+    "mvcc": "compaction counts event history key_value layout long_values meta range read_view"
+    " revision store write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
     "rpc": "access header kv_checks list_reply pipeline quota step_queue streams txn_overlaps",
@@ -51,7 +53,7 @@ MODULES = {
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
     "watch": "encoding hub range_index stream",
     "wire": "protobuf",
-    "wire/grpc": "calls dispatch fast framing replies tallies",
+    "wire/grpc": "calls dispatch fast framing metadata replies tallies",
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
     " request_head sender stream stream_ids",
 }

@@ -7,7 +7,6 @@ transaction has done so far, and is much tighter.
 """
 
 from collections.abc import Collection, Mapping
-from itertools import chain
 from typing import Final, NamedTuple
 
 from kvstore.backend.schema import REVISIONS, Tree
@@ -68,10 +67,6 @@ class Tally:
 
     def add_all(self, items: Collection[tuple[bytes, bytes]]) -> None:
         """Count the space of several records."""
-        sizes = list(map(len, chain.from_iterable(items)))
-        if sizes and max(sizes) <= self._page_bytes // 4:  # then no record needs overflow pages
-            self.inline_bytes += sum(sizes) + _NODE_BYTES * len(items)
-            return
         for key, value in items:
             self.add(key, value)
 
