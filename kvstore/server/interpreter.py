@@ -1,10 +1,10 @@
 """Tunes the Python interpreter and the memory allocator for a server."""
 
-import ctypes
 import gc
 import sys
 
 from kvstore.base.limits import MIB
+from kvstore.base.write_back import c_library
 
 _SWITCH_INTERVAL_S = 0.0001
 """The GIL switch interval: how long a busy event loop may delay the WAL thread."""
@@ -32,8 +32,12 @@ def tune_interpreter() -> None:
 
 
 def give_back_memory() -> None:
-    """Return freed heap memory to the kernel; recovery at startup leaves a lot of it."""
-    trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    """Return freed heap memory to the kernel.
+
+    By itself glibc shrinks only the top of its heap, so a member would stay as large as its
+    recovery or its largest burst of writes made it.
+    """
+    trim = getattr(c_library(), "malloc_trim", None)
     if trim is not None:  # glibc only
         trim(0)
 
@@ -44,7 +48,7 @@ def _keep_freed_memory() -> None:
     By default it unmaps the buffer of a large range response as soon as that is sent, and the
     kernel has to zero new pages for the next one.
     """
-    set_option = getattr(ctypes.CDLL(None), "mallopt", None)
+    set_option = getattr(c_library(), "mallopt", None)
     if set_option is not None:  # glibc only
         set_option(_M_TRIM_THRESHOLD, _FREE_BYTES_KEPT)
         set_option(_M_MMAP_THRESHOLD, _HEAP_BYTES_MAX)

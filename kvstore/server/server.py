@@ -87,6 +87,7 @@ logger = logging.getLogger(__name__)
 _TICKS_PER_HEARTBEAT = 2
 _LATE_TICK_S = 0.2
 """A tick that is later than this is logged, because such stalls can cause elections."""
+_MEMORY_RELEASE_INTERVAL_S = 10.0
 _PUBLISH_RETRY_S = 1.0
 _METRICS_AFTER_S = 0.5
 _SHUTDOWN_GRACE_S = 3.0
@@ -142,6 +143,7 @@ class Server:
         self._auth_worker = ThreadWorker(self._loop, "passwords")
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = self._clock.monotonic()
+        self._memory_release_due = self._tick_due + _MEMORY_RELEASE_INTERVAL_S
         self._listeners: list[Listener] = []
         self._grpc_listener: Listener | None = None
         self._has_to_replay = False
@@ -529,6 +531,9 @@ class Server:
             self._services.tick()
             self._tls.tick()
             self._peers_file.tick()
+            if now >= self._memory_release_due:
+                self._memory_release_due = now + _MEMORY_RELEASE_INTERVAL_S
+                give_back_memory()
         finally:  # even after an exception: heartbeats and elections depend on ticks
             self._tick_due = self._clock.monotonic() + interval_s
             self._tick_timer = self._loop.call_later(interval_s, self._tick)
