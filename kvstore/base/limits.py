@@ -54,7 +54,7 @@ class Limits:
     peer_window_bytes: int = 4 * MIB
     wal_first_segment_bytes: int = 4 * MIB
     """Later segments are larger, so that a new cluster starts quickly and uses little disk."""
-    wal_segment_bytes: int = 64 * MIB
+    wal_segment_bytes: int = 32 * MIB
     wal_retained_bytes_max: int = 1 * GIB
     """The most WAL kept on disk, capped at twice the quota.
 
@@ -73,7 +73,7 @@ class Limits:
     quota_bytes: int = 2 * GIB
     reserve_bytes: int = 64 * MIB
     """Disk space reserved for writing the term and vote, and for a clean shutdown."""
-    checkpoint_wal_bytes: int = 64 * MIB
+    checkpoint_wal_bytes: int = 32 * MIB
     checkpoint_interval_s: float = 5.0
     """Until a checkpoint is durable, every modified page is stored twice."""
     compaction_batch: int = 1000

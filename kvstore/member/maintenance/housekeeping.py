@@ -18,8 +18,13 @@ from kvstore.wal import MaintenanceJob, WriteAheadLog
 logger = logging.getLogger(__name__)
 
 _RETRY_S = 0.05
-_REMOVED_PER_STEP = 100
+_REMOVED_PER_STEP = 50
 """The number of records removed between two checks of the clock."""
+_REMOVAL_SLICE_MIN_S = 0.001
+_REMOVAL_PAUSE_S = 0.003
+"""A write takes several loop iterations on each member, and would wait for a slice in each."""
+_COMMIT_INTERVAL_S = 0.5
+"""The longest that writes share an LMDB transaction, whose commit blocks the event loop."""
 _FULL_DISK_RETRY_S = 1.0
 _IDLE_S = 1.0
 """The member counts as idle after this long without a write."""
@@ -53,15 +58,18 @@ class Housekeeping:
         self._checkpointed_at = member.clock.monotonic()
         self._is_checkpointing = False
         self._last_seen_index = self._checkpointed_index
+        self._written_at = float("-inf")
         self._idle_at = float("inf")
         """When the member becomes idle, unless an entry after `_last_seen_index` is applied."""
         self._is_disk_full = False
         """Whether a checkpoint or a new WAL segment last failed for lack of space."""
         self._wal_job_not_before = 0.0
         self._release_not_before = self._checkpointed_at + _RELEASE_INTERVAL_S
+        self._commit_at = self._checkpointed_at + _COMMIT_INTERVAL_S
         self._is_trim_due = False
         self._removal: Removal | None = None
-        self._removal_due = False
+        self._slice_due_at: float | None = None
+        """When the next slice of the removal should run; None if none is scheduled."""
         self._removing_since: float | None = None
         self._waiting_for_removal: list[Callable[[], None]] = []
         self.holds_log = False
@@ -86,11 +94,12 @@ class Housekeeping:
         """Start the work that is due."""
         if self._checkpoint_is_due():
             self._begin_checkpoint()
-        elif self._member.clock.monotonic() >= self._idle_at:
-            self._member.machine.backend.commit_shared()
         if self._is_trim_due:
             self._trim()
         now = self._member.clock.monotonic()
+        if now >= self._commit_at:
+            self._commit_at = now + _COMMIT_INTERVAL_S
+            self._member.machine.backend.commit_shared()
         if now >= self._release_not_before:
             self._release_not_before = now + _RELEASE_INTERVAL_S
             self._member.machine.backend.release_unused()
@@ -112,6 +121,7 @@ class Housekeeping:
         applied, now = self._member.machine.applied.index, self._member.clock.monotonic()
         if applied != self._last_seen_index:
             self._last_seen_index = applied
+            self._written_at = now
             self._idle_at = now + _IDLE_S
         if self._is_checkpointing:
             return False
@@ -220,13 +230,13 @@ class Housekeeping:
             waiting, self._waiting_for_removal = self._waiting_for_removal, []
             for action in waiting:
                 action()
-        elif not self._removal_due:
-            self._removal_due = True
+        elif self._slice_due_at is None:
+            self._slice_due_at = self._member.clock.monotonic()
             self._member.scheduler.soon(self._remove_slice)
 
     def _remove_slice(self) -> None:
-        self._removal_due = False
-        if self._removal is None:
+        due_at, self._slice_due_at = self._slice_due_at, None
+        if self._removal is None or due_at is None:
             return
         if self._member.is_applying or self._member.machine.backend.needs_checkpoint:
             self._member.scheduler.later(_RETRY_S, self._schedule_removal)
@@ -235,8 +245,10 @@ class Housekeeping:
         started = clock.monotonic()
         if self._removing_since is None:
             self._removing_since = started
+        # A busy loop runs the slice late. Taking as long keeps the removal ahead of the writes.
+        slice_s = min(max(started - due_at, _REMOVAL_SLICE_MIN_S), self._limits.slice_s)
         try:
-            is_done = self._remove_for_a_slice(self._removal)
+            is_done = self._remove_until(self._removal, started + slice_s)
         except StorageFull as problem:
             self._member.keyspace.changed()
             delay_s = _RETRY_S if isinstance(problem, CheckpointPending) else _FULL_DISK_RETRY_S
@@ -252,18 +264,19 @@ class Housekeeping:
             self._removing_since = None
             logger.info("finished scheduled compaction")
             self._schedule_removal()
+        elif now < self._written_at + _IDLE_S:
+            self._slice_due_at = now + _REMOVAL_PAUSE_S
+            self._member.scheduler.later(_REMOVAL_PAUSE_S, self._remove_slice)
         else:
-            self._removal_due = True
-            self._member.scheduler.soon(self._remove_slice)
+            self._schedule_removal()
 
-    def _remove_for_a_slice(self, removal: Removal) -> bool:
-        """Remove up to one batch of records within a time slice; return whether all are gone.
+    def _remove_until(self, removal: Removal, deadline: float) -> bool:
+        """Remove up to one batch of records by the deadline; return whether all are gone.
 
         Raises:
             StorageFull: there is no space for the next step; earlier steps are committed.
         """
         clock, backend = self._member.clock, self._member.machine.backend
-        deadline = clock.monotonic() + self._limits.slice_s
         for _ in range(0, self._limits.compaction_batch, _REMOVED_PER_STEP):
             # May use the disk reserve, because removal is what frees space on a full disk.
             backend.reserve(0, 0, removals=_REMOVED_PER_STEP, may_use_reserve=True)
