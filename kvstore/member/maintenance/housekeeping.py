@@ -23,6 +23,8 @@ _REMOVED_PER_STEP = 50
 _REMOVAL_SLICE_MIN_S = 0.001
 _REMOVAL_PAUSE_S = 0.003
 """A write takes several loop iterations on each member, and would wait for a slice in each."""
+_PACED_S = 0.25
+"""For this long after a write, a short slice that has used up its time is followed by a pause."""
 _COMMIT_INTERVAL_S = 0.5
 """The longest that writes share an LMDB transaction, whose commit blocks the event loop."""
 _FULL_DISK_RETRY_S = 1.0
@@ -58,7 +60,7 @@ class Housekeeping:
         self._checkpointed_at = member.clock.monotonic()
         self._is_checkpointing = False
         self._last_seen_index = self._checkpointed_index
-        self._written_at = float("-inf")
+        self._paced_until = float("-inf")
         self._idle_at = float("inf")
         """When the member becomes idle, unless an entry after `_last_seen_index` is applied."""
         self._is_disk_full = False
@@ -97,7 +99,8 @@ class Housekeeping:
         if self._is_trim_due:
             self._trim()
         now = self._member.clock.monotonic()
-        if now >= self._commit_at:
+        # Under a long-lived reader, the pages that each commit replaces cannot be reused.
+        if now >= self._commit_at and not self._member.keyspace.readers:
             self._commit_at = now + _COMMIT_INTERVAL_S
             self._member.machine.backend.commit_shared()
         if now >= self._release_not_before:
@@ -121,7 +124,7 @@ class Housekeeping:
         applied, now = self._member.machine.applied.index, self._member.clock.monotonic()
         if applied != self._last_seen_index:
             self._last_seen_index = applied
-            self._written_at = now
+            self._paced_until = now + _PACED_S
             self._idle_at = now + _IDLE_S
         if self._is_checkpointing:
             return False
@@ -245,7 +248,7 @@ class Housekeeping:
         started = clock.monotonic()
         if self._removing_since is None:
             self._removing_since = started
-        # A busy loop runs the slice late. Taking as long keeps the removal ahead of the writes.
+        # A busy loop runs the slice late. Taking as long gives the removal a share of its time.
         slice_s = min(max(started - due_at, _REMOVAL_SLICE_MIN_S), self._limits.slice_s)
         try:
             is_done = self._remove_until(self._removal, started + slice_s)
@@ -264,7 +267,7 @@ class Housekeeping:
             self._removing_since = None
             logger.info("finished scheduled compaction")
             self._schedule_removal()
-        elif now < self._written_at + _IDLE_S:
+        elif slice_s < _REMOVAL_PAUSE_S and started + slice_s <= now < self._paced_until:
             self._slice_due_at = now + _REMOVAL_PAUSE_S
             self._member.scheduler.later(_REMOVAL_PAUSE_S, self._remove_slice)
         else:

@@ -18,7 +18,7 @@ from kvstore.apply.txn import read_txn
 from kvstore.auth import Identity
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
-from kvstore.base.errors import AuthRevisionOld
+from kvstore.base.errors import AuthRevisionOld, PermissionDenied
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.mvcc import Counts, ReadView, meta
 from kvstore.mvcc.fast.batch import WriteBatch
@@ -207,6 +207,28 @@ def test_each_part_of_a_plan_needs_the_same_permission_as_on_the_slow_path(key: 
     steps = [simple, *(step_of(OperationKind.TXN, txn) for txn in txns)]
     batches = [[leased], ENABLE_AUTH, [by(USER, step) for step in steps]]
 
+    assert applied(batches) == applied(batches, has_fast_paths=False)
+
+
+@pytest.mark.parametrize("ranges", [0, 1, 8, 9, 20])
+@pytest.mark.parametrize("foreign", [None, b"0", b"k00x", b"z", b"z" * 600])
+def test_a_put_with_a_lease_needs_permission_on_all_keys_of_the_lease(
+    ranges: int, foreign: bytes | None
+) -> None:
+    def leased(key: bytes) -> Step_:
+        return step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=key, lease=GRANTED))
+
+    own = [b"k%02d" % number for number in range(ranges)]
+    grants = [by(ROOT, grant(key, "WRITE")) for key in own]
+    attached = [by(ROOT, leased(key)) for key in [*own, foreign] if key]
+    # Root's put ends the run, after which the lease must be checked again.
+    puts = [by(USER, leased(b"a")), by(USER, leased(b"b")), by(ROOT, leased(b"c"))]
+    batches = [ENABLE_AUTH + grants + attached, [*puts, puts[0]]]
+
+    outcomes, _, _ = apply(StateMachine(MemoryBackend(), has_fast_paths=True), batches)[-1]
+
+    first = PermissionDenied if foreign else Reply
+    assert [type(outcome) for outcome in outcomes] == [first, first, Reply, PermissionDenied]
     assert applied(batches) == applied(batches, has_fast_paths=False)
 
 

@@ -49,6 +49,22 @@ def test_the_log_is_trimmed_after_a_checkpoint_except_for_a_tail(members: int, t
     assert first_index(machine) == applied - tail
 
 
+@pytest.mark.parametrize(("readers", "expected"), [(0, range(3, 6)), (1, [0])])
+def test_shared_writes_are_committed_twice_a_second_unless_a_reader_pins_pages(
+    readers, expected, monkeypatch
+) -> None:
+    lab, machine = lab_of_one()
+    member, commits = machine.node.member, []
+    member.keyspace.readers += readers
+    monkeypatch.setattr(member.machine.backend, "commit_shared", lambda: commits.append(None))
+
+    for _ in range(20):
+        lab.put(machine, b"k", b"v")
+        lab.elapse(0.1)
+
+    assert len(commits) in expected
+
+
 def test_the_log_is_kept_for_responsive_members_only() -> None:
     limits = Limits(
         wal_segment_bytes=16 * 1024,

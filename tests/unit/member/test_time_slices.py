@@ -103,6 +103,25 @@ def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> No
     assert store.removal() is None
 
 
+def test_compaction_pauses_between_slices_only_while_there_are_writes() -> None:
+    lab = MemberLab(1, TIMELESS)
+    for _ in range(8):
+        put_many(lab)
+    alone = lab.leader()
+    member = alone.node.member
+    lab.elapse(0.1)
+    request = rpc_pb2.CompactionRequest(revision=member.machine.store.revision)
+    lab.submit(alone, "KV/Compact", request, [])
+
+    for _ in range(8):
+        lab.put(alone, b"k", b"v")
+        lab.elapse(0.1)
+    assert KEYS < member.metrics.removal_records < 5 * KEYS  # a third of the work
+
+    lab.elapse(0.8)
+    assert member.machine.store.removal() is None
+
+
 def test_few_snapshot_chunks_are_in_flight_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     lab = MemberLab(
         3,
