@@ -228,6 +228,14 @@ class Backend(Protocol):
         ...
 
     @property
+    def slack_bytes(self) -> int:
+        """The part of `live_bytes` that is unused space within the pages of REVISIONS.
+
+        It is exact after `commit_shared`, and 0 in a keyspace without checksums.
+        """
+        ...
+
+    @property
     def has_checksums(self) -> bool:
         """Whether reads are verified, and raise `KeyspaceDamaged` rather than return wrong data."""
         ...

@@ -21,6 +21,7 @@ from kvstore.backend.lmdb_file import META_BYTES, Meta, parse_meta
 from kvstore.backend.lmdb_page import HEADER_BYTES, NO_PAGE, Root, child_at, key_at, node_count
 from kvstore.backend.page_sums import PageSums, read_pages, sums_in_use, wrong_checksum
 from kvstore.backend.replaced_pages import Replacement
+from kvstore.backend.schema import REVISIONS
 from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged
 
 _extend: Final[Callable[[int, bytes], int]] = google_crc32c.extend
@@ -82,6 +83,8 @@ class CheckedFile:
         meta = parse_meta(self._metas[0], number=0)  # both slots describe the same state
         self.last = Commit(meta, self._roots(meta), Freelist(meta, self._verified_pages))
         """The last commit."""
+        self.slack_bytes = self._slack_of_history(self.last.roots)
+        """The unused bytes within the pages of REVISIONS, at the last commit."""
 
     def page(self, number: int) -> bytes:
         """Return a verified copy of a page."""
@@ -178,13 +181,36 @@ class CheckedFile:
             self.page(number)
         self._enter(written, freelist.pages)
         roots, unvisited = self._roots(meta), set(written)
+        slack = self.slack_bytes
         for name, old in earlier.roots.items():
             if old.depth and old != roots[name]:
                 try:
-                    Replacement(self.page, unvisited, old).verify(roots[name])
+                    change = Replacement(self.page, unvisited, old)
+                    change.verify(roots[name])
+                    if name == REVISIONS.value:
+                        slack += self._slack_of(change.new_leaves, roots[name])
+                        slack -= self._slack_of(change.old_leaves, old)
                 except IndexError as error:
                     raise CorruptKeyspace("LMDB has copied a malformed page") from error
-        self.last = Commit(meta, roots, freelist)
+            elif not old.depth and name == REVISIONS.value:
+                slack = self._slack_of_history(roots)
+        self.last, self.slack_bytes = Commit(meta, roots, freelist), slack
+
+    def _slack_of_history(self, roots: dict[bytes, Root]) -> int:
+        root = roots.get(REVISIONS.value)
+        if root is None or not root.depth:
+            return 0
+        level = [root.page]
+        for _ in range(root.depth - 1):
+            pages = [self.page(number) for number in level]
+            level = [child_at(page, index) for page in pages for index in range(node_count(page))]
+        return self._slack_of(sorted(level), root)
+
+    def _slack_of(self, leaves: list[int], root: Root) -> int:
+        has_long_values, slack = root.overflow_pages > 0, 0
+        for number in leaves:
+            slack += lmdb_page.slack_of(self.page(number), has_long_values=has_long_values)
+        return slack
 
     def _enter(self, written: list[int], pages: int) -> None:
         """Take the checksums of the ascending pages `written`, in a file of `pages`."""

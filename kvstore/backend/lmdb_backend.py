@@ -341,6 +341,17 @@ class LmdbBackend:
         # Both calls count the meta pages and the list of trees.
         return self._live_bytes(self._shared, indexes) - self._live_bytes(self._shared, {})
 
+    @property
+    def slack_bytes(self) -> int:
+        """The part of `live_bytes` that is unused space within the pages of REVISIONS."""
+        if self._checks is None:
+            return 0
+        history = {Tree.REVISIONS: self._trees[Tree.REVISIONS]}
+        committed = self._live_bytes(None, history)
+        # The slack is that of the last commit, and the shared transaction may have freed pages.
+        kept = min(self._live_bytes(self._shared, history), committed)
+        return self._checks.file.slack_bytes * kept // committed
+
     def copy_to(self, directory: Path, *, adds_checksums: bool = False) -> None:
         """Durably write a compacted copy of the last commit to a directory.
 

@@ -91,6 +91,16 @@ def long_value_at(page: bytes, index: int) -> tuple[int, int]:
     return first, int.from_bytes(page[node : node + 4], "little")
 
 
+def slack_of(leaf: bytes, *, has_long_values: bool) -> int:
+    """Return the unused bytes of a leaf, and of the last page of each of its long values."""
+    slack = leaf[14] + leaf[15] * 256 - leaf[12] - leaf[13] * 256
+    for index in range(node_count(leaf) if has_long_values else 0):
+        node = leaf[16 + 2 * index] + leaf[17 + 2 * index] * 256
+        if leaf[node + 4] & _LONG_VALUE:  # the page size divides 65,536, so two bytes suffice
+            slack += -(HEADER_BYTES + leaf[node] + leaf[node + 1] * 256) % len(leaf)
+    return slack
+
+
 def search(page: bytes, key: bytes, low: int) -> int:
     """Return the first index from `low` on whose key is at least `key`, or the number of nodes."""
     high = node_count(page)

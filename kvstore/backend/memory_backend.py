@@ -344,6 +344,11 @@ class MemoryBackend:
         """Bytes of the keys and values in the trees `INDEXES`."""
         return sum(self._trees[tree].size for tree in INDEXES)
 
+    @property
+    def slack_bytes(self) -> int:
+        """Always 0: there are no pages."""
+        return 0
+
     def take_from(self, other: "MemoryBackend") -> None:
         """Durably copy the commits of `other`, which another thread may be using."""
         txn = MemoryReadTxn(other.committed)

@@ -24,6 +24,9 @@ class Replacement:
         self._has_long_values = old.overflow_pages > 0
         self._kept: dict[int, dict[int, bytes]] = {}
         """By height, the older pages that new ones refer to, each with its lower bound."""
+        self.new_leaves: list[int] = []
+        self.old_leaves: list[int] = []
+        """The leaves that the commit wrote and replaced, once `verify` has run."""
 
     def verify(self, new: Root) -> None:
         """Verify each page of the old tree that the new one has replaced or taken a key from.
@@ -45,6 +48,8 @@ class Replacement:
     def _collect(self, number: int, height: int, bound: bytes) -> None:
         written = self._written
         written.remove(number)  # so that even a malformed tree is walked only once
+        if height == _LEAF:
+            self.new_leaves.append(number)
         if height > _LEAF:
             page, kept = self._page(number), self._kept[height - 1]
             for index in range(node_count(page)):
@@ -58,6 +63,8 @@ class Replacement:
                 self._kept[0][first] = b""
 
     def _verify(self, number: int, height: int, bound: bytes) -> None:
+        if height == _LEAF:
+            self.old_leaves.append(number)
         page, kept = self._page(number), self._kept[height - 1]
         if height > _LEAF:
             for index in range(node_count(page)):

@@ -203,8 +203,9 @@ class Keyspace:
 
     @property
     def live_bytes(self) -> int:
-        """The size of the pages in use."""
-        return self.machine.backend.live_bytes - self.index_bytes
+        """The size of the data in use, without the unused space within its pages."""
+        backend = self.machine.backend
+        return backend.live_bytes - backend.index_bytes - backend.slack_bytes
 
     @property
     def index_bytes(self) -> int:

@@ -1,7 +1,8 @@
 """The space quota, checked by the member that receives a request, before it is proposed.
 
 It counts live pages, not the file size, so space freed by compaction is available immediately. The
-indexes do not count, because etcd has them in memory: a store that fits in etcd fits here.
+indexes do not count, because etcd has them in memory, and neither does the unused space within
+pages, which etcd packs differently: a store that fits in etcd fits here.
 """
 
 from typing import Final
@@ -49,6 +50,9 @@ class Quota:
         self._count_at_index = applied + _ENTRIES_PER_COUNT
         self._count_at_log_bytes = log_bytes + _LOG_BYTES_PER_COUNT
         self._estimate_bytes = self._member.keyspace.live_bytes + cost_bytes
+        if self._estimate_bytes >= self._quota_bytes:
+            self._member.machine.backend.commit_shared()  # uncommitted pages count in full
+            self._estimate_bytes = self._member.keyspace.live_bytes + cost_bytes
         if self._estimate_bytes < self._quota_bytes:
             return
         self._raise_alarm()

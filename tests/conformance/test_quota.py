@@ -119,3 +119,35 @@ def test_small_values_need_little_more_quota_than_in_etcd(
     with ClusterProcess(candidate, 1, flags=flags) as cluster, Client(cluster.endpoints) as client:
         store_keys(client)
         assert not client.status().errors
+
+
+def store_values_over_a_page(client: Client) -> None:
+    for number in range(100):
+        client.txn(success=[Put(b"%d/%d" % (number, part), bytes(4100)) for part in range(10)])
+
+
+def store_scattered_survivors(client: Client) -> None:
+    """Leave every third record of the history, which is one on each page."""
+    for number in range(100):
+        keys = [
+            b"%b/%d" % (one, part) for part in range(40) for one in (b"%d" % number, b"a", b"b")
+        ]
+        revision = client.txn(success=[Put(key, bytes(1000)) for key in keys]).header.revision
+        if number % 10 == 9:
+            client.compact(revision, physical=True)
+
+
+@pytest.mark.parametrize("store", [store_values_over_a_page, store_scattered_survivors])
+def test_data_that_leaves_pages_half_empty_fits_the_quota_that_etcd_needs(
+    reference_etcd: Program, candidate: Program, store
+) -> None:
+    with ClusterProcess(reference_etcd, 1) as cluster, Client(cluster.endpoints) as client:
+        store(client)
+        client.compact(
+            client.put(b"last", b"").header.revision, physical=True
+        )  # commits the last writes
+        quota_bytes = client.status().db_size
+    flags = ["--quota-backend-bytes", str(quota_bytes)]
+    with ClusterProcess(candidate, 1, flags=flags) as cluster, Client(cluster.endpoints) as client:
+        store(client)
+        assert not client.status().errors

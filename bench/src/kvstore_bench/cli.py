@@ -76,8 +76,10 @@ def bench() -> None:
 
     Without a command, `run` is assumed.
     """
-    # The default action of SIGTERM would leave the members' data behind.
-    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    # The default action of these would leave the members' data behind.
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(ending) != signal.SIG_IGN:  # as under nohup
+            signal.signal(ending, lambda number, _: sys.exit(128 + number))
 
 
 @bench.command(
