@@ -1,6 +1,7 @@
 """`kvstore kube kubelet`: runs the pods of one node."""
 
 import asyncio
+import logging
 import socket
 from pathlib import Path
 
@@ -30,7 +31,9 @@ from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.preparation import ClusterDns, NodePreparation
-from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
+from kvstore_kube.kubelet.server.server import WITHOUT_TLS, KubeletServer, ServingFiles
+
+logger = logging.getLogger(__name__)
 
 
 @click.command(epilog="Example: `kvstore kube kubelet --node-name n1 --root-dir /tmp/n1`")
@@ -103,6 +106,11 @@ from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
 @click.option(
     "--client-ca-file", type=file_option, help="CA bundle that verifies client certificates."
 )
+@click.option(
+    "--anonymous-auth",
+    is_flag=True,
+    help="Without TLS: serve logs and exec to anyone who can connect.",
+)
 def kubelet(  # noqa: PLR0913  # one parameter per flag
     *,
     kubeconfig: Path | None,
@@ -122,6 +130,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
     tls_cert_file: Path | None,
     tls_private_key_file: Path | None,
     client_ca_file: Path | None,
+    anonymous_auth: bool,
 ) -> None:
     """Run a kubelet, which runs the pods bound to its node.
 
@@ -139,6 +148,8 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         raise click.UsageError(
             "--tls-cert-file, --tls-private-key-file and --client-ca-file must be used together"
         )
+    if anonymous_auth and files is not None:
+        raise click.UsageError("--anonymous-auth cannot be used with --tls-cert-file")
     why_no_runc = why_unavailable()
     if no_process_pods and why_no_runc:
         raise click.ClickException(f"--no-process-pods: cannot run OCI images ({why_no_runc})")
@@ -176,9 +187,19 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         )
         component = Kubelet(environment, runtime, preparation, config)
         server = KubeletServer(
-            component, runtime, environment.clock, address=address, port=port, files=files
+            component,
+            runtime,
+            environment.clock,
+            address=address,
+            port=port,
+            files=files,
+            allows_anonymous=anonymous_auth,
         )
         await server.start()
+        if anonymous_auth:
+            logger.warning("anyone who reaches %s:%d can run commands in pods", address, port)
+        elif files is None:
+            logger.warning(WITHOUT_TLS)
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(keeper.run())

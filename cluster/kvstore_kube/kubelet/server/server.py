@@ -1,7 +1,8 @@
 """The kubelet's HTTP server: health, pods, metrics, logs, exec, attach and port-forward.
 
 With TLS, clients need a certificate from the cluster CA in the group `system:masters`, as the API
-server has. The API server has already authorized its own client.
+server has. The API server has already authorized its own client. Without TLS, no client can
+authenticate, so only `/healthz` is served.
 """
 
 import ssl
@@ -31,6 +32,11 @@ from kvstore_kube.kubelet.server.streaming_server import (
 )
 
 _ALLOWED = "system:masters"
+WITHOUT_TLS = (
+    "this kubelet cannot authenticate clients, so it refuses logs, exec, port-forward and metrics: "
+    "start it with --tls-cert-file, --tls-private-key-file and --client-ca-file, or with "
+    "--anonymous-auth to serve anyone"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +60,7 @@ class KubeletServer:
         address: str,
         port: int,
         files: ServingFiles | None,
+        allows_anonymous: bool = False,
     ) -> None:
         self._kubelet = kubelet
         self._runtime = runtime
@@ -61,6 +68,7 @@ class KubeletServer:
         self._address = address
         self._port = port
         self._files = files
+        self._allows_anonymous = allows_anonymous
         self._runner: web.AppRunner | None = None
 
     async def start(self) -> None:
@@ -69,7 +77,8 @@ class KubeletServer:
         Raises:
             OSError: the address is in use, or a TLS file cannot be read.
         """
-        app = web.Application(middlewares=[_authorized] if self._files is not None else [])
+        is_open = self._files is None and self._allows_anonymous
+        app = web.Application(middlewares=[] if is_open else [_authorized])
         app.router.add_get("/healthz", self._health)
         app.router.add_get("/pods", self._pods)
         app.router.add_get("/metrics/resource", self._resource_metrics)
@@ -197,7 +206,10 @@ async def _authorized(request: web.Request, handler: Any) -> web.StreamResponse:
         for name, value in part
         if name == "organizationName"
     }
-    if _ALLOWED not in groups:
+    if not certificate:  # with TLS, the handshake has required one
+        if request.path != "/healthz":
+            raise web.HTTPUnauthorized(text=WITHOUT_TLS)
+    elif _ALLOWED not in groups:
         raise web.HTTPForbidden(text="Forbidden")
     response = await handler(request)
     assert isinstance(response, web.StreamResponse), "handlers return responses"
