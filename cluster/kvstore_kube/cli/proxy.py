@@ -3,6 +3,7 @@
 import logging
 import socket
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import click
 
@@ -35,8 +36,18 @@ logger = logging.getLogger(__name__)
     show_default=True,
     help="How to forward traffic; `auto` uses nftables if available, else userspace.",
 )
+@click.option(
+    "--no-loopback-endpoints",
+    is_flag=True,
+    help="Keep Services away from this machine's loopback ports, except the API server's.",
+)
 def proxy(
-    *, kubeconfig: Path | None, node_name: str, node_address: tuple[str, ...], proxy_mode: str
+    *,
+    kubeconfig: Path | None,
+    node_name: str,
+    node_address: tuple[str, ...],
+    proxy_mode: str,
+    no_loopback_endpoints: bool,
 ) -> None:
     """Run a node's service proxy, which routes service traffic to endpoints.
 
@@ -44,18 +55,24 @@ def proxy(
     CAP_NET_ADMIN. In userspace mode, this process listens on the cluster IPs, which must be
     loopback addresses.
     """
+    api = connection(kubeconfig)
+    api_port = (urlsplit(api.server).port or 443) if no_loopback_endpoints else None
 
     async def work(environment: Environment, informers: SharedInformers) -> None:
         plane = await _plane(proxy_mode, environment, table=f"kube-proxy-{node_address[0]}")
         component = Proxy(
-            environment, plane, node_name=node_name, node_addresses=list(node_address)
+            environment,
+            plane,
+            node_name=node_name,
+            node_addresses=list(node_address),
+            only_loopback_port=api_port,
         )
         try:
             await with_informers(informers, component.run)
         finally:
             await plane.close()
 
-    run_component("kube-proxy", connection(kubeconfig), work, host=node_name)
+    run_component("kube-proxy", api, work, host=node_name)
 
 
 async def _plane(mode: str, environment: Environment, *, table: str) -> DataPlane:

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, SERVICES
-from kvstore_kube.kube_proxy.rules import Frontend, Rule, rules
+from kvstore_kube.kube_proxy.rules import Frontend, Rule, rules, without_loopback
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +29,10 @@ class DataPlane(Protocol):
 
 
 class Proxy:
-    """Keeps a node's data plane in sync with Services and EndpointSlices."""
+    """Keeps a node's data plane in sync with Services and EndpointSlices.
+
+    With `only_loopback_port`, Services lead to no other port on loopback.
+    """
 
     def __init__(
         self,
@@ -38,7 +41,10 @@ class Proxy:
         *,
         node_name: str,
         node_addresses: Sequence[str],
+        only_loopback_port: int | None = None,
     ) -> None:
+        self._only_loopback_port = only_loopback_port
+        self._restricted: set[str] = set()
         self._plane = plane
         self._node_name = node_name
         self._node_addresses = node_addresses
@@ -70,4 +76,10 @@ class Proxy:
             node_name=self._node_name,
             node_addresses=self._node_addresses,
         )
+        if self._only_loopback_port is not None:
+            allowed = without_loopback(wanted, self._only_loopback_port)
+            restricted = {rule.service for key, rule in wanted.items() if allowed.get(key) != rule}
+            for service in sorted(restricted - self._restricted):
+                logger.warning("ignoring the loopback addresses of Service %s", service)
+            wanted, self._restricted = allowed, restricted
         return await self._plane.apply(wanted)

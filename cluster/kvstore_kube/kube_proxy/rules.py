@@ -1,7 +1,8 @@
 """Builds proxy rules from Services and their EndpointSlices. Pure."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from kvstore_kube.informer.store import key_of
@@ -82,6 +83,33 @@ def rules(
                 )
                 found.setdefault(frontend, rule)
     return found
+
+
+def _is_routable(text: str) -> bool:
+    """Whether `text` is an IP address that does not lead to this machine's loopback ports."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return False  # a resolver may turn it into any address
+    address = getattr(address, "ipv4_mapped", None) or address
+    return not address.is_loopback and not address.is_unspecified
+
+
+def without_loopback(found: Mapping[Frontend, Rule], api_port: int) -> dict[Frontend, Rule]:
+    """Return rules that neither capture loopback ports nor lead to any but the API server's.
+
+    The port decides, and not the Service: anyone who may write EndpointSlices in `default` can add
+    endpoints to `kubernetes`.
+    """
+
+    def is_allowed(backend: Backend) -> bool:
+        return _is_routable(backend.address) or backend.port == api_port
+
+    return {
+        frontend: replace(rule, backends=tuple(filter(is_allowed, rule.backends)))
+        for frontend, rule in found.items()
+        if _is_routable(frontend.address)
+    }
 
 
 def _frontends(

@@ -149,6 +149,7 @@ def programs(
         command = (*_KVSTORE, *flags, config)
         return Program(name, command, directory / f"{name}.log")
 
+    has_networks = addresses.network is Network.NAMESPACES
     found = [
         program(
             "controller-manager",
@@ -179,7 +180,7 @@ def programs(
                 *([] if has_process_pods else ["--no-process-pods"]),
                 f"--address={node.address}",
                 f"--pod-cidr={node.pod_cidr}",
-                *(["--pod-networks"] if addresses.network is Network.NAMESPACES else []),
+                *(["--pod-networks"] if has_networks else []),
                 *([f"--cluster-dns={addresses.dns}"] if dns_port() == DNS_PORT else []),
                 f"--tls-cert-file={_serving(directory, node.name)}.crt",
                 f"--tls-private-key-file={_serving(directory, node.name)}.key",
@@ -191,6 +192,7 @@ def programs(
                 "proxy",
                 f"--node-name={node.name}",
                 f"--node-address={node.address}",
+                *(["--no-loopback-endpoints"] if has_networks else []),
             ),
         ]
     return found

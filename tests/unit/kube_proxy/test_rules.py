@@ -2,9 +2,11 @@
 
 from typing import Any
 
+import pytest
+
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_proxy.relay import LoadBalancer
-from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule, rules
+from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule, rules, without_loopback
 from tests.support.kube_world import CountingEntropy
 
 
@@ -95,3 +97,15 @@ def test_without_affinity_backends_are_used_round_robin() -> None:
     rule = Rule("s", (Backend("a", 1), Backend("b", 1), Backend("c", 1)))
     firsts = [balancer.order(rule, "client", 0)[0].address for _ in range(6)]
     assert sorted(firsts) == ["a", "a", "b", "b", "c", "c"]
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "::1", "::ffff:127.0.0.1", "::", "127.1", "a.b"])
+def test_of_the_loopback_ports_only_the_api_servers_stays_an_endpoint(address: str) -> None:
+    found = made(service(), endpoint(address), endpoint("10.1.0.2"))
+    assert without_loopback(found, 6443)[CLUSTER_IP].backends == (Backend("10.1.0.2", 8080),)
+    assert without_loopback(found, 8080) == found
+
+
+def test_a_load_balancer_cannot_capture_a_loopback_port() -> None:
+    one = service() | {"status": {"loadBalancer": {"ingress": [{"ip": "127.0.0.1"}]}}}
+    assert set(without_loopback(made(one), 6443)) == {CLUSTER_IP}

@@ -43,7 +43,7 @@ add rule ip {0}-guard raw iifname "{0}" ip daddr 127.0.0.0/8 drop
 add rule ip {0}-guard raw iifname "{0}" ip saddr 127.0.0.0/8 drop
 """
 """`route_localnet` would open the host's loopback ports, such as the store's, to a pod. These rules
-come before NAT, so Services can still lead there."""
+come before NAT, so a Service can still lead to the API server."""
 
 
 class PodNetworks:
