@@ -2,22 +2,20 @@
 
 import json
 import os
-import signal
+import re
 import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
 
 import pytest
 from kubernetes.client import CoreV1Api
 from kubernetes.config import new_client_from_config
 
+from kvstore_kube.launcher.companion import port_of
+from tests.support.container_cluster import Cluster, output, push_nginx
 from tests.support.kube_nodes import close_client, processes, until
-from tests.support.oci_images import PASSWORD, USER, Registry, base, program, running_registry
-from tests.support.ports import free_base_port
+from tests.support.oci_images import Registry, base, program, running_registry
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),
@@ -25,8 +23,6 @@ pytestmark = [
 ]
 SERVERS = ("nginx", "redis-server", "postgres", "sleep 9999")
 NOBODY = 65534
-NGINX = b"""daemon off; user app; pid /tmp/pid; error_log stderr; events {}
-http { access_log /dev/stdout; server { listen 80; root /data; } }"""
 POSTGRES = """test -e $PGDATA || { initdb -N; echo host all all all trust >> $PGDATA/pg_hba.conf; }
 exec postgres -h '*' -k /tmp"""
 
@@ -35,8 +31,7 @@ exec postgres -h '*' -k /tmp"""
 def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
     with running_registry(tmp_path_factory.mktemp("registry")) as one:
         one.push("busybox:1", base(), program("curl"), Cmd=["sleep", "9999"], StopSignal="KILL")
-        files = {"etc/nginx/nginx.conf": NGINX, "var/lib/nginx/.keep": b""}
-        one.push("nginx:1", base(), program("nginx"), files, Cmd=["nginx"], StopSignal="SIGQUIT")
+        push_nginx(one)
         redis = program("redis-check-rdb", "bin/redis-server"), program("redis-cli")
         command = ["redis-server", "--protected-mode", "no"]
         one.push("redis:1", base(), *redis, Cmd=command, User="app", WorkingDir="/data")
@@ -48,83 +43,6 @@ def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
         env = [f"PATH={home}/bin:/bin", "PGDATA=/data/pg"]
         one.push("postgres:1", base(), layer, Cmd=["sh", "-ec", POSTGRES], User="app", Env=env)
         yield one
-
-
-def output(*command: str, **how: Any) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False, **how)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout.strip()
-
-
-class Cluster:
-    """A cluster without process pods, whose default namespace enforces `baseline`."""
-
-    def __init__(self, home: Path, registry: Registry) -> None:
-        self.home, self.directory, self.registry = home, home / "cluster", registry.address
-        self.user, self.port = 0, free_base_port(1)
-
-    def kvstore(self, *words: str) -> str:
-        command = [sys.executable, "-m", "kvstore.cli.umbrella", *words, f"--dir={self.directory}"]
-        env = {**os.environ, "HOME": str(self.home), "XDG_CACHE_HOME": str(self.home)}
-        who = {"user": self.user, "group": self.user, "extra_groups": []}
-        return output(*command, env=env, cwd=self.home, **who)
-
-    def up(self, *flags: str) -> str:
-        os.chown(self.home, self.user, self.user)
-        flags += ("--kube", "--no-process-pods", f"--base-port={self.port}")
-        printed = self.kvstore("local", "up", "-d", "-n1", *flags)
-        self.kubectl("label namespace default pod-security.kubernetes.io/enforce=baseline")
-        self.kubectl(
-            f"create secret docker-registry login --docker-server={self.registry} "
-            f"--docker-username={USER} --docker-password={PASSWORD}"
-        )
-        until("pods can be created", lambda: bool(self.kubectl("get serviceaccounts")))
-        return printed
-
-    def kubectl(self, words: str, *more: str, **how: Any) -> str:
-        config = f"--kubeconfig={self.directory}/kube/kubeconfig"
-        return output("kubectl", config, *words.split(), *more, **how)
-
-    def create(self, kind: str, name: str, spec: dict[str, Any]) -> None:
-        metadata = {"name": name, "labels": {"app": name}}
-        one = {"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec}
-        self.kubectl("apply -f -", input=json.dumps(one))
-
-    def run(self, name: str, port: int = 0, **volume: Any) -> None:
-        """Start a pod of the image `name`, with a Service, and by default a claim at /data."""
-        container: dict[str, Any] = {"name": name, "image": f"{self.registry}/{name}:1"}
-        container["resources"] = {"limits": {"memory": "256Mi", "cpu": "500m"}}
-        container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
-        container["resizePolicy"] = [
-            {"resourceName": "memory", "restartPolicy": "RestartContainer"}
-        ]
-        container["lifecycle"] = {"postStart": {"exec": {"command": ["touch", "/tmp/hook"]}}}
-        found = {"command": ["ls", "/tmp/hook"]}
-        container["startupProbe"] = {"exec": found, "periodSeconds": 1, "timeoutSeconds": 30}
-        if port:
-            container["readinessProbe"] = {"tcpSocket": {"port": port}, "periodSeconds": 1}
-            ports = [{"port": 8000, "targetPort": port}]
-            self.create("Service", name, {"selector": {"app": name}, "ports": ports})
-        if not volume:
-            claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1G"}}}
-            self.create("PersistentVolumeClaim", name, claim)
-            volume = {"persistentVolumeClaim": {"claimName": name}}
-        spec = {"containers": [container], "volumes": [{"name": "data", **volume}]}
-        self.create("Pod", name, {**spec, "imagePullSecrets": [{"name": "login"}]})
-
-    def wait(self) -> None:
-        self.kubectl("wait pods --all --for=condition=Ready --timeout=120s")
-
-    def sh(self, pod: str, script: str) -> str:
-        return self.kubectl(f"exec {pod} -- sh -c", f"({script}) 2>&1; true")
-
-    def prints(self, pod: str, script: str, expected: str) -> None:
-        until(script, lambda: self.sh(pod, script) == expected)
-
-    def kill(self, pattern: str = "") -> None:
-        for pid in sorted(processes(f"{pattern}.*{self.directory}")):
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
 
 
 def machine() -> list[object]:
@@ -156,6 +74,38 @@ def cluster(registry: Registry) -> Iterator[Cluster]:
     assert machine() == before
 
 
+def check_isolation(cluster: Cluster, *ways_out: str) -> None:
+    """The pod `busybox` reaches the API server, but not the machine or the store."""
+    assert "No such file" in cluster.sh("busybox", f"cat {cluster.directory}/kube/kubeconfig")
+    assert "No such process" in cluster.sh("busybox", f"kill -0 {os.getpid()}")
+    ca = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
+    cluster.prints("busybox", f"curl -sm5 --cacert {ca} https://kubernetes.default/livez", "ok")
+    assert "true" in output("curl", "-s", f"127.0.0.1:{cluster.port}/health")
+    for host in (
+        "127.0.0.1",
+        cluster.kubectl("get pod busybox -o jsonpath={.status.hostIP}"),
+        *ways_out,
+    ):
+        assert cluster.sh("busybox", f"curl -sm2 {host}:{cluster.port}/health || echo no") == "no"
+    ports = {"store": cluster.port, "api": port_of(cluster.port)}
+    named = [{"name": name, "port": port} for name, port in ports.items()]
+    cluster.create("Service", "door", {"ports": named})
+    for host in ("127.0.0.1", *ways_out):
+        endpoints = {
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": "door", "labels": {"kubernetes.io/service-name": "door"}},
+            "addressType": "IPv4",
+            "endpoints": [{"addresses": [host]}],
+            "ports": named,
+        }
+        cluster.kubectl("apply -f -", input=json.dumps(endpoints))
+        # The API server's port shows when the endpoint is in effect.
+        script = f"curl -ksm2 https://door:{ports['api']}/livez || echo no"
+        cluster.prints("busybox", script, "no" if host in ways_out else "ok")
+        assert cluster.sh("busybox", f"curl -sm2 door:{cluster.port}/health || echo no") == "no"
+
+
 def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Cluster) -> None:
     assert "note:" not in cluster.up("--nodes=2", "--network=namespaces")
     cluster.kubectl("create configmap site --from-literal=index.html=hello")
@@ -184,13 +134,7 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
     metrics = cluster.kubectl(f"get --raw /api/v1/nodes/{node}/proxy/metrics/resource")
     assert 'container_cpu_usage_seconds_total{container="nginx"' in metrics
 
-    assert "No such file" in cluster.sh("busybox", f"cat {cluster.directory}/kube/kubeconfig")
-    assert "No such process" in cluster.sh("busybox", f"kill -0 {os.getpid()}")
-    ca = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
-    cluster.prints("busybox", f"curl -sm5 --cacert {ca} https://kubernetes.default/livez", "ok")
-    assert "true" in output("curl", "-s", f"127.0.0.1:{cluster.port}/health")
-    for host in ("127.0.0.1", cluster.kubectl("get pod busybox -o jsonpath={.status.hostIP}")):
-        assert cluster.sh("busybox", f"curl -sm2 {host}:{cluster.port}/health || echo no") == "no"
+    check_isolation(cluster)
 
     for name, amount, restarts in (("cpu", "300m", "0"), ("memory", "128Mi", "1")):
         resources = {part: {name: amount} for part in ("requests", "limits")}
@@ -223,3 +167,31 @@ def test_redis_runs_for_an_ordinary_user(cluster: Cluster) -> None:
     assert "No such file" in cluster.sh("redis", f"cat {cluster.directory}/kube/kubeconfig")
     cluster.kvstore("local", "stop")
     assert "process pods" not in cluster.kvstore("local", "up", "-d"), "the flag is remembered"
+
+
+@pytest.mark.skipif("KVSTORE_JOBSET" not in os.environ, reason="run by deployed_operator.sh")
+def test_an_operator_is_deployed_by_its_own_manifests_and_reconciles(cluster: Cluster) -> None:
+    project = Path(os.environ["KVSTORE_JOBSET"])
+    cluster.up("--nodes=2", "--network=namespaces")
+    manifests = cluster.kubectl("kustomize", f"{project}/source/config/default")
+    (image,) = re.findall(r"^ +image: (\S+)$", manifests, re.MULTILINE)
+    cluster.kvstore("kube", "load", f"{project}/manager", f"--name={image}", "--user=65532")
+    cluster.kvstore("kube", "load", "/usr/bin/echo")
+    cluster.kubectl("apply --server-side -f -", input=manifests)
+    # It writes its certificate to a Secret, and is ready once its volume shows that.
+    cluster.kubectl("-n jobset-system rollout status deployment --timeout=200s")
+
+    container = {"name": "main", "image": "echo", "args": ["part", "$(JOB_COMPLETION_INDEX)"]}
+    job = {"completions": 2, "parallelism": 2, "template": {"spec": {"containers": [container]}}}
+    spec = {"replicatedJobs": [{"name": "workers", "template": {"spec": job}}]}
+    version = "jobset.x-k8s.io/v1alpha2"
+    wrong = {"successPolicy": {"operator": "All", "targetReplicatedJobs": ["absent"]}}
+    with pytest.raises(AssertionError, match=r"admission webhook .* denied the request.*absent"):
+        cluster.create("JobSet", "wrong", spec | wrong, version)
+    cluster.create("JobSet", "sums", spec, version)
+    assert cluster.kubectl("get jobset sums -o jsonpath={..completionMode}") == "Indexed", "mutated"
+    cluster.kubectl("wait jobset/sums --for=condition=Completed --timeout=120s")
+    logs = cluster.kubectl("logs -l jobset.sigs.k8s.io/jobset-name=sums")
+    assert sorted(logs.splitlines()) == ["part 0", "part 1"]
+    cluster.kubectl("delete jobset sums")
+    until("its jobs and pods are gone", lambda: not cluster.kubectl("get jobs,pods"))
