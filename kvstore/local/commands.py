@@ -103,7 +103,7 @@ def local() -> None:
     default="loopback",
     show_default=True,
     help="With --nodes: pods share the host's ports (loopback), or each gets a network "
-    "namespace (namespaces; requires privileges).",
+    "namespace (namespaces; requires root or slirp4netns).",
 )
 @click.option(
     "--cors",

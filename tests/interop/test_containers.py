@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -106,6 +107,13 @@ def check_isolation(cluster: Cluster, *ways_out: str) -> None:
         assert cluster.sh("busybox", f"curl -sm2 door:{cluster.port}/health || echo no") == "no"
 
 
+def check_loading(cluster: Cluster) -> None:
+    cluster.kvstore("kube", "load", "/usr/bin/id", "--user=7")
+    cluster.kubectl("run id --image=id --restart=Never")
+    cluster.kubectl("wait pod/id --for=jsonpath={.status.phase}=Succeeded --timeout=120s")
+    assert cluster.kubectl("logs id").startswith("uid=7")
+
+
 def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Cluster) -> None:
     assert "note:" not in cluster.up("--nodes=2", "--network=namespaces")
     cluster.kubectl("create configmap site --from-literal=index.html=hello")
@@ -147,10 +155,7 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
         assert cluster.kubectl("get pod nginx -o jsonpath={..restartCount}") == restarts
         assert "30000" in cluster.sh("nginx", "cd /sys/fs/cgroup; cat cpu.max cpu/*quota_us")
 
-    cluster.kvstore("kube", "load", "/usr/bin/id", "--user=7")
-    cluster.kubectl("run id --image=id --restart=Never")
-    cluster.kubectl("wait pod/id --for=jsonpath={.status.phase}=Succeeded --timeout=120s")
-    assert cluster.kubectl("logs id").startswith("uid=7")
+    check_loading(cluster)
     cluster.kubectl("delete pod id redis")
     cluster.run("redis", 6379)
     cluster.wait()
@@ -160,13 +165,70 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
 
 def test_redis_runs_for_an_ordinary_user(cluster: Cluster) -> None:
     cluster.user = NOBODY
-    assert "without root, containers have one user" in cluster.up("--nodes=1")
+    with pytest.raises(AssertionError, match=r"needs root, or subordinate IDs .*/etc/subuid"):
+        cluster.kvstore(
+            "local",
+            "up",
+            "-d",
+            "-n1",
+            f"--base-port={cluster.port}",
+            "--kube",
+            "--nodes=1",
+            "--network=namespaces",
+        )
+    shutil.rmtree(cluster.directory)
+    assert "containers have one user (no subordinate IDs" in cluster.up("--nodes=1")
     cluster.run("redis", 6379)
     cluster.wait()
     cluster.prints("redis", "redis-cli -h $REDIS_SERVICE_HOST -p 8000 save", "OK")
     assert "No such file" in cluster.sh("redis", f"cat {cluster.directory}/kube/kubeconfig")
     cluster.kvstore("local", "stop")
     assert "process pods" not in cluster.kvstore("local", "up", "-d"), "the flag is remembered"
+
+
+@pytest.fixture
+def subordinate_ids(tmp_path: Path) -> Iterator[None]:
+    """Set `nobody` up like a desktop's user, but only in the mount namespace of these tests."""
+    (tmp_path / "ids").write_text("nobody:3000000:65536\n")
+    for file in ("/etc/subuid", "/etc/subgid"):
+        output("mount", "--bind", f"{tmp_path}/ids", file)
+    output("mount", "-t", "tmpfs", "own", "/dev/net")
+    output("mknod", "--mode=666", "/dev/net/tun", "c", "10", "200")
+    yield
+    output("umount", "/etc/subuid", "/etc/subgid", "/dev/net")
+
+
+def test_with_subordinate_ids_containers_have_their_users(
+    subordinate_ids: None, cluster: Cluster
+) -> None:
+    cluster.user = NOBODY
+    Path("/dev/net/tun").unlink()  # the fixture's
+    assert "network (no access to /dev/net/tun)" in cluster.up("--nodes=1")
+    cluster.run("postgres", 5432)
+    cluster.wait()
+    query = "psql -h $POSTGRES_SERVICE_HOST -p8000 -Atc 'select 6*7' postgres"
+    cluster.prints("postgres", query, "42")
+    assert [one.stat().st_uid for one in cluster.directory.glob("kube/volumes/*/pg")] == [3000069]
+    check_loading(cluster)
+
+
+def test_with_slirp4netns_an_ordinary_users_pods_are_isolated(
+    subordinate_ids: None, cluster: Cluster
+) -> None:
+    cluster.user = NOBODY
+    assert "reach the store" not in cluster.up("--nodes=2", "--network=namespaces")
+    cluster.kubectl("create configmap site --from-literal=index.html=hello")
+    cluster.run("nginx", 80, configMap={"name": "site"})
+    cluster.run("busybox", emptyDir={"medium": "Memory"})
+    cluster.wait()
+    cluster.prints("busybox", "curl -sm5 nginx:8000", "hello")
+    check_isolation(cluster, "10.0.2.2")  # where slirp4netns has the machine's loopback
+    cluster.kill()  # also the shims, and the keeper of the namespaces
+    cluster.kvstore("local", "up", "-d")
+    cluster.kubectl("wait pods --all --for=jsonpath={..restartCount}=1 --timeout=120s")
+    cluster.wait()
+    cluster.prints("busybox", "curl -sm5 nginx:8000", "hello")
+    cluster.kill()
 
 
 @pytest.mark.skipif("KVSTORE_JOBSET" not in os.environ, reason="run by deployed_operator.sh")

@@ -40,11 +40,11 @@ class Cluster:
         command = [sys.executable, "-m", "kvstore.cli.umbrella", *words, f"--dir={self.directory}"]
         env = {**os.environ, "HOME": str(self.home), "XDG_CACHE_HOME": str(self.home)}
         env["KVSTORE_REGISTRIES"] = self.registry
+        os.chown(self.home, self.user, self.user)
         who = {"user": self.user, "group": self.user, "extra_groups": []}
         return output(*command, env=env, cwd=self.home, **who)
 
     def up(self, *flags: str) -> str:
-        os.chown(self.home, self.user, self.user)
         flags += ("--kube", "--no-process-pods", f"--base-port={self.port}")
         printed = self.kvstore("local", "up", "-d", "-n1", *flags)
         self.kubectl("label namespace default pod-security.kubernetes.io/enforce=baseline")

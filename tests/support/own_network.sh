@@ -6,9 +6,8 @@ KVSTORE_OWN_NETWORK=1 exec unshare --net --mount bash -euc '
   # sysfs shows the network of whoever mounts it. The cgroups below it must stay.
   mkdir /run/netns/sys
   mount -t sysfs own /run/netns/sys
-  mount --bind /run/netns/sys/class/net /sys/class/net
-  mount --bind /run/netns/sys/devices/virtual/net /sys/devices/virtual/net
-  umount /run/netns/sys
+  mount --rbind /sys/fs/cgroup /run/netns/sys/fs/cgroup
+  mount --move /run/netns/sys /sys
   rmdir /run/netns/sys
   ip link set lo up
   exec "$@"' - "$@"

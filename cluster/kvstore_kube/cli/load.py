@@ -1,6 +1,8 @@
 """`kvstore kube load`: gives an image to the nodes of a local cluster, without a registry."""
 
 import asyncio
+import subprocess
+import sys
 from pathlib import Path
 
 import click
@@ -10,7 +12,7 @@ from kvstore_kube.kubelet.oci import sources
 from kvstore_kube.kubelet.oci.store import ImageStore
 from kvstore_kube.kubelet.oci.tools import ImageError
 from kvstore_kube.kubelet.runtime.interface import CannotStart
-from kvstore_kube.launcher import companion, nodes
+from kvstore_kube.launcher import companion, nodes, rootless
 
 _ELF = b"\x7fELF"
 
@@ -35,6 +37,10 @@ def load(*, file: Path, name: str, user: int | None, directory: Path) -> None:
         )
     if "@" in name:
         raise click.UsageError("--name takes a tag, not a digest")
+    if rootless.is_used(directory / companion.DIRECTORY):  # so that its files get their owners
+        again = [*nodes.KUBE, "load", f"--name={name}", f"--dir={directory}"]
+        again += [] if user is None else [f"--user={user}"]
+        sys.exit(subprocess.call([*rootless.UNSHARE, *again, "--", file]))
     store = ImageStore(nodes.images_directory(directory / companion.DIRECTORY))
     try:
         with file.open("rb") as opened:

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kvstore_kube.kubelet.file_trees import call, open_inside, path_of, remove_tree
-from kvstore_kube.kubelet.namespaces import bind, mount_filesystem, unshare_mounts
+from kvstore_kube.kubelet.namespaces import bind, is_rootless, mount_filesystem, unshare_mounts
 
 _IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 
@@ -63,13 +63,13 @@ class Bundle:
             return int(file.read()), terminal
 
     def _mount(self, config: dict[str, Any]) -> None:
-        is_rootless, isolation = config["has_user_namespace"], config["isolation"]
-        unshare_mounts(in_user_namespace=is_rootless)
+        isolation = config["isolation"]
+        unshare_mounts(in_user_namespace=config["has_user_namespace"])
         os.umask(0o022)
         for name in ("rootfs", "upper", "work"):
             os.mkdir(name)
         os.symlink(f"{isolation['image_directory']}/rootfs", "lower")
-        options = f"lowerdir=lower,upperdir=upper,workdir=work{',userxattr' * is_rootless}"
+        options = f"lowerdir=lower,upperdir=upper,workdir=work{',userxattr' * is_rootless()}"
         try:
             mount_filesystem("overlay", "rootfs", options)
         except OSError as error:  # an old kernel, or a directory that is on an overlay itself

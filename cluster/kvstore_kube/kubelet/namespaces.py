@@ -30,6 +30,12 @@ _MOUNT_OPTIONS = {b"nosuid": 2, b"nodev": 4, b"noexec": 8, b"noatime": 1024, b"r
 _LOCKED_OPTIONS = os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
 """A remount in a user namespace must repeat these flags; mount(2) uses the same values."""
 _KERNEL = ("/dev", "/proc", "/sys")
+ROOTLESS = "KVSTORE_ROOTLESS"
+
+
+def is_rootless() -> bool:
+    """Whether this process is an ordinary user's, even if it is root of a cluster's namespace."""
+    return os.geteuid() != 0 or ROOTLESS in os.environ
 
 
 def enter_network(file: str) -> None:
@@ -80,7 +86,7 @@ class MountNamespace:
         self._aside = 0
         self._owned: set[str] = set()
         self._volumes: set[str] = set()
-        self._in_user_namespace = in_user_namespace
+        self._in_user_namespace = in_user_namespace or is_rootless()
         unshare_mounts(in_user_namespace=in_user_namespace)
         os.makedirs(drafts, exist_ok=True)
         # The descriptor keeps the directory reachable even if a volume is mounted over it.

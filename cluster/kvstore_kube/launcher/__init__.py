@@ -5,6 +5,7 @@ nodes             plans the other components, for `--nodes`
 leftovers         removes the containers, mounts and networks that outlive them
 supervisor        keeps those components running
 addresses         the IP ranges; `host_network` configures the host for pod namespaces
+rootless          an ordinary user's subordinate IDs; `rootless_namespaces` holds and connects them
 pki               the CA, certificates and keys
 kubeconfig        writes kubeconfigs; `own_kubeconfig` edits the user's own
 additions         what an API server runs on request; `built_in` is its controllers and nodes

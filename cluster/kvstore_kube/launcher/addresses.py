@@ -38,6 +38,11 @@ class Addresses:
     network: Network = Network.LOOPBACK
 
     @property
+    def has_networks(self) -> bool:
+        """Whether each pod has a network namespace."""
+        return self.network is Network.NAMESPACES
+
+    @property
     def _pods(self) -> str:
         first = 127 if self.network is Network.LOOPBACK else 10
         return f"{first}.{_FIRST + self.base_port // 10 % _CLUSTERS}"

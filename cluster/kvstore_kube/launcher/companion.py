@@ -8,7 +8,7 @@ import click
 
 from kvstore.local.companion import Place, Plan
 from kvstore_kube.kube_api import release
-from kvstore_kube.launcher import kubeconfig, pki
+from kvstore_kube.launcher import kubeconfig, pki, rootless
 from kvstore_kube.launcher.addresses import Addresses, Network
 
 HOST = "127.0.0.1"
@@ -51,11 +51,17 @@ def kubeconfig_of(directory: Path) -> Path:
     return directory / DIRECTORY / KUBECONFIG
 
 
+def namespaces_of(place: Place, addresses: Addresses) -> tuple[str, ...]:
+    """Return the prefix for the commands of the API server and the nodes."""
+    port = port_of(place.base_port)
+    return rootless.prefix(place.directory / DIRECTORY, port, has_networks=addresses.has_networks)
+
+
 def plan(place: Place) -> Plan:
     """Create the keys and the kubeconfig, and return the plan for starting the API server.
 
     Raises:
-        click.ClickException: the release is not supported.
+        click.ClickException: the release is not supported, or the user cannot have that network.
     """
     port = port_of(place.base_port)
     version = place.options.get("kube-version")
@@ -65,6 +71,12 @@ def plan(place: Place) -> Plan:
         raise click.ClickException(f"--kube-version: {error}") from None
     addresses = Addresses(place.base_port, Network(place.argument or Network.LOOPBACK))
     files, ca = pki.ensure(place.directory / DIRECTORY, names(addresses))
+    if place.options.get("kube-nodes"):
+        rootless.choose(
+            place.directory / DIRECTORY,
+            has_networks=addresses.has_networks,
+            has_process_pods=place.options.get("process-pods") != "no",
+        )
     path = kubeconfig_of(place.directory)
     if not path.exists():
         access = kubeconfig.Access(
@@ -91,6 +103,7 @@ def plan(place: Place) -> Plan:
     return Plan(
         name=f"kube:{place.argument}" if place.argument else "kube",
         command=(
+            *namespaces_of(place, addresses),
             sys.executable,
             "-P",  # do not import modules from the working directory
             "-m",

@@ -21,6 +21,12 @@ def end_containers(directory: Path) -> None:
         RuncRuntime(pods.parent).end_all()
 
 
+def kill_containers(directory: Path) -> None:
+    """Only kill them. Outside their user namespace, their files cannot be removed."""
+    for pods in directory.glob("n[0-9]*/pods"):
+        RuncRuntime(pods.parent).kill_all()
+
+
 def remove_pod_networks(addresses: Addresses) -> None:
     """Remove the namespaces, interfaces and firewall rules of all pods."""
     if addresses.network is Network.NAMESPACES:

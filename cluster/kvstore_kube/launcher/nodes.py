@@ -9,8 +9,8 @@ import click
 
 from kvstore.local.companion import Place, Plan
 from kvstore.local.supervision import LIST_FILE
-from kvstore_kube.kubelet.file_trees import remove_tree
-from kvstore_kube.launcher import companion, kubeconfig, pki
+from kvstore_kube.kubelet.namespaces import is_rootless
+from kvstore_kube.launcher import companion, kubeconfig, pki, rootless
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.supervisor import Program
 
@@ -18,7 +18,7 @@ NAME = "kube-nodes"
 DNS_PORT = 53
 DNS_PORT_ELSE = 10053
 _PRIVILEGED_BELOW = 1024
-_KVSTORE = (sys.executable, "-P", "-m", "kvstore.cli.umbrella", "kube")
+KUBE = (sys.executable, "-P", "-m", "kvstore.cli.umbrella", "kube")
 
 
 def plan(place: Place) -> Plan:
@@ -50,7 +50,8 @@ def plan(place: Place) -> Plan:
     return Plan(
         name=f"{NAME}:{place.argument}",
         command=(
-            *_KVSTORE,
+            *companion.namespaces_of(place, addresses),
+            *KUBE,
             "nodes",
             f"--directory={directory}",
             f"--base-port={place.base_port}",
@@ -89,10 +90,7 @@ def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
     if why:
         notes.append(f"these nodes cannot run OCI images ({why})")
     elif os.geteuid():
-        notes.append(
-            "without root, containers have one user and no resource limits, and share this "
-            "machine's network, where they can reach the store"
-        )
+        notes.append(rootless.note(marker.parent, has_networks=addresses.has_networks))
     elif addresses.network is Network.LOOPBACK:
         notes.append(
             "without --network namespaces, containers share this machine's network, where they "
@@ -107,10 +105,13 @@ def clean_up(place: Place) -> None:
 
     directory = place.directory / companion.DIRECTORY
     count, addresses = _layout(place)
-    leftovers.end_containers(directory)
-    if (directory / LIST_FILE).exists():  # an orderly stop removes it
-        leftovers.remove_network(addresses, count)
-    remove_tree(directory)
+    if rootless.is_used(directory):  # mounts and networks end with its namespaces
+        leftovers.kill_containers(directory)
+    else:
+        leftovers.end_containers(directory)
+        if (directory / LIST_FILE).exists():  # an orderly stop removes it
+            leftovers.remove_network(addresses, count)
+    rootless.remove(directory)
 
 
 def images_directory(directory: Path) -> Path:
@@ -136,7 +137,7 @@ def dns_port() -> int:
     """Return the DNS server's port: 53 if this user may bind it, else an unprivileged port."""
     file = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
     first = int(file.read_text()) if file.exists() else _PRIVILEGED_BELOW
-    return DNS_PORT if os.geteuid() == 0 or first <= DNS_PORT else DNS_PORT_ELSE
+    return DNS_PORT if not is_rootless() or first <= DNS_PORT else DNS_PORT_ELSE
 
 
 def programs(
@@ -146,10 +147,11 @@ def programs(
 
     def program(name: str, component: str, *flags: str) -> Program:
         config = f"--kubeconfig={kubeconfig_of(directory, component)}"
-        command = (*_KVSTORE, *flags, config)
+        command = (*KUBE, *flags, config)
         return Program(name, command, directory / f"{name}.log")
 
-    has_networks = addresses.network is Network.NAMESPACES
+    has_networks = addresses.has_networks
+    dns = DNS_PORT if has_networks else dns_port()
     found = [
         program(
             "controller-manager",
@@ -165,7 +167,7 @@ def programs(
             "proxy",  # kube-proxy's identity may read Services and EndpointSlices
             "dns",
             f"--address={addresses.dns}",
-            f"--port={dns_port()}",
+            f"--port={dns}",
         ),
     ]
     for node in addresses.nodes(count):
@@ -181,7 +183,7 @@ def programs(
                 f"--address={node.address}",
                 f"--pod-cidr={node.pod_cidr}",
                 *(["--pod-networks"] if has_networks else []),
-                *([f"--cluster-dns={addresses.dns}"] if dns_port() == DNS_PORT else []),
+                *([f"--cluster-dns={addresses.dns}"] if dns == DNS_PORT else []),
                 f"--tls-cert-file={_serving(directory, node.name)}.crt",
                 f"--tls-private-key-file={_serving(directory, node.name)}.key",
                 f"--client-ca-file={pki.Files(directory).ca}",

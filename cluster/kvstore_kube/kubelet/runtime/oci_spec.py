@@ -36,6 +36,8 @@ class Machine:
     can_limit_swap: bool
     user: int
     group: int
+    is_rootless: bool = False
+    """Whether it lacks cgroups, and a sysfs for the machine's network."""
 
 
 def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) -> JsonObject:
@@ -65,7 +67,8 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
         linux["uidMappings"] = [{"containerID": user, "hostID": machine.user, "size": 1}]
         linux["gidMappings"] = [{"containerID": group, "hostID": machine.group, "size": 1}]
     else:
-        linux |= {"cgroupsPath": cgroup, "resources": _resources(config, machine)}
+        if not machine.is_rootless:
+            linux |= {"cgroupsPath": cgroup, "resources": _resources(config, machine)}
         linux["sysctl"] = {
             name: value
             for name, value in config.kernel_settings.items()
@@ -84,7 +87,7 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
             "noNewPrivileges": config.gains_nothing,
             "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
         },
-        "mounts": [*_kernel_mounts(config), *_volumes(config, isolation)],
+        "mounts": [*_kernel_mounts(config, machine), *_volumes(config, isolation)],
         "linux": linux,
     }
 
@@ -122,7 +125,7 @@ def limits(memory_bytes: int, cpu_milli: int, machine: Machine) -> JsonObject:
     return found
 
 
-def _kernel_mounts(config: ContainerConfig) -> list[JsonObject]:
+def _kernel_mounts(config: ContainerConfig, machine: Machine) -> list[JsonObject]:
     inert, access = "nosuid,noexec,nodev", "rw" if config.capabilities is None else "ro"
     terminals = "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620"
     found = [
@@ -131,10 +134,11 @@ def _kernel_mounts(config: ContainerConfig) -> list[JsonObject]:
         _mount("devpts", "/dev/pts", terminals),
         _mount("mqueue", "/dev/mqueue", inert),
     ]
-    if config.has_user_namespace:  # only the owner of a network namespace may mount sysfs
+    if machine.is_rootless and not config.network:  # only a network's owner may mount sysfs
         return [*found, _mount("bind", "/sys", f"rbind,rro,{inert}", "/sys")]
     options = f"{inert},{access}"
-    return [*found, _mount("sysfs", "/sys", options), _mount("cgroup", "/sys/fs/cgroup", options)]
+    found.append(_mount("sysfs", "/sys", options))
+    return found if machine.is_rootless else [*found, _mount("cgroup", "/sys/fs/cgroup", options)]
 
 
 def _volumes(config: ContainerConfig, isolation: Isolation) -> list[JsonObject]:

@@ -256,6 +256,12 @@ class ProcessRuntime:
 
     def end_all(self) -> None:
         """Kill every container, wait for the shims, and unmount all volumes."""
+        self.kill_all()
+        for directory in self._root.iterdir():
+            self._release_pod(directory)
+
+    def kill_all(self) -> None:
+        """Kill every container, and wait for the shims."""
         for _ in range(round(_END_TIMEOUT_S / _POLL_S)):
             alive = [run for run in self.runs() if run.phase is not Phase.EXITED]
             if not alive:
@@ -263,8 +269,6 @@ class ProcessRuntime:
             for run in alive:  # repeatedly: one that is starting has no process yet
                 self.signal(run.id, signal.SIGKILL)
             threading.Event().wait(_POLL_S)
-        for directory in self._root.iterdir():
-            self._release_pod(directory)
 
     def _release_pod(self, directory: Path) -> None:
         for run in directory.glob("containers/*/*"):

@@ -21,7 +21,7 @@ from kvstore.base.atomic_file import write_atomically
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.bundle import Bundle
-from kvstore_kube.kubelet.namespaces import mount_filesystem
+from kvstore_kube.kubelet.namespaces import is_rootless, mount_filesystem
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.runtime.cgroups import MOUNT, ControlGroups
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
@@ -145,6 +145,8 @@ class RuncRuntime(ProcessRuntime):
 
 
 def _usage(bundle: Bundle) -> Usage | None:
+    if is_rootless():
+        return None  # runc may name a cgroup that other processes share
     cpu, memory = bundle.cgroup("cpuacct"), bundle.cgroup("memory")
     return cgroup_usage(Path(cpu), Path(memory)) if cpu and memory else None
 
@@ -171,4 +173,5 @@ def _machine() -> Machine:
         can_limit_swap=any((MOUNT / one).exists() for one in swap_limits),
         user=os.geteuid(),
         group=os.getegid(),
+        is_rootless=is_rootless(),
     )

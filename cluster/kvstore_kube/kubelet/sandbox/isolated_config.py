@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kubelet.namespaces import is_rootless
 from kvstore_kube.kubelet.oci.store import StoredImage
 from kvstore_kube.kubelet.oci.users import with_user
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig, Isolation
@@ -59,7 +60,7 @@ def isolated_config(
         isolation=Isolation(
             image_directory=str(image.directory),
             image_id=image.id,
-            resources=json.dumps(object_at(container, "resources")) if facts.can_mount else "",
+            resources="" if is_rootless() else json.dumps(object_at(container, "resources")),
             sub_paths=sub_paths,
             seccomp=string_at(security, "seccompProfile", "type"),
             has_host_pids=spec.get("hostPID") is True,
