@@ -1,6 +1,7 @@
 """The kubelet's main loop: runs a worker for each pod on its node."""
 
 import asyncio
+from collections.abc import Mapping
 from ipaddress import ip_network
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from kvstore_kube.kubelet.pods.manifests import is_mirror
 from kvstore_kube.kubelet.pods.pod_lifecycle import has_ended
 from kvstore_kube.kubelet.pods.pod_status import latest_runs
 from kvstore_kube.kubelet.pods.pod_worker import Node, PodWorker
+from kvstore_kube.kubelet.pods.resizing import Obstacle, why_pending
 from kvstore_kube.kubelet.pods.static_pods import StaticPods
 from kvstore_kube.kubelet.runtime.interface import Run, Runtime
 from kvstore_kube.kubelet.sandbox.host_ports import clash, host_ports
@@ -82,6 +84,7 @@ class Kubelet:
             environment.clock,
             config.address,
             config.runs_probes,
+            self._admit_resize,
         )
         self._clock = environment.clock
         self._pods = environment.informers.store(PODS)
@@ -122,6 +125,14 @@ class Kubelet:
     def pods(self) -> list[JsonObject]:
         """Return the pods that have a worker."""
         return [worker.pod for worker in self._workers.values()]
+
+    def _admit_resize(self, pod: JsonObject, runs: Mapping[str, Run]) -> Obstacle | None:
+        others = [
+            worker.allocated
+            for uid, worker in self._workers.items()
+            if uid != string_at(pod, "metadata", "uid") and not worker.has_ended
+        ]
+        return why_pending(pod, runs, others, self._preparation.allocatable)
 
     async def _keep_static_pods(self) -> None:
         while True:

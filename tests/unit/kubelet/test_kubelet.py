@@ -68,6 +68,7 @@ class Machine:
             manifests=directory / "manifests",
         )
         self.config.manifests.mkdir()
+        self.node: JsonObject = {}
         self.api.put(NODES, node("n1"))
         self.informers = LateInformers(self.api)
         self.recorder = SilentRecorder()
@@ -79,7 +80,13 @@ class Machine:
         images = Images(self.config.directory)
         services = informers.store(SERVICES)
         preparation = self.preparation(
-            self.api, self.runtime, images, self.clock, {}, services=services, can_mount=False
+            self.api,
+            self.runtime,
+            images,
+            self.clock,
+            self.node,
+            services=services,
+            can_mount=False,
         )
         made = Kubelet(environment, self.runtime, preparation, self.config)
         informers.relist()

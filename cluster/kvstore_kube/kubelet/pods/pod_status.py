@@ -23,6 +23,7 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     is_sidecar,
     names,
 )
+from kvstore_kube.kubelet.pods.resizing import IN_PROGRESS, PENDING, Obstacle, is_resizing
 from kvstore_kube.kubelet.runtime.interface import UNKNOWN_END, UNKNOWN_EXIT_CODE, Phase, Run
 
 
@@ -39,6 +40,8 @@ class Report:
     """Why the kubelet terminated the pod, if it did."""
     started_at: float = 0.0
     """When the kubelet first saw the pod."""
+    pending_resize: Obstacle | None = None
+    resize_error: str = ""
 
 
 def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObject:
@@ -58,6 +61,8 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
         "qosClass": string_at(pod, "status", "qosClass") or qos_class(pod["spec"]),
         "containerStatuses": container_statuses,
     }
+    if not step.is_over:
+        result["conditions"] += _resize_conditions(seen, step, report, now)
     if report.pod_ip:
         result |= {"podIP": report.pod_ip, "podIPs": [{"ip": report.pod_ip}]}
     if inits:
@@ -71,6 +76,40 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
     if message := report.message or string_at(former, "message"):
         result["message"] = message
     return result | observed_generation(pod)
+
+
+def status_patch(wanted: JsonObject, pod: JsonObject) -> JsonObject:
+    """Return a strategic merge patch that also clears stale reasons, messages and conditions."""
+    nothing = {"reason": None, "message": None}
+    conditions = [nothing | one for one in list_at(wanted, "conditions")]
+    over = {PENDING, IN_PROGRESS} - {one["type"] for one in conditions}
+    conditions += [
+        {"type": one["type"], "$patch": "delete"}
+        for one in list_at(pod, "status", "conditions")
+        if one.get("type") in over
+    ]
+    return nothing | wanted | {"conditions": conditions}
+
+
+def _resize_conditions(
+    seen: Observation, step: Step, report: Report, now: float
+) -> list[JsonObject]:
+    active = {
+        name: run
+        for name, run in seen.runs.items()
+        if run.phase is not Phase.EXITED or name in step.waiting
+    }
+    if report.pending_resize:
+        new = {"type": PENDING, **report.pending_resize._asdict()}
+    elif report.resize_error:
+        new = {"type": IN_PROGRESS, "reason": "Error", "message": report.resize_error}
+    elif is_resizing(seen.pod, active):
+        new = {"type": IN_PROGRESS}
+    else:
+        return []
+    before = {one.get("type"): one for one in list_at(seen.pod, "status", "conditions")}
+    new |= {"status": "True", **observed_generation(seen.pod)}
+    return [with_transition_time(new, before.get(new["type"]), now)]
 
 
 def _phase(seen: Observation, step: Step, report: Report) -> str:
@@ -113,6 +152,8 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
         found["containerID"] = str(run.id)
         if run.resources:
             found["resources"] = json.loads(run.resources)
+            if requests := object_at(container, "resources", "requests"):
+                found["allocatedResources"] = requests
         last = (
             run if waiting is not None and run.phase is Phase.EXITED else report.previous.get(name)
         )

@@ -4,7 +4,7 @@ import asyncio
 import json
 import logging
 import signal
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -43,9 +43,9 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     next_step,
     restart_policy,
 )
-from kvstore_kube.kubelet.pods.pod_status import Report, latest_runs, status
+from kvstore_kube.kubelet.pods.pod_status import Report, latest_runs, status, status_patch
 from kvstore_kube.kubelet.pods.probes import ContainerHealth, Exec, NetworkProber
-from kvstore_kube.kubelet.pods.resizing import resized
+from kvstore_kube.kubelet.pods.resizing import Obstacle, as_running, is_resizing, resized
 from kvstore_kube.kubelet.runtime.interface import (
     CannotStart,
     ContainerConfig,
@@ -97,6 +97,7 @@ class Node:
     clock: Clock
     host_ip: str
     runs_probes: bool = True
+    admit_resize: Callable[[JsonObject, Mapping[str, Run]], Obstacle | None] = lambda *_: None
 
 
 @dataclass(slots=True)
@@ -135,6 +136,8 @@ class PodWorker:
         """Runs whose postStart hook has not succeeded yet; they count as starting."""
         self._start_failures: dict[str, _StartFailure] = {}
         self._is_evicted = ("", "")
+        self._pending_resize: Obstacle | None = None
+        self._resize_error = ""
         self._is_gone = False
         self.has_ended = False
         """Whether all containers have terminated permanently, so the pod IP can be released."""
@@ -150,6 +153,11 @@ class PodWorker:
     def pod(self) -> JsonObject:
         """The latest known state of the pod."""
         return self._pod
+
+    @property
+    def allocated(self) -> JsonObject:
+        """The pod without a resize for which the node has no room."""
+        return as_running(self._pod, self._runs) if self._pending_resize else self._pod
 
     @property
     def pod_ip(self) -> str:
@@ -238,6 +246,7 @@ class PodWorker:
         self._resync_at = now + _RESYNC_S
         self._check_deadline(now)
         self._count_ends()
+        self._admit_resize(now)
         step = next_step(self._observation(), now)
         if not step.is_over:
             await self._act(step, now)
@@ -259,7 +268,7 @@ class PodWorker:
 
     def _observation(self) -> Observation:
         return Observation(
-            self._pod,
+            self.allocated,
             {
                 name: replace(run, phase=Phase.STARTING) if self._is_unsettled(run) else run
                 for name, run in self._runs.items()
@@ -349,7 +358,7 @@ class PodWorker:
         self._tasks[run.id] = asyncio.ensure_future(health.run())
 
     def _container(self, name: str) -> JsonObject:
-        spec = object_at(self._pod, "spec")
+        spec = object_at(self.allocated, "spec")
         for kind in ("containers", "initContainers", "ephemeralContainers"):
             for one in list_at(spec, kind):
                 if string_at(one, "name") == name:
@@ -367,14 +376,23 @@ class PodWorker:
             for start in step.start:
                 self._start(step, start, now)
 
+    def _admit_resize(self, now: float) -> None:
+        if is_resizing(self._pod, self._runs):
+            self._pending_resize = self._node.admit_resize(self._pod, self._runs)
+        elif all(run.phase is not Phase.STARTING for run in self._runs.values()):
+            self._pending_resize = None  # a starting run does not show its resources yet
+        if self._pending_resize:
+            self._resync_at = min(self._resync_at, now + _CONFIG_RETRY_S)
+
     async def _resize(self, step: Step, now: float) -> None:
-        node = self._node
+        node, self._resize_error = self._node, ""
         for name, run in self._runs.items():
             container = self._container(name)
             if run.phase is Phase.RUNNING and name not in step.stop and resized(container, run):
                 why = await node.runtime.resize(run.id, object_at(container, "resources"))
                 if why is not None:
-                    node.recorder.warning(self._pod, "ResizeError", f"Container {name}: {why}")
+                    self._resize_error = f"Container {name}: {why}"
+                    node.recorder.warning(self._pod, "ResizeError", self._resize_error)
                     self._resync_at = min(self._resync_at, now + _CONFIG_RETRY_S)
 
     async def _prepare(self, now: float) -> None:
@@ -513,11 +531,13 @@ class PodWorker:
             reason,
             message,
             self._started_at,
+            self._pending_resize,
+            self._resize_error,
         )
         wanted = status(self._observation(), step, report, now)
         if wanted == self._written or not self._shown_uid:
             return
-        patch = {"metadata": {"uid": self._shown_uid}, "status": _status_patch(wanted)}
+        patch = {"metadata": {"uid": self._shown_uid}, "status": status_patch(wanted, self._pod)}
         try:
             shown = await self._node.api.patch(
                 ref_to(PODS, self._pod),
@@ -558,10 +578,3 @@ class PodWorker:
             self._retry(error, self._node.clock.unix())
             return False
         return True
-
-
-def _status_patch(wanted: JsonObject) -> JsonObject:
-    """Return a strategic merge patch that also clears stale reasons and messages."""
-    nothing = {"reason": None, "message": None}
-    conditions = [nothing | one for one in list_at(wanted, "conditions")]
-    return nothing | wanted | {"conditions": conditions}

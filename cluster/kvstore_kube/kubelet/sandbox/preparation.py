@@ -99,7 +99,7 @@ class NodePreparation:
         self._clock = clock
         self._host_ip = _address(node)
         self._services = services
-        self._allocatable = object_at(node, "status", "allocatable")
+        self.allocatable = object_at(node, "status", "allocatable")
         self._can_mount = can_mount
         self._has_user_namespaces = has_user_namespaces
         self._dns = dns or ClusterDns()
@@ -145,7 +145,7 @@ class NodePreparation:
             pod,
             pod_ip=self.pod_ips.get(string_at(pod, "metadata", "uid"), self._host_ip),
             host_ip=self._host_ip,
-            allocatable=self._allocatable,
+            allocatable=self.allocatable,
             services=self._services_for(namespace),
             can_mount=self._can_mount,
         )
