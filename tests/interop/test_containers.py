@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),
     pytest.mark.timeout(900),
 ]
-SERVERS = ("nginx", "redis-server", "postgres", "sleep 9999")
+SERVERS = ("nginx", "redis-server", "postgres", "sleep 9999", "/pause")
 NOBODY = 65534
 POSTGRES = """test -e $PGDATA || { initdb -N; echo host all all all trust >> $PGDATA/pg_hba.conf; }
 exec postgres -h '*' -k /tmp"""
@@ -228,6 +228,35 @@ def test_with_slirp4netns_an_ordinary_users_pods_are_isolated(
     cluster.kubectl("wait pods --all --for=jsonpath={..restartCount}=1 --timeout=120s")
     cluster.wait()
     cluster.prints("busybox", "curl -sm5 nginx:8000", "hello")
+    cluster.kill()
+
+
+@pytest.mark.parametrize("user", [0, NOBODY])
+def test_a_pod_mounts_images_and_shares_its_processes(
+    subordinate_ids: None, cluster: Cluster, user: int
+) -> None:
+    cluster.user = user
+    cluster.up("--nodes=1", "--network=namespaces")
+    containers = [
+        {
+            "name": name,
+            "image": f"{cluster.registry}/busybox:1",
+            "imagePullPolicy": "Always",
+            "volumeMounts": [{"name": "files", "mountPath": "/files", "subPath": part}],
+        }
+        for name, part in (("whole", ""), ("part", "etc/nginx"), ("wrong", "absent"))
+    ]
+    image = {"reference": f"{cluster.registry}/nginx:1", "pullPolicy": "Always"}
+    spec = {"containers": containers, "volumes": [{"name": "files", "image": image}]}
+    login = {"imagePullSecrets": [{"name": "login"}]}
+    cluster.create("Pod", "p", {**spec, **login, "shareProcessNamespace": True})
+    started = "get pod p -o jsonpath={..started}"
+    until("two run", lambda: cluster.kubectl(started) == "true true false")
+    until("one says why not", lambda: 'has no "absent"' in cluster.kubectl("get events"))
+    assert "daemon off" in cluster.sh("p -c whole", "cat /files/etc/nginx/nginx.conf")
+    assert cluster.sh("p -c part", "ls /files; pidof sleep | wc -w") == "nginx.conf\n2"
+    for name in ("whole", "part"):
+        assert "Read-only" in cluster.sh(f"p -c {name}", "touch /files/new")
     cluster.kill()
 
 

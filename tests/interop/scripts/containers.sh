@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 [ "$(id -u)" = 0 ] || { echo "missing: root"; exit 77; }
 # redis-check-rdb, from redis-tools, is the server under another name.
 for program in kubectl runc skopeo umoci docker-registry busybox ip nft curl nginx redis-check-rdb \
-  newuidmap slirp4netns; do
+  catatonit newuidmap slirp4netns; do
   command -v $program >/dev/null || { echo "missing: $program"; exit 77; }
 done
 compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || { echo "missing: postgresql"; exit 77; }

@@ -20,7 +20,7 @@ from kvstore_kube.kubelet.sandbox.container_config import PodFacts
 from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config
 from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
 from tests.support.kube_nodes import processes
-from tests.support.oci_images import archive, base
+from tests.support.oci_images import archive, base, need
 from tests.unit.kubelet.test_process_runtime import Output, _until, whole
 
 pytestmark = pytest.mark.slow
@@ -47,7 +47,8 @@ class Pod:
         mounts = {name: str(directory / name) for name in ("data", "settings")}
         for path in mounts.values():
             Path(path).mkdir()
-        pod = {"metadata": {"name": "web"}, "spec": {"volumes": volumes}}
+        self.spec: dict[str, Any] = {"volumes": volumes}
+        pod = {"metadata": {"name": "web"}, "spec": self.spec}
         self._facts = PodFacts(pod, "", "", mounts=mounts, can_mount=os.geteuid() == 0)
 
     async def start(self, name: str = "c", **container: Any) -> ContainerId:
@@ -109,6 +110,28 @@ async def test_the_containers_of_a_pod_share_an_ipc_namespace(pod: Pod) -> None:
     await pod.start("other", securityContext={"privileged": True})
     first, second = [await pod.sh("stat -Lc %i /proc/self/ns/ipc", one) for one in ("c", "other")]
     assert int(first) == int(second) != os.stat("/proc/self/ns/ipc").st_ino  # noqa: PTH116
+
+
+@needs_root
+async def test_a_shared_pid_namespace_outlives_containers_and_hides_the_machine(pod: Pod) -> None:
+    need("catatonit")
+    pod.spec["shareProcessNamespace"] = True
+    await pod.start(command=["sh", "-c", "setsid tail -f /dev/null & exec sleep 999"])
+    await pod.start(
+        "other",
+        command=["sh"],
+        stdin=True,
+        securityContext={**ROOT, "capabilities": {"add": ["SYS_PTRACE"]}},
+    )
+    assert await pod.sh("echo $(ls /proc/1/root/)", "other") == "dev pause proc sys"
+    await pod.sh("until killall sleep; do :; done", "other")
+    assert (await pod.ended()).signal == signal.SIGTERM
+    script = "while pidof tail >/dev/null; do :; done; exec ps -o comm"
+    assert (await pod.sh(script, "other")).split() == ["COMMAND", "pause", "sh", "ps"]
+    group = Path(Bundle(f"{pod.runtime.directory('uid')}/pause").cgroup("memory"))
+    assert (group / "cgroup.procs").exists()
+    pod.runtime.end_all()
+    assert not (group / "cgroup.procs").exists()
 
 
 async def test_only_volumes_for_data_are_writable_under_a_read_only_root(

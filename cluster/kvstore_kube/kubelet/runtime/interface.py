@@ -79,6 +79,7 @@ class Isolation:
     has_host_ipc: bool
     stop_signal: int
     """The signal that the image wants instead of SIGTERM."""
+    shares_pids: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,8 +40,10 @@ class Machine:
     """Whether it lacks cgroups, and a sysfs for the machine's network."""
 
 
-def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) -> JsonObject:
-    """Return a bundle's `config.json`. `ipc` is the path of the pod's IPC namespace, if any.
+def spec(
+    config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str, pids: str = ""
+) -> JsonObject:
+    """Return a bundle's `config.json`. `ipc` and `pids` are paths of namespaces to join, if any.
 
     Raises:
         CannotStart: the container's seccomp profile is not available.
@@ -56,7 +58,7 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
         if number in machine.capabilities
         and (is_privileged or number in (config.capabilities or ()))
     ]
-    linux: JsonObject = {"namespaces": _namespaces(config, isolation, ipc)}
+    linux: JsonObject = {"namespaces": _namespaces(config, isolation, ipc, pids)}
     if not is_privileged:
         linux |= {"maskedPaths": _MASKED, "readonlyPaths": _READ_ONLY}
         linux["seccomp"] = _seccomp(isolation.seccomp, machine, capabilities)
@@ -92,7 +94,9 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
     }
 
 
-def _namespaces(config: ContainerConfig, isolation: Isolation, ipc: str) -> list[JsonObject]:
+def _namespaces(
+    config: ContainerConfig, isolation: Isolation, ipc: str, pids: str
+) -> list[JsonObject]:
     wanted = {
         "mount": True,
         "uts": True,
@@ -102,7 +106,7 @@ def _namespaces(config: ContainerConfig, isolation: Isolation, ipc: str) -> list
         "ipc": not isolation.has_host_ipc,
         "network": bool(config.network),
     }
-    paths = {"ipc": ipc, "network": config.network}
+    paths = {"ipc": ipc, "pid": pids, "network": config.network}
     return [{"type": kind, "path": paths.get(kind, "")} for kind in wanted if wanted[kind]]
 
 

@@ -23,6 +23,7 @@ from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.namespaces import is_rootless, mount_filesystem
 from kvstore_kube.kubelet.node import architecture
+from kvstore_kube.kubelet.runtime import pause
 from kvstore_kube.kubelet.runtime.cgroups import MOUNT, ControlGroups
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
 from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, limits, spec
@@ -83,17 +84,21 @@ class RuncRuntime(ProcessRuntime):
         return None
 
     def _set_up(self, container: ContainerId, config: ContainerConfig) -> dict[str, Any]:
-        if config.isolation is None:
+        if (isolation := config.isolation) is None:
             return super()._set_up(container, config)
         directory = self._directory(container)
-        name = f"kvstore-{hashlib.sha256(bytes(directory)).hexdigest()[:24]}"
+        name = _name(directory)
         with suppress(FileExistsError):  # an earlier start has failed after this
-            Path(config.isolation.image_directory, "users", name).symlink_to(directory)
+            Path(isolation.image_directory, "users", name).symlink_to(directory)
         ipc, memory = "", SHARED_MEMORY
-        if not config.isolation.has_host_ipc:
+        if not isolation.has_host_ipc:
             ipc, memory = self._share_ipc(container.pod_uid, can_pin=not config.has_user_namespace)
         config = replace(config, mounts={SHARED_MEMORY: memory, **config.mounts})
-        document = spec(config, _machine(), cgroup=str(Path(self._cgroup_root, name)), ipc=ipc)
+        machine, cgroups, pids = _machine(), Path(self._cgroup_root), ""
+        if isolation.shares_pids:
+            place = self.directory(container.pod_uid) / pause.DIRECTORY
+            pids = pause.pid_namespace(Bundle(str(place)), config, machine, cgroups / _name(place))
+        document = spec(config, machine, cgroup=str(cgroups / name), ipc=ipc, pids=pids)
         bundle = Path(Bundle(str(directory)).path)
         bundle.mkdir(exist_ok=True)
         (bundle / "config.json").write_text(json.dumps(document))
@@ -140,8 +145,22 @@ class RuncRuntime(ProcessRuntime):
         task.add_done_callback(self._commands.discard)
         return process
 
+    def kill_all(self) -> None:
+        """Kill the pause containers, too."""
+        super().kill_all()
+        for directory in self._root.glob(f"*/{pause.DIRECTORY}"):
+            self._release(directory)
+
+    def _release_pod(self, directory: Path) -> None:
+        self._release(directory / pause.DIRECTORY)
+        super()._release_pod(directory)
+
     def _release(self, directory: Path) -> None:
         Bundle(str(directory)).delete()
+
+
+def _name(directory: Path) -> str:
+    return f"kvstore-{hashlib.sha256(bytes(directory)).hexdigest()[:24]}"
 
 
 def _usage(bundle: Bundle) -> Usage | None:

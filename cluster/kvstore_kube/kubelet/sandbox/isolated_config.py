@@ -27,8 +27,10 @@ def isolated_config(
         CannotStart: something that the container needs is missing or not supported.
     """
     spec, rootfs = object_at(facts.pod, "spec"), image.directory / "rootfs"
-    if spec.get("shareProcessNamespace") is True:
-        raise CannotStart("CreateContainerConfigError", "shareProcessNamespace is not supported")
+    shares_pids = spec.get("shareProcessNamespace") is True
+    if shares_pids and not facts.can_mount:
+        text = "shareProcessNamespace needs root or subordinate IDs"
+        raise CannotStart("CreateContainerConfigError", text)
     container = with_user(facts.pod, container, rootfs, string_at(image.config, "User"))
     files = {**({RESOLV_CONF: RESOLV_CONF} if Path(RESOLV_CONF).exists() else {}), **facts.files}
     # runc applies capabilities and hostnames without privileges, too.
@@ -64,6 +66,7 @@ def isolated_config(
             sub_paths=sub_paths,
             seccomp=string_at(security, "seccompProfile", "type"),
             has_host_pids=spec.get("hostPID") is True,
+            shares_pids=shares_pids,
             has_host_ipc=spec.get("hostIPC") is True,
             stop_signal=_signal(string_at(image.config, "StopSignal")),
         ),

@@ -22,7 +22,7 @@ from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.volume_claims import claim_of
 from kvstore_kube.kubelet.oci.pulls import Pulls
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, Runtime
-from kvstore_kube.kubelet.sandbox import dns, volumes
+from kvstore_kube.kubelet.sandbox import dns, image_volumes, volumes
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_config
 from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
@@ -221,11 +221,13 @@ class NodePreparation:
         facts, sources = self._prepared[uid]
         facts = replace(facts, pod=pod)  # its annotations may have changed since
         pulls = self._pulls
+        image_volumes.link(facts, pulls)
         if pulls is not None and (pulls.is_loaded(image) or self._images.get(image) is None):
             config = isolated_config(container, pulls.image(pod, container), facts, sources)
         else:
             facts = facts if self._can_mount else replace(facts, files={})
             config = container_config(container, self._images.find(image), facts, sources)
+        config = image_volumes.protected(config, facts)
         if not self._can_mount and not self._has_user_namespaces:
             config = volumes.without_mounts(config)
         for source in config.mounts.values():

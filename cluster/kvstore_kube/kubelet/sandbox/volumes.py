@@ -113,6 +113,8 @@ def _prepare_one(
 ) -> str:
     """Create or refresh a volume, and return its path, which is `place` unless it has its own."""
     group = _fs_group(facts)
+    if "image" in volume:
+        return str(place)  # `image_volumes` creates it, with the back-off of pulls
     if "hostPath" in volume:
         return _host_path(object_at(volume, "hostPath"), place.name)
     if "local" in volume:
