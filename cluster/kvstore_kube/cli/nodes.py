@@ -73,12 +73,14 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     try:
         with host_network(addresses, count):
             try:
+                (directory / nodes.RUNNING).touch()
                 supervisor.run(stopping)
             finally:
                 end_containers(directory)
                 remove_pod_networks(addresses)
     except CannotSetUp as error:
         raise click.ClickException(f"cannot set up pod networks: {error}") from error
+    (directory / nodes.RUNNING).unlink()
 
 
 def _announce(directory: Path, count: int, stopping: threading.Event) -> None:

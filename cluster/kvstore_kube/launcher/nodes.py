@@ -15,6 +15,8 @@ from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.supervisor import Program
 
 NAME = "kube-nodes"
+RUNNING = "running"
+"""A file that exists until the nodes have removed their containers and their network."""
 DNS_PORT = 53
 DNS_PORT_ELSE = 10053
 _PRIVILEGED_BELOW = 1024
@@ -109,7 +111,7 @@ def clean_up(place: Place) -> None:
         leftovers.kill_containers(directory)
     else:
         leftovers.end_containers(directory)
-        if (directory / LIST_FILE).exists():  # an orderly stop removes it
+        if any((directory / one).exists() for one in (RUNNING, LIST_FILE)):
             leftovers.remove_network(addresses, count)
     rootless.remove(directory)
 

@@ -141,7 +141,6 @@ class DisruptionController(Controller):
         self._api = environment.api
         self._recorder = environment.recorder
         self._kinds = Kinds(discover)
-        """Resources of owners by group and kind, as discovered so far."""
         informers = environment.informers
         self._budgets = informers.store(POD_DISRUPTION_BUDGETS)
         self._pods = informers.store(PODS)
