@@ -261,23 +261,31 @@ def test_a_pod_mounts_images_and_shares_its_processes(
 
 
 @pytest.mark.skipif("KVSTORE_JOBSET" not in os.environ, reason="run by deployed_operator.sh")
-def test_an_operator_is_deployed_by_its_own_manifests_and_reconciles(cluster: Cluster) -> None:
+@pytest.mark.parametrize("user", [0, NOBODY])
+def test_an_operator_is_deployed_by_its_own_manifests_and_reconciles(
+    subordinate_ids: None, cluster: Cluster, user: int
+) -> None:
+    cluster.user = user
     project = Path(os.environ["KVSTORE_JOBSET"])
     cluster.up("--nodes=2", "--network=namespaces")
     manifests = cluster.kubectl("kustomize", f"{project}/source/config/default")
     (image,) = re.findall(r"^ +image: (\S+)$", manifests, re.MULTILINE)
-    cluster.kvstore("kube", "load", f"{project}/manager", f"--name={image}", "--user=65532")
+    shutil.copy(project / "manager", cluster.home)
+    cluster.kvstore("kube", "load", "manager", f"--name={image}", "--user=65532")
     cluster.kvstore("kube", "load", "/usr/bin/echo")
     cluster.kubectl("apply --server-side -f -", input=manifests)
     # It writes its certificate to a Secret, and is ready once its volume shows that.
-    cluster.kubectl("-n jobset-system rollout status deployment --timeout=200s")
+    secret = "-n jobset-system get secrets -o jsonpath={..data}"
+    until("it has a certificate", lambda: "tls.crt" in cluster.kubectl(secret))
+    cluster.kubectl("-n jobset-system annotate pods --all refresh=now")  # saves up to a minute
+    cluster.kubectl("-n jobset-system rollout status deployment --timeout=45s")
 
     container = {"name": "main", "image": "echo", "args": ["part", "$(JOB_COMPLETION_INDEX)"]}
     job = {"completions": 2, "parallelism": 2, "template": {"spec": {"containers": [container]}}}
     spec = {"replicatedJobs": [{"name": "workers", "template": {"spec": job}}]}
     version = "jobset.x-k8s.io/v1alpha2"
     wrong = {"successPolicy": {"operator": "All", "targetReplicatedJobs": ["absent"]}}
-    with pytest.raises(AssertionError, match=r"admission webhook .* denied the request.*absent"):
+    with pytest.raises(AssertionError, match="invalid replicatedJob name 'absent'"):  # its webhook
         cluster.create("JobSet", "wrong", spec | wrong, version)
     cluster.create("JobSet", "sums", spec, version)
     assert cluster.kubectl("get jobset sums -o jsonpath={..completionMode}") == "Indexed", "mutated"
