@@ -75,8 +75,9 @@ class Bundle:
         except OSError as error:  # an old kernel, or a directory that is on an overlay itself
             if error.errno not in (errno.EINVAL, errno.EPERM, errno.ENODEV):
                 raise
-            if call("cp", "--archive", "--reflink=auto", "lower/.", "rootfs"):
+            if call("cp", "--archive", "--reflink=auto", "lower/.", "copy"):
                 raise OSError("the image can be neither mounted nor copied") from error
+            bind("copy", "rootfs")
         # A container of the pod could replace a subPath with a symlink before runc mounts it.
         for number, (source, volume) in enumerate(isolation["sub_paths"].items()):
             descriptor = open_inside(source, volume)
@@ -104,7 +105,8 @@ class Bundle:
         """Kill what is left of the container, and remove its cgroups and what it has written."""
         if name := self.name():
             call(*self.runc, "delete", "--force", name)
-        remove_tree(f"{self.path}/upper")
+        for name in ("upper", "copy", "volumes"):
+            remove_tree(f"{self.path}/{name}")
 
 
 def pinned(number: int) -> str:

@@ -1,6 +1,7 @@
 """Containers in the real runc, from a pod's spec on: as root, or rootless for any other user."""
 
 import asyncio
+import json
 import os
 import signal
 import subprocess
@@ -33,7 +34,12 @@ def image(tmp_path_factory: pytest.TempPathFactory) -> StoredImage:
     if why := why_unavailable():
         pytest.skip(why)
     directory = tmp_path_factory.mktemp("images")
-    config = {"User": "app", "Cmd": ["sleep", "999"], "StopSignal": "QUIT", "Volumes": {"/tmp": {}}}
+    config = {
+        "User": "app",
+        "Cmd": ["sleep", "999"],
+        "StopSignal": "QUIT",
+        "Volumes": {"/tmp": {}, "/absent": {}},
+    }
     file = archive(directory / "base.tar", base(), **config)
     return asyncio.run(sources.load_archive(ImageStore(directory), file, "base"))
 
@@ -76,12 +82,13 @@ async def pod(tmp_path: Path, image: StoredImage) -> AsyncIterator[Pod]:
     for shim in one.runtime._shims.values():
         shim.wait()
     one.runtime.forget("uid")
+    one.runtime._remover.shutdown()
     assert traces(tmp_path) == []
 
 
 def traces(directory: Path) -> list[object]:
     mounts = [one for one in Path("/proc/mounts").read_text().split() if f"{directory}/" in one]
-    return [*mounts, *directory.glob("*/pods/*")]
+    return [*mounts, *directory.glob("*/pods/*"), *directory.glob("*/trash/*")]
 
 
 async def test_a_container_sees_neither_files_nor_processes_of_the_machine(pod: Pod) -> None:
@@ -95,7 +102,7 @@ async def test_a_container_sees_neither_files_nor_processes_of_the_machine(pod: 
 async def test_a_container_has_its_images_user_and_its_own_files(pod: Pod) -> None:
     await pod.start()
     await pod.start("other")
-    assert await pod.sh("hostname") == "web"
+    assert await pod.sh("hostname; cat /etc/hostname") == "web\nweb"
     if os.geteuid() == 0:
         assert await pod.sh("echo $(id -u) $(id -G) $HOME") == "70 71 50 /home/app"
     assert "CapEff:\t0000000000000000" in await pod.sh("cat /proc/1/status")
@@ -143,9 +150,49 @@ async def test_only_volumes_for_data_are_writable_under_a_read_only_root(
         {"name": "settings", "mountPath": "/settings"},
     ]
     await pod.start(volumeMounts=mounts, securityContext={**ROOT, "readOnlyRootFilesystem": True})
-    script = "for d in /etc /data /settings /tmp; do touch $d/a 2>/dev/null && echo $d; done"
-    assert await pod.sh(script) == "/data\n/tmp"
+    script = (
+        "for d in /etc /data /settings /tmp /absent; do touch $d/a 2>/dev/null && echo $d; done"
+    )
+    assert await pod.sh(script) == "/data\n/tmp\n/absent"
     assert (tmp_path / "data/part/a").exists()
+
+
+async def test_volumes_can_be_mounted_inside_a_config_map(pod: Pod, tmp_path: Path) -> None:
+    (tmp_path / "data/file").write_text("x")
+    mounts = [
+        {"name": "settings", "mountPath": "/conf/"},
+        {"name": "data", "mountPath": "/conf/certs"},
+        {"name": "data", "mountPath": "/conf/more/one", "subPath": "file"},
+    ]
+    await pod.start(volumeMounts=mounts)
+    assert await pod.sh("cat /conf/certs/file /conf/more/one") == "xx"
+
+
+async def test_a_nul_byte_is_refused_without_showing_the_value(pod: Pod) -> None:
+    with pytest.raises(CannotStart, match=r'^variable "A" has a NUL byte$'):
+        await pod.start(env=[{"name": "A", "value": "top\0secret"}])
+    assert (await pod.runtime.execute(await pod.start(), ["a\0"], 60))[0] == 126
+
+
+async def test_a_start_that_a_killed_kubelet_began_is_repeated(pod: Pod) -> None:
+    (pod.runtime.directory("uid") / "containers/c/0/bundle/volumes/0").mkdir(parents=True)
+    assert pod.runtime.runs() == []
+    await pod.start()
+    assert await pod.sh("echo started") == "started"
+
+
+@pytest.mark.skipif(os.uname().machine != "x86_64", reason="names an architecture")
+async def test_the_seccomp_profile_covers_32_bit_programs(pod: Pod) -> None:
+    file = pod.runtime.log_path(await pod.start()).with_name("bundle") / "config.json"
+    assert "SCMP_ARCH_X86" in json.loads(file.read_text())["linux"]["seccomp"]["architectures"]
+
+
+@pytest.mark.parametrize("name", ["SIGRTMIN+3", "rtmax-27", "37"])
+async def test_a_stop_signal_may_be_a_real_time_one(pod: Pod, name: str) -> None:
+    image = pod.image._replace(config=pod.image.config | {"StopSignal": name})
+    isolation = isolated_config({}, image, pod._facts, LoadedSources()).isolation
+    assert isolation is not None
+    assert isolation.stop_signal == 37
 
 
 async def test_a_sub_path_that_has_become_a_link_is_not_mounted(pod: Pod, tmp_path: Path) -> None:
@@ -255,3 +302,23 @@ async def test_a_full_disk_stops_new_containers_but_not_running_ones(
     await pod.sh("rm /tmp/full")
     await pod.start("other")
     assert await pod.sh("echo started", "other") == "started"
+
+
+@pytest.fixture
+def on_an_overlay(small_disk: Path) -> Iterator[None]:
+    subprocess.run(["mount", "-o", "remount,size=64m", small_disk], check=True)
+    for name in "luw":
+        (small_disk / name).mkdir()
+    command = ["mount", "-t", "overlay", "-o", "lowerdir=l,upperdir=u,workdir=w", "none", "."]
+    subprocess.run(command, cwd=small_disk, check=True)
+    yield
+    subprocess.run(["umount", "--lazy", small_disk], check=True)
+
+
+@needs_root
+async def test_the_copy_of_an_image_ends_with_its_container(on_an_overlay: None, pod: Pod) -> None:
+    container, directory = await pod.start(), pod.runtime.directory("uid")
+    assert any(directory.rglob("passwd"))
+    pod.runtime.signal(container, signal.SIGKILL)
+    assert (await pod.ended()).signal == signal.SIGKILL
+    assert not any(directory.rglob("passwd"))

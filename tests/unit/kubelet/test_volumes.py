@@ -222,3 +222,18 @@ def test_a_file_of_another_user_is_written_once(tmp_path: Path) -> None:
     write_all(tmp_path, files)
     assert (tmp_path / "key").resolve() == before
     assert (before.stat().st_uid, before.stat().st_mode & 0o777) == (7, 0o600)
+
+
+def test_a_refresh_keeps_the_mode_of_an_empty_dir(tmp_path: Path) -> None:
+    prepared({"emptyDir": {}}, tmp_path).chmod(0o700)
+    assert prepared({"emptyDir": {}}, tmp_path).stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet gives files to groups")
+def test_on_root_mismatch_applies_fs_group_only_for_the_first_pod(tmp_path: Path) -> None:
+    (data := tmp_path / "disk/data").mkdir(parents=True)
+    pod = {"spec": {"securityContext": {"fsGroup": 7, "fsGroupChangePolicy": "OnRootMismatch"}}}
+    for name, mode in (("first", 0o770), ("second", 0o700)):
+        data.chmod(0o700)
+        prepared({"local": {"path": str(data.parent)}}, tmp_path / name, pod=pod)
+        assert data.stat().st_mode & 0o777 == mode

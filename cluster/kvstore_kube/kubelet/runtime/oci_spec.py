@@ -15,6 +15,7 @@ from kvstore_kube.kubelet.runtime.interface import (
 )
 
 SHARED_MEMORY = "/dev/shm"  # noqa: S108  # a mount point
+_SECCOMP_NAMES = {"amd64": "SCMP_ARCH_X86_64", "arm64": "SCMP_ARCH_AARCH64"}
 _TASKS_MAX = 8192
 _MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
@@ -182,5 +183,11 @@ def _seccomp(kind: str, machine: Machine, capabilities: Collection[str]) -> Json
     return {
         "defaultAction": profile["defaultAction"],
         "defaultErrnoRet": profile.get("defaultErrnoRet"),
+        "architectures": [  # or 32-bit programs are killed
+            name
+            for one in list_at(profile, "archMap")
+            if one["architecture"] == _SECCOMP_NAMES.get(machine.architecture)
+            for name in (one["architecture"], *list_at(one, "subArchitectures"))
+        ],
         "syscalls": list(filter(holds, list_at(profile, "syscalls"))),
     }

@@ -10,13 +10,16 @@ import asyncio
 import ctypes
 import fcntl
 import json
+import logging
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import threading
+import uuid
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
@@ -42,6 +45,8 @@ from kvstore_kube.kubelet.runtime.logs import end_of
 from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends
 from kvstore_kube.kubelet.runtime.usage import ProcessTable
 
+logger = logging.getLogger(__name__)
+
 _TERMINATION_LOG = "termination-log"
 _TERMINATION_MESSAGE_MAX = 4096
 _OUTPUT_BYTES_MAX = 10240
@@ -58,6 +63,9 @@ class ProcessRuntime:
         self._root = root / "pods"
         self._root.mkdir(parents=True, exist_ok=True)
         self._root.chmod(0o700)  # it holds tokens, whose own modes let any user read them
+        self._trash = root / "trash"
+        self._trash.mkdir(0o700, exist_ok=True)
+        self._remover = ThreadPoolExecutor(1, "remover")
         self._groups = groups
         self._shims: dict[ContainerId, subprocess.Popen[bytes]] = {}
         self._ended: dict[ContainerId, Run] = {}
@@ -87,6 +95,7 @@ class ProcessRuntime:
         directory = self._directory(container)
         if (directory / "config.json").exists():
             return
+        remove_tree(directory)  # what a killed kubelet has prepared
         self._forget_runs(container)
         try:
             self._start_shim(container, config)
@@ -168,6 +177,8 @@ class ProcessRuntime:
         self, container: ContainerId, command: Sequence[str], timeout_s: float
     ) -> tuple[int, str]:
         """Run a command in a container's namespaces and environment, with a timeout."""
+        if any("\0" in word for word in command):
+            return 126, "the command has a NUL byte"
         nothing, piped = asyncio.subprocess.DEVNULL, asyncio.subprocess.PIPE
         process = await self.open(container, command, nothing, piped, asyncio.subprocess.STDOUT)
         if process is None:
@@ -276,11 +287,22 @@ class ProcessRuntime:
         unmount_tmpfs(directory)
 
     def forget(self, pod_uid: str) -> None:
-        """Remove a pod's directory."""
+        """Remove a pod's directory; in the background, since it may have any number of files."""
         for container in [one for one in self._ended if one.pod_uid == pod_uid]:
             del self._ended[container]
         self._release_pod(self._root / pod_uid)
-        remove_tree(self._root / pod_uid)
+        if (directory := self._root / pod_uid).exists():
+            try:
+                directory.rename(self._trash / uuid.uuid4().hex)
+            except OSError:  # a full disk may have no room for the name
+                remove_tree(directory)
+            self._remover.submit(self._empty_trash)
+
+    def _empty_trash(self) -> None:
+        for directory in self._trash.iterdir():  # also what a killed kubelet has left
+            remove_tree(directory)
+            if directory.exists():
+                logger.warning("failed to remove %s", directory)
 
     def directory(self, pod_uid: str) -> Path:
         """Return a pod's directory."""
@@ -298,7 +320,9 @@ class ProcessRuntime:
 
     def _latest(self, pod: str) -> Iterator[ContainerId]:
         for directory in sorted(self._root.glob(f"{pod}/containers/*")):
-            attempts = [int(one.name) for one in directory.iterdir() if one.name.isdecimal()]
+            # A kubelet that was killed before it wrote the file has started nothing.
+            begun = [one.name for one in directory.iterdir() if (one / "config.json").exists()]
+            attempts = [int(name) for name in begun if name.isdecimal()]
             if attempts:
                 yield ContainerId(directory.parts[-3], directory.name, max(attempts))
 

@@ -34,6 +34,7 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
 )
 from kvstore_kube.kubelet.runtime.usage import cgroup_usage
 
+_HOSTNAME = "/etc/hostname"
 _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
 
 
@@ -93,14 +94,19 @@ class RuncRuntime(ProcessRuntime):
         ipc, memory = "", SHARED_MEMORY
         if not isolation.has_host_ipc:
             ipc, memory = self._share_ipc(container.pod_uid, can_pin=not config.has_user_namespace)
-        config = replace(config, mounts={SHARED_MEMORY: memory, **config.mounts})
+        bundle = Path(Bundle(str(directory)).path)
+        bundle.mkdir(exist_ok=True)
+        own = {SHARED_MEMORY: memory, **_own_files(config, bundle)}
+        config = replace(
+            config,
+            mounts={**own, **config.mounts},
+            read_only=[*config.read_only, *own.keys() & {_HOSTNAME}],
+        )
         machine, cgroups, pids = _machine(), Path(self._cgroup_root), ""
         if isolation.shares_pids:
             place = self.directory(container.pod_uid) / pause.DIRECTORY
             pids = pause.pid_namespace(Bundle(str(place)), config, machine, cgroups / _name(place))
         document = spec(config, machine, cgroup=str(cgroups / name), ipc=ipc, pids=pids)
-        bundle = Path(Bundle(str(directory)).path)
-        bundle.mkdir(exist_ok=True)
         (bundle / "config.json").write_text(json.dumps(document))
         return {**asdict(config), "runc_name": name}
 
@@ -157,6 +163,19 @@ class RuncRuntime(ProcessRuntime):
 
     def _release(self, directory: Path) -> None:
         Bundle(str(directory)).delete()
+
+
+def _own_files(config: ContainerConfig, bundle: Path) -> dict[str, str]:
+    """Create /etc/hostname, and the volumes that the image declares but lacks."""
+    found = {path: bundle / f"volumes/{n}" for n, path in enumerate(config.own_directories)}
+    for directory in found.values():
+        directory.mkdir(parents=True)
+        directory.chmod(0o755)
+    if not any(Path(_HOSTNAME).is_relative_to(one) for one in config.mounts):
+        file = found[_HOSTNAME] = bundle / "hostname"
+        file.write_text(f"{config.hostname or os.uname().nodename}\n")
+        file.chmod(0o644)
+    return {path: str(source) for path, source in found.items()}
 
 
 def _name(directory: Path) -> str:

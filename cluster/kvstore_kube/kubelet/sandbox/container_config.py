@@ -70,6 +70,9 @@ def container_config(
     """
     env = {"HOSTNAME": hostname_of(facts.pod), **image.env}
     env |= environment(container, facts, sources)
+    if binary := [name for name, value in env.items() if "\0" in value]:
+        # runc's own error would show the value, which may be a Secret's.
+        raise CannotStart("CreateContainerConfigError", f'variable "{binary[0]}" has a NUL byte')
     command = [expanded(str(one), env) for one in list_at(container, "command")]
     args = [expanded(str(one), env) for one in list_at(container, "args")]
     argv = [*(command or image.entrypoint), *(args or ([] if command else image.command))]

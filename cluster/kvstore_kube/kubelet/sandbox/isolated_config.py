@@ -14,6 +14,7 @@ from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig,
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts, Sources, container_config
 from kvstore_kube.kubelet.sandbox.dns import RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.images import image_of
+from kvstore_kube.kubelet.sandbox.volumes import make_mount_points
 
 _PROJECTED = frozenset({"configMap", "secret", "downwardAPI", "projected"})
 
@@ -21,7 +22,7 @@ _PROJECTED = frozenset({"configMap", "secret", "downwardAPI", "projected"})
 def isolated_config(
     container: JsonObject, image: StoredImage, facts: PodFacts, sources: Sources
 ) -> ContainerConfig:
-    """Build the configuration.
+    """Build the configuration, and create the mount points that runc cannot.
 
     Raises:
         CannotStart: something that the container needs is missing or not supported.
@@ -46,17 +47,23 @@ def isolated_config(
     # The kubelet rewrites most of these, and must not meet a container's symlinks there.
     fixed = {*files.values(), *(facts.mounts[name] for name in _read_only_volumes(spec))}
     read_only = [path for path, one in config.mounts.items() if sub_paths.get(one, one) in fixed]
-    mounts = dict(config.mounts)
-    for path in config.own_directories if config.has_fixed_root else ():
-        # The image's volumes stay writable: the bundle's `rootfs` is mounted there once more.
+    mounts, absent = dict(config.mounts), []
+    for path in config.own_directories:
         real = Path(os.path.realpath(f"{rootfs}/{path}".replace("\0", "")))
-        is_covered = any(Path(path).is_relative_to(one) for one in mounts)
-        if not is_covered and rootfs in real.parents and real.is_dir():
+        if any(Path(path).is_relative_to(one) for one in mounts) or rootfs not in real.parents:
+            continue
+        if not real.exists():
+            absent.append(path)
+        elif config.has_fixed_root and real.is_dir():
+            # The image's volumes stay writable: the bundle's `rootfs` is mounted there once more.
             mounts[path] = str(real.relative_to(image.directory))
+    projected = [one["name"] for one in list_at(spec, "volumes") if _PROJECTED & one.keys()]
+    make_mount_points(config.mounts, [facts.mounts[name] for name in projected])
     security = {**object_at(spec, "securityContext"), **object_at(container, "securityContext")}
     return replace(
         config,
         mounts=mounts,
+        own_directories=absent,
         read_only=[*config.read_only, *read_only],
         has_user_namespace=not facts.can_mount,
         isolation=Isolation(
@@ -82,6 +89,9 @@ def _read_only_volumes(spec: JsonObject) -> list[str]:
 
 
 def _signal(text: str) -> int:
-    names = (text.upper(), f"SIG{text.upper()}")
-    known = (one for one in signal.Signals if one.name in names or str(one.value) == text)
-    return next(known, signal.SIGTERM).value
+    known = {name: one.value for name, one in signal.Signals.__members__.items()}
+    for step in range(signal.SIGRTMAX - signal.SIGRTMIN):
+        known[f"SIGRTMIN+{step}"] = signal.SIGRTMIN + step
+        known[f"SIGRTMAX-{step}"] = signal.SIGRTMAX - step
+    known |= {f"SIG{number}": number for number in known.values()}
+    return known.get(f"SIG{text.upper().removeprefix('SIG')}", signal.SIGTERM.value)

@@ -7,7 +7,7 @@ either all old files or all new ones.
 
 import os
 import shutil
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
@@ -120,14 +120,21 @@ def _prepare_one(
     if "local" in volume:
         path = _host_path({**object_at(volume, "local"), "type": "Directory"}, place.name)
         if group is not None and not place.exists():  # only once, since it may have many files
-            _apply_fs_group(Path(path), group)
+            policy = string_at(facts.pod, "spec", "securityContext", "fsGroupChangePolicy")
+            if policy != "OnRootMismatch" or not _is_open_to(Path(path), group):
+                _apply_fs_group(Path(path), group)
         place.mkdir(parents=True, exist_ok=True)
         return path
     place.mkdir(parents=True, exist_ok=True)
     if "emptyDir" in volume:
-        if string_at(volume, "emptyDir", "medium") == "Memory" and facts.can_mount:
+        ready = place.with_name(f".{place.name}.ready")
+        is_memory = string_at(volume, "emptyDir", "medium") == "Memory" and facts.can_mount
+        if is_memory and not place.is_mount():
+            ready.unlink(missing_ok=True)
             _mount_tmpfs(place, string_at(volume, "emptyDir", "sizeLimit"))
-        _open_to(place, 0o777, group)
+        if not ready.exists():
+            _open_to(place, 0o777, group)  # only once: containers may choose another mode
+            ready.touch()
     else:
         write_all(place, files(volume), group)
     return str(place)
@@ -138,10 +145,15 @@ def _fs_group(facts: PodFacts) -> int | None:
     return wanted if isinstance(wanted, int) and facts.can_mount else None
 
 
+def _is_open_to(directory: Path, group: int) -> bool:
+    facts = directory.stat()
+    return facts.st_gid == group and not ~facts.st_mode & 0o2770
+
+
 def _apply_fs_group(directory: Path, group: int) -> None:
     """Apply `fsGroup` recursively: the group can read and write current and future files."""
-    for folder, _, names in os.walk(directory):
-        for path in (Path(folder), *(Path(folder) / name for name in names)):
+    for folder, _, names in os.walk(directory, topdown=False):  # the root shows completion
+        for path in (*(Path(folder) / name for name in names), Path(folder)):
             if path.is_symlink():
                 continue
             descriptor = open_inside(path, directory)  # another pod may be changing the volume
@@ -155,8 +167,6 @@ def _apply_fs_group(directory: Path, group: int) -> None:
 
 def _mount_tmpfs(place: Path, size: str) -> None:
     """Mount a tmpfs at a directory, with an optional size limit."""
-    if place.is_mount():
-        return
     limit = parse_quantity(size).units if size else 0
     options = f"size={limit}" if limit else ""
     try:
@@ -207,6 +217,18 @@ def make_sub_path(path: str, places: Iterable[str]) -> None:
             opened.callback(os.close, made := open_inside(one, place))
             os.chown(path_of(made), facts.st_uid, facts.st_gid)
             Path(path_of(made)).chmod(facts.st_mode & 0o7777)
+
+
+def make_mount_points(mounts: Mapping[str, str], places: Collection[str]) -> None:
+    """Create the mount points inside the volumes at `places`, which containers cannot write to."""
+    sources = {Path(os.path.normpath(path)): source for path, source in mounts.items()}
+    for path, source in sources.items():
+        outer = next((one for one in path.parents if one in sources), None)
+        if outer is not None and sources[outer] in places:
+            point, is_file = sources[outer] / path.relative_to(outer), Path(source).is_file()
+            make_sub_path(str(point.parent if is_file else point), places)
+            if not point.exists():
+                point.touch(exist_ok=False)
 
 
 def contents(
@@ -360,7 +382,7 @@ def _show(place: Path, names: set[str]) -> None:
         if path.is_symlink() and path.name != _DATA and path.name not in names:
             path.unlink()
     for name in names:
-        if not (place / name).is_symlink():
+        if not os.path.lexists(place / name):  # a mount point may have the name
             (place / name).symlink_to(f"{_DATA}/{name}")
 
 

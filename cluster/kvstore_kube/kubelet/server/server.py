@@ -124,6 +124,8 @@ class KubeletServer:
         argv = request.query.getall("command", [])
         if not argv:
             raise web.HTTPBadRequest(text="no command was given")
+        if any("\0" in word for word in argv):
+            raise web.HTTPBadRequest(text="the command has a NUL byte")
         process = await self._runtime.command(run.id, argv, stdin=wanted.stdin, tty=wanted.tty)
         if process is None:
             raise self._not_running(request)
