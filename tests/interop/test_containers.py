@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,13 +17,13 @@ from kubernetes.config import new_client_from_config
 from kvstore_kube.launcher.companion import port_of
 from tests.support.container_cluster import Cluster, output, push_nginx
 from tests.support.kube_nodes import close_client, processes, until
-from tests.support.oci_images import Registry, base, program, running_registry
+from tests.support.oci_images import Registry, archive, base, program, running_registry
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),
     pytest.mark.timeout(900),
 ]
-SERVERS = ("nginx", "redis-server", "postgres", "sleep 9999", "/pause")
+SERVERS = ("nginx", "redis-server", "postgres", "sleep 9999", "/pause", "slirp4netns")
 NOBODY = 65534
 POSTGRES = """test -e $PGDATA || { initdb -N; echo host all all all trust >> $PGDATA/pg_hba.conf; }
 exec postgres -h '*' -k /tmp"""
@@ -62,7 +63,7 @@ def cluster(registry: Registry) -> Iterator[Cluster]:
     with TemporaryDirectory() as home:  # pytest's directories are closed to other users
         yield (one := Cluster(Path(home), registry))
         for log in one.directory.glob("kube/**/*log"):
-            if log.name == "log" or "kubelet" in log.name:
+            if log.match("containers/*/*/log") or "kubelet" in log.name:
                 print(log, log.read_text()[-1500:])
         names = [path.name for path in one.directory.glob("kube/images/.oci/unpacked/*/users/*")]
         one.kvstore("local", "stop")
@@ -107,6 +108,17 @@ def check_isolation(cluster: Cluster, *ways_out: str) -> None:
         assert cluster.sh("busybox", f"curl -sm2 door:{cluster.port}/health || echo no") == "no"
 
 
+def check_port_forward(cluster: Cluster, pod: str) -> None:
+    config = f"--kubeconfig={cluster.directory}/kube/kubeconfig"
+    with subprocess.Popen(["kubectl", config, "port-forward", pod, "8001:80"]) as forward:
+        try:
+            assert (
+                output("curl", "--retry", "6", "--retry-connrefused", "127.0.0.1:8001") == "hello"
+            )
+        finally:
+            forward.kill()
+
+
 def check_loading(cluster: Cluster) -> None:
     cluster.kvstore("kube", "load", "/usr/bin/id", "--user=7")
     cluster.kubectl("run id --image=id --restart=Never")
@@ -129,14 +141,7 @@ def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Clust
     cluster.prints("postgres", "psql -h postgres.default -p8000 -Atc 'select 6*7' postgres", "42")
     assert '"GET / HTTP/1.1" 200' in cluster.kubectl("logs nginx")
     assert cluster.kubectl("exec -i nginx -- cat", input="piped") == "piped"
-    config = f"--kubeconfig={cluster.directory}/kube/kubeconfig"
-    with subprocess.Popen(["kubectl", config, "port-forward", "nginx", "8001:80"]) as forward:
-        try:
-            assert (
-                output("curl", "--retry", "6", "--retry-connrefused", "127.0.0.1:8001") == "hello"
-            )
-        finally:
-            forward.kill()
+    check_port_forward(cluster, "nginx")
     assert "/nginx@sha256:" in cluster.kubectl("get pod nginx -o jsonpath={..imageID}")
     node = cluster.kubectl("get pod nginx -o jsonpath={.spec.nodeName}")
     metrics = cluster.kubectl(f"get --raw /api/v1/nodes/{node}/proxy/metrics/resource")
@@ -176,7 +181,6 @@ def test_redis_runs_for_an_ordinary_user(cluster: Cluster) -> None:
             "--nodes=1",
             "--network=namespaces",
         )
-    shutil.rmtree(cluster.directory)
     assert "containers have one user (no subordinate IDs" in cluster.up("--nodes=1")
     cluster.run("redis", 6379)
     cluster.wait()
@@ -229,6 +233,31 @@ def test_with_slirp4netns_an_ordinary_users_pods_are_isolated(
     cluster.wait()
     cluster.prints("busybox", "curl -sm5 nginx:8000", "hello")
     cluster.kill()
+
+
+def test_an_ordinary_users_network_serves_process_pods_and_survives_restarts(
+    subordinate_ids: None, cluster: Cluster
+) -> None:
+    cluster.user = NOBODY
+    cluster.up("--nodes=1", "--network=namespaces", "--tls")
+    cluster.kvstore("local", "stop")
+    cluster.kvstore("local", "up", "-d", "--process-pods")
+    (page := cluster.home / "page").write_text("hello")
+    os.chown(page, 70, 71)
+    command = {"Cmd": ["httpd", "-f"], "StopSignal": "KILL"}
+    archive(cluster.home / "web.tar", base(), {"index.html": page}, machine="", **command)
+    cluster.kvstore("kube", "load", "web.tar", "--name=web")
+    cluster.kubectl("run web --image=web --port=80 --expose")
+    cluster.kubectl("run process --image=busybox -- sleep 9999")
+    cluster.wait()
+    assert cluster.sh("web", "stat -c %u:%g index.html") == "70:71"
+    cluster.prints("process", "curl -sm5 web", "hello")
+    holder = (cluster.directory / "kube/rootless/pid").read_text()
+    (slirp,) = processes(f"^slirp4netns .* {holder} tap0")
+    os.kill(slirp, signal.SIGKILL)
+    url = f"https://127.0.0.1:{port_of(cluster.port)}/livez"
+    assert output("curl", "-k", "--retry", "6", "--retry-all-errors", url) == "ok"
+    check_port_forward(cluster, "web")
 
 
 @pytest.mark.parametrize("user", [0, NOBODY])

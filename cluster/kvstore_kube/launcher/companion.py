@@ -70,13 +70,13 @@ def plan(place: Place) -> Plan:
     except release.ReleaseError as error:
         raise click.ClickException(f"--kube-version: {error}") from None
     addresses = Addresses(place.base_port, Network(place.argument or Network.LOOPBACK))
-    files, ca = pki.ensure(place.directory / DIRECTORY, names(addresses))
-    if place.options.get("kube-nodes"):
+    if place.options.get("kube-nodes"):  # first: the certificate depends on the network
         rootless.choose(
             place.directory / DIRECTORY,
             has_networks=addresses.has_networks,
             has_process_pods=place.options.get("process-pods") != "no",
         )
+    files, ca = pki.ensure(place.directory / DIRECTORY, names(addresses))
     path = kubeconfig_of(place.directory)
     if not path.exists():
         access = kubeconfig.Access(

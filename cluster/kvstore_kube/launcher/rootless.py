@@ -73,6 +73,7 @@ def choose(directory: Path, *, has_networks: bool, has_process_pods: bool) -> No
             raise click.ClickException(f"this cluster needs your subordinate IDs ({why})")
     elif has_process_pods or any(directory.glob("*/pods")) or why_no_users():
         return
+    directory.mkdir(0o700, parents=True, exist_ok=True)
     (directory / STATE).mkdir(exist_ok=True)
 
 

@@ -110,7 +110,7 @@ def _keep(directory: Path, port: int) -> None:
         _write_network_files(port)
     end, _ = os.pipe()  # our children exit when it closes, however we end
     script = f"{_NETWORK if port else ''}echo; read never"
-    command = (*UNSHARE, *(["--net"] if port else []), "sh", "-ec", script, directory / STATE)
+    command = (*UNSHARE, *(["--net"] if port else []), "sh", "-ec", script, str(directory / STATE))
     holder = subprocess.Popen(command, stdin=end, stdout=subprocess.PIPE)
     assert holder.stdout is not None, "it is piped"
     if not holder.stdout.readline():
