@@ -224,3 +224,13 @@ def test_load_takes_a_docker_archive_and_explains_other_files(tmp_path: Path) ->
     assert "use --name" in run(oci)
     docker.write_bytes(docker.read_bytes()[:1000])
     assert "complete image archive" in run(docker)
+
+
+async def test_layers_may_be_in_zstd(node: Node, registry: Registry, tmp_path: Path) -> None:
+    name = f"{registry.address}/zstd"
+    flags = ["--dest-tls-verify=false", f"--dest-creds={USER}:{PASSWORD}"]
+    places = [extracted(archive(tmp_path / "a", {"zstd": b""})), f"docker://{name}"]
+    await tools.run(
+        "skopeo", "copy", "--dest-compress-format=zstd", *flags, *places, directory=tmp_path
+    )
+    assert files(await node.get(name)) == ["zstd"]

@@ -24,7 +24,8 @@ from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
 from kvstore_kube.kubelet.oci.tools import ImageError
 
 _LAYOUT = "layout:image"
-_COPY = ("skopeo", "copy", "--quiet", "--remove-signatures")
+_COPY = ("skopeo", "copy", "--quiet", "--remove-signatures", "--dest-compress-format=gzip")
+"""umoci before 0.5 cannot read zstd. Layers that are in gzip already are copied as they are."""
 _INDEX_BYTES_MAX = 4 << 20
 
 
