@@ -15,6 +15,7 @@ _REPORT_EVERY_S = 10.0
 _POLL_S = 0.1
 _PERSONAL = ("XDG_", "DOCKER_", "REGISTRY_AUTH_FILE")
 _MESSAGE_CHARACTERS_MAX = 700
+_NOBODY = 65534
 
 
 class ImageError(Exception):
@@ -39,6 +40,8 @@ async def run(
     _check_space(directory)
     # skopeo falls back on the user's own registry logins, which pods must not have.
     env = {name: value for name, value in os.environ.items() if not name.startswith(_PERSONAL)}
+    # As root, skopeo would keep its cache in /var/lib/containers, not in HOME. It has no flag.
+    env["_CONTAINERS_ROOTLESS_UID"] = str(os.geteuid() or _NOBODY)
     process = await asyncio.create_subprocess_exec(
         *("setpriv", "--pdeathsig=KILL", *command),
         cwd=directory,
