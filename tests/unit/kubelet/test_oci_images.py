@@ -241,3 +241,14 @@ async def test_skopeo_keeps_its_cache_in_the_directory_that_it_is_given(tmp_path
     source = extracted(archive(tmp_path / "a", {"a": b""}))
     await tools.run("skopeo", "copy", source, "oci:copy:a", directory=tmp_path)
     assert list(tmp_path.rglob("blob-info-cache*"))
+
+
+@pytest.mark.parametrize("target", ["/store/passwd", "//store/passwd", "../../../store/passwd"])
+def test_users_are_found_behind_links_inside_the_image(tmp_path: Path, target: str) -> None:
+    for name in ("etc", "store"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "store/passwd").write_text("twin:x:70:1::/:\napp:x:70:71::/:\n")
+    (tmp_path / "etc/passwd").symlink_to(target)
+    (tmp_path / "etc/group").symlink_to("group")
+    found = with_user({}, {}, tmp_path, "app")["securityContext"]
+    assert (found["runAsUser"], found["runAsGroup"]) == (70, 71)

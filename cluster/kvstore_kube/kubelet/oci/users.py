@@ -1,6 +1,5 @@
 """Resolves a container's user and groups with the files of its image."""
 
-import os
 import re
 from pathlib import Path
 
@@ -12,6 +11,7 @@ _NUMBER = "[0-9]{1,10}"
 _USER = re.compile(rf"^([^:\n]+):[^:\n]*:({_NUMBER}):({_NUMBER}):", re.MULTILINE)
 _GROUP = re.compile(rf"^([^:\n]+):[^:\n]*:({_NUMBER}):(.*)", re.MULTILINE)
 _ID_MAX = (1 << 31) - 1
+_STEPS_MAX = 255
 
 
 def with_user(pod: JsonObject, container: JsonObject, rootfs: Path, default: str) -> JsonObject:
@@ -27,7 +27,8 @@ def with_user(pod: JsonObject, container: JsonObject, rootfs: Path, default: str
     users, groups = _USER.findall(_read(rootfs, "passwd")), _GROUP.findall(_read(rootfs, "group"))
     user, _, group = str(context.get("runAsUser", default)).partition(":")
     uid = _number("user", user or "0", users)
-    name, _, primary = next((one for one in users if int(one[1]) == uid), (None, "", "0"))
+    entries = (one for one in users if int(one[1]) == uid)  # several names may share a UID
+    name, _, primary = min(entries, key=lambda one: one[0] != user, default=(None, "", "0"))
     gid = _number("group", str(context.get("runAsGroup", group or primary)), groups)
     more = [gid, *list_at(context, "supplementalGroups")]
     if context.get("supplementalGroupsPolicy") != "Strict":
@@ -46,9 +47,27 @@ def _number(kind: str, wanted: str, entries: list[tuple[str, str, str]]) -> int:
 
 
 def _read(rootfs: Path, name: str) -> str:
-    """Read a file in /etc, unless it is a device or a pipe, or a link leads out of the image."""
-    path = Path(os.path.realpath(rootfs / "etc" / name))
-    if not path.is_relative_to(rootfs) or not path.is_file():
+    """Read a file in /etc, unless it is a device or a pipe."""
+    path = _resolved(rootfs, ["etc", name])
+    if path is None or not path.is_file():
         return ""
     with path.open(errors="replace") as file:
         return file.read(_FILE_BYTES_MAX)
+
+
+def _resolved(rootfs: Path, parts: list[str]) -> Path | None:
+    """Follow symlinks as a container does, whose root is `rootfs`; None if they loop."""
+    path = rootfs
+    for _ in range(_STEPS_MAX):
+        if not parts:
+            return path
+        part, *parts = parts
+        if part.startswith("/"):
+            path = rootfs
+        elif part == "..":
+            path = path if path == rootfs else path.parent
+        elif (path / part).is_symlink():
+            parts = [*(path / part).readlink().parts, *parts]
+        else:
+            path /= part
+    return None
