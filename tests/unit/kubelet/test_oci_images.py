@@ -252,3 +252,9 @@ def test_users_are_found_behind_links_inside_the_image(tmp_path: Path, target: s
     (tmp_path / "etc/group").symlink_to("group")
     found = with_user({}, {}, tmp_path, "app")["securityContext"]
     assert (found["runAsUser"], found["runAsGroup"]) == (70, 71)
+
+
+async def test_an_image_is_present_under_its_id(node: Node, tmp_path: Path) -> None:
+    image = await sources.load_archive(node.store, archive(tmp_path / "a", {"a": b""}), "own:1")
+    assert await node.get(image.id, "Never") == image
+    assert node.store.find(parse(image.id.replace("/own@", "/ow@"))) is None

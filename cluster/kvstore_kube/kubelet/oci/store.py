@@ -50,7 +50,7 @@ class ImageStore:
     def find(self, name: Reference) -> StoredImage | None:
         """Return an image, and protect it from the clean-up for `UNUSED_S_MIN`."""
         try:
-            entry = json.loads(self._entry(name).read_bytes())
+            entry = self._pinned(name) or json.loads(self._entry(name).read_bytes())
             directory = self._unpacked(entry["digest"])
             os.utime(directory / "users")
             config = json.loads((directory / "config.json").read_bytes())
@@ -58,6 +58,23 @@ class ImageStore:
             return None
         exact = name._replace(digest=entry["digest"])
         return StoredImage(str(exact), directory, config, entry["is_loaded"])
+
+    def _pinned(self, name: Reference) -> JsonObject | None:
+        """Return the entry of a tag in the same repository that has this name's digest."""
+        found = [
+            one
+            for one in (self._entries().values() if name.digest else ())
+            if one["digest"] == name.digest
+            and one["name"].startswith(f"{name.registry}/{name.repository}:")
+        ]
+        return max(found, key=lambda one: one["is_loaded"], default=None)
+
+    def _entries(self) -> dict[Path, JsonObject]:
+        found = {}
+        for file in self.directory.glob(f"names/{'?' * 64}"):
+            with suppress(FileNotFoundError):  # it has just been cleaned up
+                found[file] = json.loads(file.read_bytes())
+        return found
 
     def has(self, digest: str) -> bool:
         """Whether the image with this digest is unpacked."""
@@ -114,8 +131,7 @@ class ImageStore:
                 _discard(drafts / "trash", lock)
 
     def _move_unused(self, trash: Path, now: float) -> None:
-        files = self.directory.glob(f"names/{'?' * 64}")
-        entries = {file: json.loads(file.read_bytes()) for file in files}
+        entries = self._entries()
         is_short = shutil.disk_usage(self.directory).free < _SHORT_BELOW_BYTES
         for image in self.directory.glob("unpacked/*"):
             names = [file for file, one in entries.items() if one["digest"].endswith(image.name)]
