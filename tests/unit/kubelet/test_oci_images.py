@@ -258,3 +258,13 @@ async def test_an_image_is_present_under_its_id(node: Node, tmp_path: Path) -> N
     image = await sources.load_archive(node.store, archive(tmp_path / "a", {"a": b""}), "own:1")
     assert await node.get(image.id, "Never") == image
     assert node.store.find(parse(image.id.replace("/own@", "/ow@"))) is None
+
+
+async def test_a_pull_neither_delays_nor_undoes_a_load(
+    node: Node, registry: Registry, tmp_path: Path
+) -> None:
+    name = registry.push("overtaken", {"pulled": b""})
+    async with asyncio.timeout(30), node.store.draft(parse(name)):  # another node's pull
+        pulling = asyncio.ensure_future(node.get(name))
+        await sources.load_archive(node.store, archive(tmp_path / "a", {"loaded": b""}), name)
+    assert files(await pulling) == files(await node.get(name)) == ["loaded"]

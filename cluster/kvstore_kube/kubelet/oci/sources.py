@@ -63,7 +63,7 @@ async def load_archive(store: ImageStore, archive: Path, name: str = "") -> Stor
     if not name and not own_name:
         raise ImageError("the archive does not name its image; use --name")
     reference = parse(name or own_name)
-    async with store.draft(reference) as draft:
+    async with store.draft(reference, is_load=True) as draft:
         (draft / "archive").symlink_to(Path.cwd() / archive)  # skopeo splits paths at colons
         source = "docker-archive:archive"
         if is_oci:  # skopeo would restore the files' owners, which only root may
@@ -120,7 +120,7 @@ async def load_program(store: ImageStore, program: Path, name: str, user: str = 
     env = ["PATH=/", f"LD_LIBRARY_PATH={':'.join(folders)}"]
     config = {"Entrypoint": [f"/{program.name}"], "Env": env, "User": user}
     contents = hashlib.sha256(json.dumps(config).encode())
-    async with store.draft(reference) as draft:
+    async with store.draft(reference, is_load=True) as draft:
         rootfs = draft / "image/rootfs"
         for path, source in files.items():
             target = rootfs / os.path.normpath(path).lstrip("/")  # noqa: ASYNC240  # no I/O

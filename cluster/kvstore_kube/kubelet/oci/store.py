@@ -13,8 +13,8 @@ import hashlib
 import json
 import os
 import shutil
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -81,13 +81,13 @@ class ImageStore:
         return self._unpacked(digest).exists()
 
     @asynccontextmanager
-    async def draft(self, name: Reference) -> AsyncIterator[Path]:
-        """Lend an empty directory for work on a name, after anyone else who works on it."""
+    async def draft(self, name: Reference, *, is_load: bool = False) -> AsyncIterator[Path]:
+        """Lend an empty directory to pull or to load a name, after anyone who does the same."""
         # Only for the owner: images have setuid programs and device files.
         self.directory.mkdir(0o700, parents=True, exist_ok=True)
         for part in ("names", "unpacked", "drafts"):
             (self.directory / part).mkdir(exist_ok=True)
-        place = self.directory / "drafts" / self._entry(name).name
+        place = self.directory / "drafts" / f"{self._entry(name).name}{'-load' * is_load}"
         while (lock := _try_lock(place)) is None:  # noqa: ASYNC110  # another process has it
             await asyncio.sleep(_POLL_S)
         try:
@@ -110,10 +110,13 @@ class ImageStore:
                 raise
 
     def name(self, name: Reference, digest: str, *, is_loaded: bool) -> StoredImage:
-        """Point a name at an image. The caller holds the name's draft."""
+        """Point a name at an image, and return what it means now: a pull never undoes a load."""
         entry = {"name": str(name), "digest": digest, "is_loaded": is_loaded}
-        write_atomically(self._entry(name), json.dumps(entry).encode())
-        found = self.find(name)
+        with self._names_locked():
+            before = self.find(name)
+            if is_loaded or before is None or not before.is_loaded:
+                write_atomically(self._entry(name), json.dumps(entry).encode())
+            found = self.find(name)
         if found is None:
             raise tools.ImageError("the image has just been cleaned up; try again")
         return found
@@ -126,9 +129,19 @@ class ImageStore:
                 _discard(place, lock)
         if drafts.exists() and (lock := _try_lock(drafts / "trash")) is not None:
             try:
-                self._move_unused(drafts / "trash", now)
+                with self._names_locked():
+                    self._move_unused(drafts / "trash", now)
             finally:
                 _discard(drafts / "trash", lock)
+
+    @contextmanager
+    def _names_locked(self) -> Iterator[None]:
+        lock = os.open(self.directory / "names", os.O_RDONLY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+        finally:
+            os.close(lock)
 
     def _move_unused(self, trash: Path, now: float) -> None:
         entries = self._entries()
