@@ -268,3 +268,16 @@ async def test_a_pull_neither_delays_nor_undoes_a_load(
         pulling = asyncio.ensure_future(node.get(name))
         await sources.load_archive(node.store, archive(tmp_path / "a", {"loaded": b""}), name)
     assert files(await pulling) == files(await node.get(name)) == ["loaded"]
+
+
+async def test_the_replicas_of_a_slow_image_do_not_delay_other_images(
+    node: Node, registry: Registry
+) -> None:
+    slow, quick = f"{registry.address}/slow", registry.push("quick", {"quick": b""})
+    async with asyncio.timeout(30), node.store.draft(parse(slow)):  # another node's pull
+        for uid in "abcd":
+            with pytest.raises(Pulling):
+                node.pulls.image({"metadata": {"uid": uid}}, {"image": slow})
+        assert files(await node.get(quick)) == ["quick"]
+        for uid in "abcd":
+            node.pulls.forget(uid)

@@ -5,6 +5,7 @@ import base64
 import json
 import logging
 from collections.abc import Collection
+from weakref import WeakValueDictionary
 
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable
 from kvstore_kube.informer.environment import Environment
@@ -42,6 +43,8 @@ class Pulls:
         self._store = store
         self._registries = registries
         self._slots = asyncio.Semaphore(_PULLS_MAX)
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """By image, so that the replicas that wait for one download take only one slot."""
         self._tasks: dict[tuple[str, str, str], asyncio.Future[StoredImage | CannotStart]] = {}
 
     def is_loaded(self, name: str) -> bool:
@@ -97,7 +100,7 @@ class Pulls:
         self._recorder.normal(pod, "Pulling", f'Pulling image "{name}"')
         began = self._clock.unix()
         try:
-            async with self._slots:
+            async with self._turns.setdefault(name, asyncio.Lock()), self._slots:
                 found = await self._try_logins(pod, parse(name))
         except (ImageError, OSError) as error:
             return CannotStart("ErrImagePull", f'Failed to pull image "{name}": {error}')
