@@ -47,10 +47,10 @@ def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
 class Node:
     """The pulls of a node, in a cluster with the Secrets `right` and `wrong`."""
 
-    def __init__(self, directory: Path, registry: Registry) -> None:
+    def __init__(self, directory: Path, registry: Registry, key: str = "") -> None:
         api = FakeApi(clock := SettableClock())
         for name, password in (("right", PASSWORD), ("wrong", "guess")):
-            config = {"auths": {registry.address: {"username": USER, "password": password}}}
+            config = {"auths": {key or registry.address: {"username": USER, "password": password}}}
             data = {".dockerconfigjson": base64.b64encode(json.dumps(config).encode()).decode()}
             api.put(SECRETS, {"metadata": {"name": name, "namespace": "default"}, "data": data})
         self.store, self.recorder = ImageStore(directory), SilentRecorder()
@@ -281,3 +281,23 @@ async def test_the_replicas_of_a_slow_image_do_not_delay_other_images(
         assert files(await node.get(quick)) == ["quick"]
         for uid in "abcd":
             node.pulls.forget(uid)
+
+
+@pytest.mark.parametrize(
+    ("key", "covered", "other"),
+    [
+        ("https://index.docker.io/v1/", "team/web", "a.example/web"),
+        ("*.a.example", "eu.a.example/web", "x.eu.a.example/web"),
+        ("a.example/", "a.example/web", "a.example:5000/web"),
+        ("http://a.example/v2/team", "a.example/team/web", "a.example/web"),
+        ("[::1]:5000", "[::1]:5000/web", "[::1]:5001/web"),
+    ],
+)
+def test_a_login_is_only_for_the_images_of_its_key(key: str, covered: str, other: str) -> None:
+    assert parse(covered).matches(key)
+    assert not parse(other).matches(key)
+
+
+async def test_a_pull_secret_may_have_a_wildcard(registry: Registry, tmp_path: Path) -> None:
+    node = Node(tmp_path, registry, registry.address.replace("127", "*", 1))
+    assert files(await node.get(registry.push("wildcard", {"a": b""}))) == ["a"]

@@ -20,6 +20,7 @@ from kvstore_kube.kubelet.runtime.interface import CannotStart
 logger = logging.getLogger(__name__)
 
 _PULLS_MAX = 4
+_LOGINS_MAX = 16
 _CLEAN_UP_EVERY_S = 60.0
 
 
@@ -116,7 +117,13 @@ class Pulls:
             self._recorder.normal(pod, "Pulling", f'Received {size >> 20} MiB of image "{name}"')
 
         errors = []
-        for logins in await self._logins(pod) or [{}]:
+        # skopeo's own matching knows no wildcards, and tries only one login.
+        matching = [
+            {name.registry: secret[key]}
+            for secret in await self._logins(pod)
+            for key in sorted(filter(name.matches, secret), key=len, reverse=True)
+        ]
+        for logins in matching[:_LOGINS_MAX] or [{}]:
             try:
                 return await sources.pull(self._store, name, logins, report)
             except ImageError as error:

@@ -1,11 +1,13 @@
 """Parses image names. Pure."""
 
 import re
+from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from kvstore_kube.kubelet.runtime.interface import CannotStart
 
 _DEFAULT_REGISTRY = "docker.io"
+_ALIASES = dict.fromkeys(("index.docker.io", "registry-1.docker.io"), _DEFAULT_REGISTRY)
 _NAME_CHARACTERS_MAX = 512
 _PART = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"
 _REGISTRY = re.compile(r"(?:[a-zA-Z0-9][a-zA-Z0-9.-]*|\[[0-9a-f:]+\])(?::[0-9]+)?")
@@ -36,6 +38,17 @@ class Reference(NamedTuple):
     def is_loopback(self) -> bool:
         """Whether the registry is on this machine."""
         return _LOOPBACK.fullmatch(self.host) is not None
+
+    def matches(self, key: str) -> bool:
+        """Whether a pull secret's key, such as `https://*.example.org/team`, covers this image."""
+        registry, _, path = re.sub(r"^https?://", "", key).partition("/")
+        if len(key) > _NAME_CHARACTERS_MAX:
+            return False
+        own, wanted = (
+            re.split("([.:])", _ALIASES.get(one, one)) for one in (self.registry, registry)
+        )
+        is_host = own == wanted or (len(own) == len(wanted) and all(map(fnmatchcase, own, wanted)))
+        return is_host and self.repository.startswith(re.sub(r"^v[12](/|$)", "", path))
 
 
 def parse(name: str) -> Reference:
