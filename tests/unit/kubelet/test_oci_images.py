@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import os
 import socket
 import subprocess
 import tarfile
@@ -301,3 +302,18 @@ def test_a_login_is_only_for_the_images_of_its_key(key: str, covered: str, other
 async def test_a_pull_secret_may_have_a_wildcard(registry: Registry, tmp_path: Path) -> None:
     node = Node(tmp_path, registry, registry.address.replace("127", "*", 1))
     assert files(await node.get(registry.push("wildcard", {"a": b""}))) == ["a"]
+
+
+async def test_a_program_of_another_architecture_is_not_loaded(tmp_path: Path) -> None:
+    (program := tmp_path / "mips").write_bytes(b"\x7fELF".ljust(18, b"\1") + b"\x08\0")
+    with pytest.raises(tools.ImageError, match="another architecture"):
+        await sources.load_program(ImageStore(tmp_path), program, "a")
+
+
+async def test_any_user_can_enter_a_programs_image_whatever_the_umask(tmp_path: Path) -> None:
+    before = os.umask(0o077)
+    try:
+        image = await sources.load_program(ImageStore(tmp_path), Path("/usr/bin/id"), "id")
+    finally:
+        os.umask(before)
+    assert (image.directory / "rootfs").stat().st_mode & 0o777 == 0o755

@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tarfile
 import tempfile
 from collections.abc import Callable
@@ -114,6 +115,10 @@ async def _unpack(store: ImageStore, draft: Path, digest: str) -> None:
 async def load_program(store: ImageStore, program: Path, name: str, user: str = "") -> StoredImage:
     """Add an image that has only a program, in `/`, and its shared libraries."""
     reference = parse(name)
+    if _machine_of(program) != _machine_of(Path(sys.executable)):
+        raise ImageError(
+            f"the program is for another architecture; build it for linux/{architecture()}"
+        )
     files = {f"/{program.name}": program, **{one: Path(one) for one in libraries_of(program)}}
     # The image has no ld.so.cache, so the loader knows only its built-in directories.
     folders = sorted({str(Path(one).parent) for one in files})
@@ -126,13 +131,19 @@ async def load_program(store: ImageStore, program: Path, name: str, user: str = 
             target = rootfs / os.path.normpath(path).lstrip("/")  # noqa: ASYNC240  # no I/O
             target.parent.mkdir(parents=True, exist_ok=True)
             contents.update(shutil.copyfile(source, target).read_bytes())
-        for made in rootfs.rglob("*"):
+        for made in (rootfs, *rootfs.rglob("*")):
             made.chmod(0o755)
         (rootfs / "tmp").mkdir(exist_ok=True)
         (rootfs / "tmp").chmod(0o1777)
         digest = f"sha256:{contents.hexdigest()}"
         await store.add(digest, rootfs, config)
         return store.name(reference, digest, is_loaded=True)
+
+
+def _machine_of(program: Path) -> bytes:
+    """Return `e_machine` of a program's ELF header."""
+    with program.open("rb") as file:
+        return file.read(20)[18:]
 
 
 def libraries_of(program: Path) -> list[str]:
