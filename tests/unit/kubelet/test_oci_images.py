@@ -237,10 +237,10 @@ async def test_layers_may_be_in_zstd(node: Node, registry: Registry, tmp_path: P
     assert files(await node.get(name)) == ["zstd"]
 
 
-async def test_skopeo_keeps_its_cache_in_the_directory_that_it_is_given(tmp_path: Path) -> None:
+def test_skopeo_keeps_its_cache_in_the_directory_that_it_is_given(tmp_path: Path) -> None:
     need("skopeo")
     source = extracted(archive(tmp_path / "a", {"a": b""}))
-    await tools.run("skopeo", "copy", source, "oci:copy:a", directory=tmp_path)
+    asyncio.run(tools.run("skopeo", "copy", source, "oci:copy:a", directory=tmp_path))
     assert list(tmp_path.rglob("blob-info-cache*"))
 
 
