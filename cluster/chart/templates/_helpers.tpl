@@ -6,3 +6,8 @@
 {{- define "kvstore.domain" -}}
 {{ .Release.Name }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
+
+{{/* A string or an integer. Helm would print a million from a values file as 1e+06. */}}
+{{- define "kvstore.plain" -}}
+{{ toJson . | trimAll "\"" }}
+{{- end }}

@@ -70,7 +70,7 @@ spec:
         - --initial-advertise-peer-urls=https://$(POD_NAME).{{ $domain }}:2380
         - {{ $cluster }}
         - --initial-cluster-state={{ .Values.clusterState }}
-        - --auto-compaction-retention={{ .Values.compactionRetention }}
+        - --auto-compaction-retention={{ include "kvstore.plain" .Values.compactionRetention }}
         {{- range list "" "peer-" }}
         - --{{ . }}client-cert-auth
         - --{{ . }}trusted-ca-file=/etc/kvstore/tls/ca.crt
@@ -82,7 +82,7 @@ spec:
         - --peer-cert-allowed-hostname={{ $domain }}
         {{- if or $backup.s3 $backup.claimName }}
         - {{ print "--backup-target=" ($backup.s3 | default (print "/backup/" $name)) | quote }}
-        - --backup-retention={{ $backup.retention }}
+        - --backup-retention={{ include "kvstore.plain" $backup.retention }}
         {{- if $backup.keySecretName }}
         - --backup-key-file=/etc/kvstore/backup/key
         {{- end }}
