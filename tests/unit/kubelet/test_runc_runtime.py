@@ -235,6 +235,7 @@ async def test_a_command_ends_when_its_client_hangs_up(pod: Pod) -> None:
     argv = ["sh", "-c", f"echo ready; {marker}"]
     session = await pod.runtime.command(await pod.start(), argv, stdin=False, tty=False)
     assert session is not None
+    assert any(pod.runtime.directory("uid").rglob("exec-*")), "its PID is known from the start"
     copying = asyncio.ensure_future(session.copy_output(output))
     await output.until(b"ready")
     session.hang_up()

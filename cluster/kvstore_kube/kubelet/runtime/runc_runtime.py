@@ -34,6 +34,8 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
 )
 from kvstore_kube.kubelet.runtime.usage import cgroup_usage
 
+_EXEC_START_S_MAX = 10.0
+_POLL_S = 0.01
 _HOSTNAME = "/etc/hostname"
 _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
 
@@ -149,6 +151,10 @@ class RuncRuntime(ProcessRuntime):
         task = asyncio.ensure_future(_end_with(process, pid_file))
         self._commands.add(task)
         task.add_done_callback(self._commands.discard)
+        # runc writes the file after the command has begun. Killed before, it would leave it behind.
+        for _ in range(round(_EXEC_START_S_MAX / _POLL_S)):
+            if pid_file.exists() or (await asyncio.wait([task], timeout=_POLL_S))[0]:  # noqa: ASYNC240
+                break
         return process
 
     def kill_all(self) -> None:
