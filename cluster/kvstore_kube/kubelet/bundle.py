@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kvstore_kube.kubelet.file_trees import call, open_inside, path_of, remove_tree
-from kvstore_kube.kubelet.namespaces import bind, mount_filesystem, unshare_mounts
+from kvstore_kube.kubelet.namespaces import bind, is_rootless, mount_filesystem, unshare_mounts
 
 _IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 
@@ -63,20 +63,21 @@ class Bundle:
             return int(file.read()), terminal
 
     def _mount(self, config: dict[str, Any]) -> None:
-        is_rootless, isolation = config["has_user_namespace"], config["isolation"]
-        unshare_mounts(in_user_namespace=is_rootless)
+        isolation = config["isolation"]
+        unshare_mounts(in_user_namespace=config["has_user_namespace"])
         os.umask(0o022)
         for name in ("rootfs", "upper", "work"):
             os.mkdir(name)
         os.symlink(f"{isolation['image_directory']}/rootfs", "lower")
-        options = f"lowerdir=lower,upperdir=upper,workdir=work{',userxattr' * is_rootless}"
+        options = f"lowerdir=lower,upperdir=upper,workdir=work{',userxattr' * is_rootless()}"
         try:
             mount_filesystem("overlay", "rootfs", options)
         except OSError as error:  # an old kernel, or a directory that is on an overlay itself
             if error.errno not in (errno.EINVAL, errno.EPERM, errno.ENODEV):
                 raise
-            if call("cp", "--archive", "--reflink=auto", "lower/.", "rootfs"):
+            if call("cp", "--archive", "--reflink=auto", "lower/.", "copy"):
                 raise OSError("the image can be neither mounted nor copied") from error
+            bind("copy", "rootfs")
         # A container of the pod could replace a subPath with a symlink before runc mounts it.
         for number, (source, volume) in enumerate(isolation["sub_paths"].items()):
             descriptor = open_inside(source, volume)
@@ -104,7 +105,8 @@ class Bundle:
         """Kill what is left of the container, and remove its cgroups and what it has written."""
         if name := self.name():
             call(*self.runc, "delete", "--force", name)
-        remove_tree(f"{self.path}/upper")
+        for name in ("upper", "copy", "volumes"):
+            remove_tree(f"{self.path}/{name}")
 
 
 def pinned(number: int) -> str:

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import os
 import socket
 import subprocess
 import tarfile
@@ -47,10 +48,10 @@ def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
 class Node:
     """The pulls of a node, in a cluster with the Secrets `right` and `wrong`."""
 
-    def __init__(self, directory: Path, registry: Registry) -> None:
+    def __init__(self, directory: Path, registry: Registry, key: str = "") -> None:
         api = FakeApi(clock := SettableClock())
         for name, password in (("right", PASSWORD), ("wrong", "guess")):
-            config = {"auths": {registry.address: {"username": USER, "password": password}}}
+            config = {"auths": {key or registry.address: {"username": USER, "password": password}}}
             data = {".dockerconfigjson": base64.b64encode(json.dumps(config).encode()).decode()}
             api.put(SECRETS, {"metadata": {"name": name, "namespace": "default"}, "data": data})
         self.store, self.recorder = ImageStore(directory), SilentRecorder()
@@ -224,3 +225,95 @@ def test_load_takes_a_docker_archive_and_explains_other_files(tmp_path: Path) ->
     assert "use --name" in run(oci)
     docker.write_bytes(docker.read_bytes()[:1000])
     assert "complete image archive" in run(docker)
+
+
+async def test_layers_may_be_in_zstd(node: Node, registry: Registry, tmp_path: Path) -> None:
+    name = f"{registry.address}/zstd"
+    flags = ["--dest-tls-verify=false", f"--dest-creds={USER}:{PASSWORD}"]
+    places = [extracted(archive(tmp_path / "a", {"zstd": b""})), f"docker://{name}"]
+    await tools.run(
+        "skopeo", "copy", "--dest-compress-format=zstd", *flags, *places, directory=tmp_path
+    )
+    assert files(await node.get(name)) == ["zstd"]
+
+
+def test_skopeo_keeps_its_cache_in_the_directory_that_it_is_given(tmp_path: Path) -> None:
+    need("skopeo")
+    source = extracted(archive(tmp_path / "a", {"a": b""}))
+    asyncio.run(tools.run("skopeo", "copy", source, "oci:copy:a", directory=tmp_path))
+    assert list(tmp_path.rglob("blob-info-cache*"))
+
+
+@pytest.mark.parametrize("target", ["/store/passwd", "//store/passwd", "../../../store/passwd"])
+def test_users_are_found_behind_links_inside_the_image(tmp_path: Path, target: str) -> None:
+    for name in ("etc", "store"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "store/passwd").write_text("twin:x:70:1::/:\napp:x:70:71::/:\n")
+    (tmp_path / "etc/passwd").symlink_to(target)
+    (tmp_path / "etc/group").symlink_to("group")
+    found = with_user({}, {}, tmp_path, "app")["securityContext"]
+    assert (found["runAsUser"], found["runAsGroup"]) == (70, 71)
+
+
+async def test_an_image_is_present_under_its_id(node: Node, tmp_path: Path) -> None:
+    image = await sources.load_archive(node.store, archive(tmp_path / "a", {"a": b""}), "own:1")
+    assert await node.get(image.id, "Never") == image
+    assert node.store.find(parse(image.id.replace("/own@", "/ow@"))) is None
+
+
+async def test_a_pull_neither_delays_nor_undoes_a_load(
+    node: Node, registry: Registry, tmp_path: Path
+) -> None:
+    name = registry.push("overtaken", {"pulled": b""})
+    async with asyncio.timeout(30), node.store.draft(parse(name)):  # another node's pull
+        pulling = asyncio.ensure_future(node.get(name))
+        await sources.load_archive(node.store, archive(tmp_path / "a", {"loaded": b""}), name)
+    assert files(await pulling) == files(await node.get(name)) == ["loaded"]
+
+
+async def test_the_replicas_of_a_slow_image_do_not_delay_other_images(
+    node: Node, registry: Registry
+) -> None:
+    slow, quick = f"{registry.address}/slow", registry.push("quick", {"quick": b""})
+    async with asyncio.timeout(30), node.store.draft(parse(slow)):  # another node's pull
+        for uid in "abcd":
+            with pytest.raises(Pulling):
+                node.pulls.image({"metadata": {"uid": uid}}, {"image": slow})
+        assert files(await node.get(quick)) == ["quick"]
+        for uid in "abcd":
+            node.pulls.forget(uid)
+
+
+@pytest.mark.parametrize(
+    ("key", "covered", "other"),
+    [
+        ("https://index.docker.io/v1/", "team/web", "a.example/web"),
+        ("*.a.example", "eu.a.example/web", "x.eu.a.example/web"),
+        ("a.example/", "a.example/web", "a.example:5000/web"),
+        ("http://a.example/v2/team", "a.example/team/web", "a.example/web"),
+        ("[::1]:5000", "[::1]:5000/web", "[::1]:5001/web"),
+    ],
+)
+def test_a_login_is_only_for_the_images_of_its_key(key: str, covered: str, other: str) -> None:
+    assert parse(covered).matches(key)
+    assert not parse(other).matches(key)
+
+
+async def test_a_pull_secret_may_have_a_wildcard(registry: Registry, tmp_path: Path) -> None:
+    node = Node(tmp_path, registry, registry.address.replace("127", "*", 1))
+    assert files(await node.get(registry.push("wildcard", {"a": b""}))) == ["a"]
+
+
+async def test_a_program_of_another_architecture_is_not_loaded(tmp_path: Path) -> None:
+    (program := tmp_path / "mips").write_bytes(b"\x7fELF".ljust(18, b"\1") + b"\x08\0")
+    with pytest.raises(tools.ImageError, match="another architecture"):
+        await sources.load_program(ImageStore(tmp_path), program, "a")
+
+
+async def test_any_user_can_enter_a_programs_image_whatever_the_umask(tmp_path: Path) -> None:
+    before = os.umask(0o077)
+    try:
+        image = await sources.load_program(ImageStore(tmp_path), Path("/usr/bin/id"), "id")
+    finally:
+        os.umask(before)
+    assert (image.directory / "rootfs").stat().st_mode & 0o777 == 0o755

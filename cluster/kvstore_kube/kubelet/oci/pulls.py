@@ -5,6 +5,7 @@ import base64
 import json
 import logging
 from collections.abc import Collection
+from weakref import WeakValueDictionary
 
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable
 from kvstore_kube.informer.environment import Environment
@@ -19,6 +20,7 @@ from kvstore_kube.kubelet.runtime.interface import CannotStart
 logger = logging.getLogger(__name__)
 
 _PULLS_MAX = 4
+_LOGINS_MAX = 16
 _CLEAN_UP_EVERY_S = 60.0
 
 
@@ -42,6 +44,8 @@ class Pulls:
         self._store = store
         self._registries = registries
         self._slots = asyncio.Semaphore(_PULLS_MAX)
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """By image, so that the replicas that wait for one download take only one slot."""
         self._tasks: dict[tuple[str, str, str], asyncio.Future[StoredImage | CannotStart]] = {}
 
     def is_loaded(self, name: str) -> bool:
@@ -97,7 +101,7 @@ class Pulls:
         self._recorder.normal(pod, "Pulling", f'Pulling image "{name}"')
         began = self._clock.unix()
         try:
-            async with self._slots:
+            async with self._turns.setdefault(name, asyncio.Lock()), self._slots:
                 found = await self._try_logins(pod, parse(name))
         except (ImageError, OSError) as error:
             return CannotStart("ErrImagePull", f'Failed to pull image "{name}": {error}')
@@ -113,7 +117,13 @@ class Pulls:
             self._recorder.normal(pod, "Pulling", f'Received {size >> 20} MiB of image "{name}"')
 
         errors = []
-        for logins in await self._logins(pod) or [{}]:
+        # skopeo's own matching knows no wildcards, and tries only one login.
+        matching = [
+            {name.registry: secret[key]}
+            for secret in await self._logins(pod)
+            for key in sorted(filter(name.matches, secret), key=len, reverse=True)
+        ]
+        for logins in matching[:_LOGINS_MAX] or [{}]:
             try:
                 return await sources.pull(self._store, name, logins, report)
             except ImageError as error:

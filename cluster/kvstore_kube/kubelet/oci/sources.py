@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tarfile
 import tempfile
 from collections.abc import Callable
@@ -24,7 +25,8 @@ from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
 from kvstore_kube.kubelet.oci.tools import ImageError
 
 _LAYOUT = "layout:image"
-_COPY = ("skopeo", "copy", "--quiet", "--remove-signatures")
+_COPY = ("skopeo", "copy", "--quiet", "--remove-signatures", "--dest-compress-format=gzip")
+"""umoci before 0.5 cannot read zstd. Layers that are in gzip already are copied as they are."""
 _INDEX_BYTES_MAX = 4 << 20
 
 
@@ -62,7 +64,7 @@ async def load_archive(store: ImageStore, archive: Path, name: str = "") -> Stor
     if not name and not own_name:
         raise ImageError("the archive does not name its image; use --name")
     reference = parse(name or own_name)
-    async with store.draft(reference) as draft:
+    async with store.draft(reference, is_load=True) as draft:
         (draft / "archive").symlink_to(Path.cwd() / archive)  # skopeo splits paths at colons
         source = "docker-archive:archive"
         if is_oci:  # skopeo would restore the files' owners, which only root may
@@ -113,25 +115,35 @@ async def _unpack(store: ImageStore, draft: Path, digest: str) -> None:
 async def load_program(store: ImageStore, program: Path, name: str, user: str = "") -> StoredImage:
     """Add an image that has only a program, in `/`, and its shared libraries."""
     reference = parse(name)
+    if _machine_of(program) != _machine_of(Path(sys.executable)):
+        raise ImageError(
+            f"the program is for another architecture; build it for linux/{architecture()}"
+        )
     files = {f"/{program.name}": program, **{one: Path(one) for one in libraries_of(program)}}
     # The image has no ld.so.cache, so the loader knows only its built-in directories.
     folders = sorted({str(Path(one).parent) for one in files})
     env = ["PATH=/", f"LD_LIBRARY_PATH={':'.join(folders)}"]
     config = {"Entrypoint": [f"/{program.name}"], "Env": env, "User": user}
     contents = hashlib.sha256(json.dumps(config).encode())
-    async with store.draft(reference) as draft:
+    async with store.draft(reference, is_load=True) as draft:
         rootfs = draft / "image/rootfs"
         for path, source in files.items():
             target = rootfs / os.path.normpath(path).lstrip("/")  # noqa: ASYNC240  # no I/O
             target.parent.mkdir(parents=True, exist_ok=True)
             contents.update(shutil.copyfile(source, target).read_bytes())
-        for made in rootfs.rglob("*"):
+        for made in (rootfs, *rootfs.rglob("*")):
             made.chmod(0o755)
         (rootfs / "tmp").mkdir(exist_ok=True)
         (rootfs / "tmp").chmod(0o1777)
         digest = f"sha256:{contents.hexdigest()}"
         await store.add(digest, rootfs, config)
         return store.name(reference, digest, is_loaded=True)
+
+
+def _machine_of(program: Path) -> bytes:
+    """Return `e_machine` of a program's ELF header."""
+    with program.open("rb") as file:
+        return file.read(20)[18:]
 
 
 def libraries_of(program: Path) -> list[str]:

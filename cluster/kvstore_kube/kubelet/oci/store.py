@@ -13,8 +13,8 @@ import hashlib
 import json
 import os
 import shutil
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -50,7 +50,7 @@ class ImageStore:
     def find(self, name: Reference) -> StoredImage | None:
         """Return an image, and protect it from the clean-up for `UNUSED_S_MIN`."""
         try:
-            entry = json.loads(self._entry(name).read_bytes())
+            entry = self._pinned(name) or json.loads(self._entry(name).read_bytes())
             directory = self._unpacked(entry["digest"])
             os.utime(directory / "users")
             config = json.loads((directory / "config.json").read_bytes())
@@ -59,18 +59,35 @@ class ImageStore:
         exact = name._replace(digest=entry["digest"])
         return StoredImage(str(exact), directory, config, entry["is_loaded"])
 
+    def _pinned(self, name: Reference) -> JsonObject | None:
+        """Return the entry of a tag in the same repository that has this name's digest."""
+        found = [
+            one
+            for one in (self._entries().values() if name.digest else ())
+            if one["digest"] == name.digest
+            and one["name"].startswith(f"{name.registry}/{name.repository}:")
+        ]
+        return max(found, key=lambda one: one["is_loaded"], default=None)
+
+    def _entries(self) -> dict[Path, JsonObject]:
+        found = {}
+        for file in self.directory.glob(f"names/{'?' * 64}"):
+            with suppress(FileNotFoundError):  # it has just been cleaned up
+                found[file] = json.loads(file.read_bytes())
+        return found
+
     def has(self, digest: str) -> bool:
         """Whether the image with this digest is unpacked."""
         return self._unpacked(digest).exists()
 
     @asynccontextmanager
-    async def draft(self, name: Reference) -> AsyncIterator[Path]:
-        """Lend an empty directory for work on a name, after anyone else who works on it."""
+    async def draft(self, name: Reference, *, is_load: bool = False) -> AsyncIterator[Path]:
+        """Lend an empty directory to pull or to load a name, after anyone who does the same."""
         # Only for the owner: images have setuid programs and device files.
         self.directory.mkdir(0o700, parents=True, exist_ok=True)
         for part in ("names", "unpacked", "drafts"):
             (self.directory / part).mkdir(exist_ok=True)
-        place = self.directory / "drafts" / self._entry(name).name
+        place = self.directory / "drafts" / f"{self._entry(name).name}{'-load' * is_load}"
         while (lock := _try_lock(place)) is None:  # noqa: ASYNC110  # another process has it
             await asyncio.sleep(_POLL_S)
         try:
@@ -93,10 +110,13 @@ class ImageStore:
                 raise
 
     def name(self, name: Reference, digest: str, *, is_loaded: bool) -> StoredImage:
-        """Point a name at an image. The caller holds the name's draft."""
+        """Point a name at an image, and return what it means now: a pull never undoes a load."""
         entry = {"name": str(name), "digest": digest, "is_loaded": is_loaded}
-        write_atomically(self._entry(name), json.dumps(entry).encode())
-        found = self.find(name)
+        with self._names_locked():
+            before = self.find(name)
+            if is_loaded or before is None or not before.is_loaded:
+                write_atomically(self._entry(name), json.dumps(entry).encode())
+            found = self.find(name)
         if found is None:
             raise tools.ImageError("the image has just been cleaned up; try again")
         return found
@@ -109,13 +129,22 @@ class ImageStore:
                 _discard(place, lock)
         if drafts.exists() and (lock := _try_lock(drafts / "trash")) is not None:
             try:
-                self._move_unused(drafts / "trash", now)
+                with self._names_locked():
+                    self._move_unused(drafts / "trash", now)
             finally:
                 _discard(drafts / "trash", lock)
 
+    @contextmanager
+    def _names_locked(self) -> Iterator[None]:
+        lock = os.open(self.directory / "names", os.O_RDONLY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+        finally:
+            os.close(lock)
+
     def _move_unused(self, trash: Path, now: float) -> None:
-        files = self.directory.glob(f"names/{'?' * 64}")
-        entries = {file: json.loads(file.read_bytes()) for file in files}
+        entries = self._entries()
         is_short = shutil.disk_usage(self.directory).free < _SHORT_BELOW_BYTES
         for image in self.directory.glob("unpacked/*"):
             names = [file for file, one in entries.items() if one["digest"].endswith(image.name)]

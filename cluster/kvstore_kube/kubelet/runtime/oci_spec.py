@@ -15,6 +15,7 @@ from kvstore_kube.kubelet.runtime.interface import (
 )
 
 SHARED_MEMORY = "/dev/shm"  # noqa: S108  # a mount point
+_SECCOMP_NAMES = {"amd64": "SCMP_ARCH_X86_64", "arm64": "SCMP_ARCH_AARCH64"}
 _TASKS_MAX = 8192
 _MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
@@ -36,10 +37,14 @@ class Machine:
     can_limit_swap: bool
     user: int
     group: int
+    is_rootless: bool = False
+    """Whether it lacks cgroups, and a sysfs for the machine's network."""
 
 
-def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) -> JsonObject:
-    """Return a bundle's `config.json`. `ipc` is the path of the pod's IPC namespace, if any.
+def spec(
+    config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str, pids: str = ""
+) -> JsonObject:
+    """Return a bundle's `config.json`. `ipc` and `pids` are paths of namespaces to join, if any.
 
     Raises:
         CannotStart: the container's seccomp profile is not available.
@@ -54,7 +59,7 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
         if number in machine.capabilities
         and (is_privileged or number in (config.capabilities or ()))
     ]
-    linux: JsonObject = {"namespaces": _namespaces(config, isolation, ipc)}
+    linux: JsonObject = {"namespaces": _namespaces(config, isolation, ipc, pids)}
     if not is_privileged:
         linux |= {"maskedPaths": _MASKED, "readonlyPaths": _READ_ONLY}
         linux["seccomp"] = _seccomp(isolation.seccomp, machine, capabilities)
@@ -65,7 +70,8 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
         linux["uidMappings"] = [{"containerID": user, "hostID": machine.user, "size": 1}]
         linux["gidMappings"] = [{"containerID": group, "hostID": machine.group, "size": 1}]
     else:
-        linux |= {"cgroupsPath": cgroup, "resources": _resources(config, machine)}
+        if not machine.is_rootless:
+            linux |= {"cgroupsPath": cgroup, "resources": _resources(config, machine)}
         linux["sysctl"] = {
             name: value
             for name, value in config.kernel_settings.items()
@@ -84,12 +90,14 @@ def spec(config: ContainerConfig, machine: Machine, *, cgroup: str, ipc: str) ->
             "noNewPrivileges": config.gains_nothing,
             "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
         },
-        "mounts": [*_kernel_mounts(config), *_volumes(config, isolation)],
+        "mounts": [*_kernel_mounts(config, machine), *_volumes(config, isolation)],
         "linux": linux,
     }
 
 
-def _namespaces(config: ContainerConfig, isolation: Isolation, ipc: str) -> list[JsonObject]:
+def _namespaces(
+    config: ContainerConfig, isolation: Isolation, ipc: str, pids: str
+) -> list[JsonObject]:
     wanted = {
         "mount": True,
         "uts": True,
@@ -99,7 +107,7 @@ def _namespaces(config: ContainerConfig, isolation: Isolation, ipc: str) -> list
         "ipc": not isolation.has_host_ipc,
         "network": bool(config.network),
     }
-    paths = {"ipc": ipc, "network": config.network}
+    paths = {"ipc": ipc, "pid": pids, "network": config.network}
     return [{"type": kind, "path": paths.get(kind, "")} for kind in wanted if wanted[kind]]
 
 
@@ -122,7 +130,7 @@ def limits(memory_bytes: int, cpu_milli: int, machine: Machine) -> JsonObject:
     return found
 
 
-def _kernel_mounts(config: ContainerConfig) -> list[JsonObject]:
+def _kernel_mounts(config: ContainerConfig, machine: Machine) -> list[JsonObject]:
     inert, access = "nosuid,noexec,nodev", "rw" if config.capabilities is None else "ro"
     terminals = "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620"
     found = [
@@ -131,10 +139,11 @@ def _kernel_mounts(config: ContainerConfig) -> list[JsonObject]:
         _mount("devpts", "/dev/pts", terminals),
         _mount("mqueue", "/dev/mqueue", inert),
     ]
-    if config.has_user_namespace:  # only the owner of a network namespace may mount sysfs
+    if machine.is_rootless and not config.network:  # only a network's owner may mount sysfs
         return [*found, _mount("bind", "/sys", f"rbind,rro,{inert}", "/sys")]
     options = f"{inert},{access}"
-    return [*found, _mount("sysfs", "/sys", options), _mount("cgroup", "/sys/fs/cgroup", options)]
+    found.append(_mount("sysfs", "/sys", options))
+    return found if machine.is_rootless else [*found, _mount("cgroup", "/sys/fs/cgroup", options)]
 
 
 def _volumes(config: ContainerConfig, isolation: Isolation) -> list[JsonObject]:
@@ -174,5 +183,11 @@ def _seccomp(kind: str, machine: Machine, capabilities: Collection[str]) -> Json
     return {
         "defaultAction": profile["defaultAction"],
         "defaultErrnoRet": profile.get("defaultErrnoRet"),
+        "architectures": [  # or 32-bit programs are killed
+            name
+            for one in list_at(profile, "archMap")
+            if one["architecture"] == _SECCOMP_NAMES.get(machine.architecture)
+            for name in (one["architecture"], *list_at(one, "subArchitectures"))
+        ],
         "syscalls": list(filter(holds, list_at(profile, "syscalls"))),
     }

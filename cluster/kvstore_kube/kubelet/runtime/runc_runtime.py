@@ -21,8 +21,9 @@ from kvstore.base.atomic_file import write_atomically
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.bundle import Bundle
-from kvstore_kube.kubelet.namespaces import mount_filesystem
+from kvstore_kube.kubelet.namespaces import is_rootless, mount_filesystem
 from kvstore_kube.kubelet.node import architecture
+from kvstore_kube.kubelet.runtime import pause
 from kvstore_kube.kubelet.runtime.cgroups import MOUNT, ControlGroups
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
 from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, limits, spec
@@ -33,6 +34,9 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
 )
 from kvstore_kube.kubelet.runtime.usage import cgroup_usage
 
+_EXEC_START_S_MAX = 10.0
+_POLL_S = 0.01
+_HOSTNAME = "/etc/hostname"
 _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
 
 
@@ -83,19 +87,28 @@ class RuncRuntime(ProcessRuntime):
         return None
 
     def _set_up(self, container: ContainerId, config: ContainerConfig) -> dict[str, Any]:
-        if config.isolation is None:
+        if (isolation := config.isolation) is None:
             return super()._set_up(container, config)
         directory = self._directory(container)
-        name = f"kvstore-{hashlib.sha256(bytes(directory)).hexdigest()[:24]}"
+        name = _name(directory)
         with suppress(FileExistsError):  # an earlier start has failed after this
-            Path(config.isolation.image_directory, "users", name).symlink_to(directory)
+            Path(isolation.image_directory, "users", name).symlink_to(directory)
         ipc, memory = "", SHARED_MEMORY
-        if not config.isolation.has_host_ipc:
+        if not isolation.has_host_ipc:
             ipc, memory = self._share_ipc(container.pod_uid, can_pin=not config.has_user_namespace)
-        config = replace(config, mounts={SHARED_MEMORY: memory, **config.mounts})
-        document = spec(config, _machine(), cgroup=str(Path(self._cgroup_root, name)), ipc=ipc)
         bundle = Path(Bundle(str(directory)).path)
         bundle.mkdir(exist_ok=True)
+        own = {SHARED_MEMORY: memory, **_own_files(config, bundle)}
+        config = replace(
+            config,
+            mounts={**own, **config.mounts},
+            read_only=[*config.read_only, *own.keys() & {_HOSTNAME}],
+        )
+        machine, cgroups, pids = _machine(), Path(self._cgroup_root), ""
+        if isolation.shares_pids:
+            place = self.directory(container.pod_uid) / pause.DIRECTORY
+            pids = pause.pid_namespace(Bundle(str(place)), config, machine, cgroups / _name(place))
+        document = spec(config, machine, cgroup=str(cgroups / name), ipc=ipc, pids=pids)
         (bundle / "config.json").write_text(json.dumps(document))
         return {**asdict(config), "runc_name": name}
 
@@ -138,13 +151,46 @@ class RuncRuntime(ProcessRuntime):
         task = asyncio.ensure_future(_end_with(process, pid_file))
         self._commands.add(task)
         task.add_done_callback(self._commands.discard)
+        # runc writes the file after the command has begun. Killed before, it would leave it behind.
+        for _ in range(round(_EXEC_START_S_MAX / _POLL_S)):
+            if pid_file.exists() or (await asyncio.wait([task], timeout=_POLL_S))[0]:  # noqa: ASYNC240
+                break
         return process
+
+    def kill_all(self) -> None:
+        """Kill the pause containers, too."""
+        super().kill_all()
+        for directory in self._root.glob(f"*/{pause.DIRECTORY}"):
+            self._release(directory)
+
+    def _release_pod(self, directory: Path) -> None:
+        self._release(directory / pause.DIRECTORY)
+        super()._release_pod(directory)
 
     def _release(self, directory: Path) -> None:
         Bundle(str(directory)).delete()
 
 
+def _own_files(config: ContainerConfig, bundle: Path) -> dict[str, str]:
+    """Create /etc/hostname, and the volumes that the image declares but lacks."""
+    found = {path: bundle / f"volumes/{n}" for n, path in enumerate(config.own_directories)}
+    for directory in found.values():
+        directory.mkdir(parents=True)
+        directory.chmod(0o755)
+    if not any(Path(_HOSTNAME).is_relative_to(one) for one in config.mounts):
+        file = found[_HOSTNAME] = bundle / "hostname"
+        file.write_text(f"{config.hostname or os.uname().nodename}\n")
+        file.chmod(0o644)
+    return {path: str(source) for path, source in found.items()}
+
+
+def _name(directory: Path) -> str:
+    return f"kvstore-{hashlib.sha256(bytes(directory)).hexdigest()[:24]}"
+
+
 def _usage(bundle: Bundle) -> Usage | None:
+    if is_rootless():
+        return None  # runc may name a cgroup that other processes share
     cpu, memory = bundle.cgroup("cpuacct"), bundle.cgroup("memory")
     return cgroup_usage(Path(cpu), Path(memory)) if cpu and memory else None
 
@@ -171,4 +217,5 @@ def _machine() -> Machine:
         can_limit_swap=any((MOUNT / one).exists() for one in swap_limits),
         user=os.geteuid(),
         group=os.getegid(),
+        is_rootless=is_rootless(),
     )

@@ -22,7 +22,7 @@ from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.volume_claims import claim_of
 from kvstore_kube.kubelet.oci.pulls import Pulls
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, Runtime
-from kvstore_kube.kubelet.sandbox import dns, volumes
+from kvstore_kube.kubelet.sandbox import dns, image_volumes, volumes
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_config
 from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
@@ -99,7 +99,7 @@ class NodePreparation:
         self._clock = clock
         self._host_ip = _address(node)
         self._services = services
-        self._allocatable = object_at(node, "status", "allocatable")
+        self.allocatable = object_at(node, "status", "allocatable")
         self._can_mount = can_mount
         self._has_user_namespaces = has_user_namespaces
         self._dns = dns or ClusterDns()
@@ -145,7 +145,7 @@ class NodePreparation:
             pod,
             pod_ip=self.pod_ips.get(string_at(pod, "metadata", "uid"), self._host_ip),
             host_ip=self._host_ip,
-            allocatable=self._allocatable,
+            allocatable=self.allocatable,
             services=self._services_for(namespace),
             can_mount=self._can_mount,
         )
@@ -221,11 +221,13 @@ class NodePreparation:
         facts, sources = self._prepared[uid]
         facts = replace(facts, pod=pod)  # its annotations may have changed since
         pulls = self._pulls
+        image_volumes.link(facts, pulls)
         if pulls is not None and (pulls.is_loaded(image) or self._images.get(image) is None):
             config = isolated_config(container, pulls.image(pod, container), facts, sources)
         else:
             facts = facts if self._can_mount else replace(facts, files={})
             config = container_config(container, self._images.find(image), facts, sources)
+        config = image_volumes.protected(config, facts)
         if not self._can_mount and not self._has_user_namespaces:
             config = volumes.without_mounts(config)
         for source in config.mounts.values():
