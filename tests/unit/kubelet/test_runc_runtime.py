@@ -297,6 +297,8 @@ async def test_a_full_disk_stops_new_containers_but_not_running_ones(
 ) -> None:
     await pod.start(securityContext=ROOT)
     assert "No space" in await pod.sh("cat /dev/zero > /tmp/full")
+    with pytest.raises(OSError, match="No space"):  # whatever that command has freed at its end
+        (small_disk / "rest").write_bytes(bytes(1 << 20))
     assert await pod.sh("head -c 200000 /dev/zero > /proc/1/fd/1 && echo logged") == "logged"
     with pytest.raises(OSError, match="No space"):
         await pod.start("other")

@@ -36,6 +36,8 @@ from kvstore_kube.kubelet.runtime.usage import cgroup_usage
 
 _EXEC_START_S_MAX = 10.0
 _POLL_S = 0.01
+_PID_FILES = "volumes/.exec"
+"""A pod's tmpfs for the PIDs of commands, so that exec and probes work on a full disk."""
 _HOSTNAME = "/etc/hostname"
 _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
 
@@ -96,6 +98,10 @@ class RuncRuntime(ProcessRuntime):
         ipc, memory = "", SHARED_MEMORY
         if not isolation.has_host_ipc:
             ipc, memory = self._share_ipc(container.pod_uid, can_pin=not config.has_user_namespace)
+        pid_files = self.directory(container.pod_uid) / _PID_FILES
+        if not config.has_user_namespace and not pid_files.is_mount():
+            pid_files.mkdir(parents=True, exist_ok=True)
+            mount_filesystem("tmpfs", str(pid_files), "size=16m,mode=700")
         bundle = Path(Bundle(str(directory)).path)
         bundle.mkdir(exist_ok=True)
         own = {SHARED_MEMORY: memory, **_own_files(config, bundle)}
@@ -135,7 +141,8 @@ class RuncRuntime(ProcessRuntime):
         bundle = Bundle(str(directory))
         if not (directory / "bundle").exists():
             return await super()._enter(directory, pid, command, stdio)
-        pid_file = Path(bundle.path, f"exec-{uuid.uuid4()}")
+        in_memory = directory.parents[2] / _PID_FILES
+        pid_file = Path(in_memory if in_memory.exists() else bundle.path, f"exec-{uuid.uuid4()}")
         has_terminal = os.isatty(stdio[0])
         process = await asyncio.create_subprocess_exec(
             *(["setsid", "--ctty"] if has_terminal else []),  # runc resizes on SIGWINCH
