@@ -42,7 +42,8 @@ class Lines:
     def __init__(self, source: Callable[[], Iterable[str]]) -> None:
         self._lines: list[str] = []
         self._changed = threading.Condition()
-        threading.Thread(target=self._read, args=(source,), daemon=True).start()
+        self.reader = threading.Thread(target=self._read, args=(source,), daemon=True)
+        self.reader.start()
 
     def _read(self, source: Callable[[], Iterable[str]]) -> None:
         for line in source():
@@ -109,9 +110,10 @@ class Scene:
             env={**os.environ, "PYTHONUNBUFFERED": "1"},
         )
         self._stack.enter_context(process)
+        lines = Lines(lambda: process.stdout or ())
+        self._stack.callback(lines.reader.join, TIMEOUT_S)  # before the pipe is closed under it
         self._stack.callback(process.kill)
-        assert process.stdout is not None
-        return Command(process, Lines(lambda: process.stdout or ()))
+        return Command(process, lines)
 
     def wait_for_keys(self, under: str, count: int) -> None:
         wait_until(
