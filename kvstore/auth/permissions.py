@@ -83,11 +83,8 @@ class UserPermissions:
 
 
 def _granted_keys(permissions: list[auth_pb2.Permission], access: Access) -> Intervals:
-    return Intervals(
-        KeyRange.of(permission.key, permission.range_end)
-        for permission in permissions
-        if permission.permType in _GRANTS[access]
-    )
+    granted = [one for one in permissions if one.permType in _GRANTS[access]]
+    return Intervals([KeyRange.of(one.key, one.range_end) for one in granted])
 
 
 def is_valid_range(key: bytes, range_end: bytes) -> bool:

@@ -399,9 +399,9 @@ class AuthStore:
             raise PermissionDenied
         if self.has_role(user, ROOT_ROLE):
             return None
-        roles = (self._roles.get(role) for role in self._users[user].roles)
+        roles = [self._roles.get(role) for role in self._users[user].roles]
         return UserPermissions(
-            granted for role in roles if role is not None for granted in role.keyPermission
+            [granted for role in roles if role is not None for granted in role.keyPermission]
         )
 
     def _put_roles(self, txn: WriteTxn, name: str, roles: Iterable[str]) -> None:

@@ -207,6 +207,11 @@ class Keyspace:
         backend = self.machine.backend
         return backend.live_bytes - backend.index_bytes - backend.slack_bytes
 
+    def exact_live_bytes(self) -> int:
+        """Return `live_bytes` at the cost of a commit: uncommitted pages count in full."""
+        self.machine.backend.commit_shared()
+        return self.live_bytes
+
     @property
     def index_bytes(self) -> int:
         """The size of the indexes of keys and leases, which are in the same file."""

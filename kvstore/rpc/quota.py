@@ -51,8 +51,7 @@ class Quota:
         self._count_at_log_bytes = log_bytes + _LOG_BYTES_PER_COUNT
         self._estimate_bytes = self._member.keyspace.live_bytes + cost_bytes
         if self._estimate_bytes >= self._quota_bytes:
-            self._member.machine.backend.commit_shared()  # uncommitted pages count in full
-            self._estimate_bytes = self._member.keyspace.live_bytes + cost_bytes
+            self._estimate_bytes = self._member.keyspace.exact_live_bytes() + cost_bytes
         if self._estimate_bytes < self._quota_bytes:
             return
         self._raise_alarm()
