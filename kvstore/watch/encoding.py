@@ -59,10 +59,12 @@ class EncodedEvent:
 def event_field(change: Change, previous: bytes) -> bytes:
     """Return one `events` field of a response; an empty `previous` omits `prev_kv`."""
     key_value = change.key_value
-    first = (_DELETE_TYPE if change.is_delete else b"") + _KV_TAG + encode_varint(len(key_value))
-    second = _PREV_KV_TAG + encode_varint(len(previous)) if previous else b""
-    size = len(first) + len(key_value) + len(second) + len(previous)
-    return b"%b%b%b%b%b%b" % (_EVENT_TAG, encode_varint(size), first, key_value, second, previous)
+    body = _KV_TAG + encode_varint(len(key_value)) + key_value
+    if change.is_delete:
+        body = _DELETE_TYPE + body
+    if previous:
+        body += _PREV_KV_TAG + encode_varint(len(previous)) + previous
+    return _EVENT_TAG + encode_varint(len(body)) + body
 
 
 def wanted(events: Sequence[EncodedEvent], style: int) -> Sequence[EncodedEvent]:

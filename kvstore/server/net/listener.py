@@ -48,10 +48,7 @@ _DISPATCHER: Final[type[Dispatcher]] = FastDispatcher if fast_paths.ARE_ON else 
 
 TICK_S: Final = 1.0
 _PIECE_BYTES: Final = 2048
-"""Above this average size, buffers are written with `writelines` instead of being joined.
-
-Not under TLS, where each buffer would become a record of its own.
-"""
+"""Above this average size, buffers are written with `writelines` instead of being joined."""
 KEEPALIVE_INTERVAL_S: Final = 7200.0
 KEEPALIVE_TIMEOUT_S: Final = 20.0
 """etcd's --grpc-keepalive-interval and --grpc-keepalive-timeout."""
@@ -359,7 +356,7 @@ class Connection(asyncio.Protocol):
         if size := sum(map(len, pieces)):
             if self._speaks_grpc:
                 self._listener.bytes_sent += size
-            if size > _PIECE_BYTES * len(pieces) and not self._is_secure:
+            if size > _PIECE_BYTES * len(pieces):
                 transport.writelines(pieces)
             else:
                 transport.write(b"".join(pieces))

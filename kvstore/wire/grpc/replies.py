@@ -46,14 +46,14 @@ def send_messages(
         return
     if not stream.has_headers:
         sender.headers(stream, RESPONSE)
-    if len(heads) == 1:
-        head, rest = (heads[0], body) if body else (b"", heads[0])
-        prefix = PREFIX.pack(0, len(head) + len(rest)) + head
-        if len(rest) > sender.frame_bytes_max:  # avoid copying it just to prepend a few bytes
+    if not body and len(heads) == 1:
+        (message,) = heads
+        prefix = PREFIX.pack(0, len(message))
+        if len(message) > sender.frame_bytes_max:  # avoid copying it just to prepend five bytes
             sender.data(stream, prefix)
-            sender.data(stream, rest)
+            sender.data(stream, message)
         else:
-            sender.data(stream, prefix + rest)
+            sender.data(stream, prefix + message)
         return
     prefixes = {size: PREFIX.pack(0, size + len(body)) for size in set(map(len, heads))}
     fitting = max(1, sender.frame_bytes_max // (PREFIX_BYTES + max(prefixes) + len(body)))
