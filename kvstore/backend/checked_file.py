@@ -189,7 +189,7 @@ class CheckedFile:
                     change.verify(roots[name])
                     if name == REVISIONS.value:
                         slack += self._slack_of(change.new_leaves, roots[name])
-                        slack -= self._slack_of(change.old_leaves, old)
+                        slack -= change.old_slack_bytes
                 except IndexError as error:
                     raise CorruptKeyspace("LMDB has copied a malformed page") from error
             elif not old.depth and name == REVISIONS.value:

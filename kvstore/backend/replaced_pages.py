@@ -7,7 +7,15 @@ those were: LMDB frees the number in a page's header, and that may be damaged to
 from collections.abc import Callable
 from typing import Final
 
-from kvstore.backend.lmdb_page import Root, child_at, is_long, key_at, long_value_at, node_count
+from kvstore.backend.lmdb_page import (
+    Root,
+    child_at,
+    is_long,
+    key_at,
+    long_value_at,
+    node_count,
+    slack_of,
+)
 
 _LEAF: Final = 1
 """The height of a leaf. A long value has height 0."""
@@ -25,8 +33,9 @@ class Replacement:
         self._kept: dict[int, dict[int, bytes]] = {}
         """By height, the older pages that new ones refer to, each with its lower bound."""
         self.new_leaves: list[int] = []
-        self.old_leaves: list[int] = []
-        """The leaves that the commit wrote and replaced, once `verify` has run."""
+        """The leaves that the commit wrote, once `verify` has run."""
+        self.old_slack_bytes = 0
+        """The unused bytes within the leaves that it replaced."""
 
     def verify(self, new: Root) -> None:
         """Verify each page of the old tree that the new one has replaced or taken a key from.
@@ -63,9 +72,9 @@ class Replacement:
                 self._kept[0][first] = b""
 
     def _verify(self, number: int, height: int, bound: bytes) -> None:
-        if height == _LEAF:
-            self.old_leaves.append(number)
         page, kept = self._page(number), self._kept[height - 1]
+        if height == _LEAF:
+            self.old_slack_bytes += slack_of(page, has_long_values=self._has_long_values)
         if height > _LEAF:
             for index in range(node_count(page)):
                 child, low = child_at(page, index), key_at(page, index) if index else bound

@@ -3,7 +3,7 @@
 KVSTORE_OWN_NETWORK=1 exec unshare --net --mount bash -euc '
   mkdir -p /run/netns
   mount -t tmpfs own /run/netns
-  # sysfs shows the network of whoever mounts it. The cgroups below it must stay.
+  # sysfs shows the network of the mounting process. The cgroups below it must stay.
   mkdir /run/netns/sys
   mount -t sysfs own /run/netns/sys
   mount --rbind /sys/fs/cgroup /run/netns/sys/fs/cgroup

@@ -34,7 +34,7 @@ mkdir run/.machine run/netns
 mount -n --rbind /run run/.machine
 for one in /run/*; do [ -e ".$one" ] || ln -s ".machine/${one#/run/}" run; done
 mount -n --rbind run /run
-# sysfs shows the network of whoever mounts it.
+# sysfs shows the network of the mounting process.
 mount -n -t sysfs sysfs sys
 mount -n --rbind /sys/fs/cgroup sys/fs/cgroup
 mount -n --rbind sys /sys
