@@ -80,7 +80,7 @@ def main(directory: str) -> None:
         code, number = 128 - code, -code
     group = config.get("control_group", "")
     memory = group or bundle.cgroup("memory")
-    is_out_of_memory = code == 128 + signal.SIGKILL and bool(memory) and _was_oom_killed(memory)
+    is_out_of_memory = code != 0 and bool(memory) and _was_oom_killed(memory)
     if group:
         _remove_group(group)
     bundle.delete()
@@ -330,7 +330,7 @@ class _Pump:
         for connection, client in by_socket.items():
             if connection in readable:
                 self._receive(client)
-            if connection in writable and not client.flush():
+            if connection in writable and client in self._clients and not client.flush():
                 self._drop(client)
         if self._input is not None and self._input in writable:
             self._write_input()
@@ -361,8 +361,12 @@ class _Pump:
                 self._pending_input += content
             elif channel == _RESIZE and self._is_terminal and self._input is not None:
                 fcntl.ioctl(self._input, termios.TIOCSWINSZ, content[:8].ljust(8, b"\0"))
-            elif channel == _CLOSE:
+            elif channel == _CLOSE and self._stdin_once:
                 self._end_input()
+            elif channel == _CLOSE and self._input is not None and not self._is_terminal:
+                client.flush()
+                self._drop(client)  # stdin stays open for the next client
+                return
 
     def _write_input(self) -> None:
         assert self._input is not None, "stdin is open while input is pending"

@@ -73,6 +73,7 @@ def _layout(place: Place) -> tuple[int, Addresses]:
 
 def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
     """Return whether process pods are allowed, and what the user must know about isolation."""
+    from kvstore_kube.kubelet.runtime import cgroups
     from kvstore_kube.kubelet.runtime.runc_runtime import why_unavailable
 
     marker = place.directory / companion.DIRECTORY / "no-process-pods"
@@ -97,6 +98,11 @@ def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
         notes.append(
             "without --network namespaces, containers share this machine's network, where they "
             "can reach the store"
+        )
+    if not why and not os.geteuid() and cgroups.is_occupied():
+        notes.append(
+            f"containers with limits cannot start while {cgroups.MOUNT}/cgroup.procs lists "
+            "processes: move them into a child cgroup before you start the cluster"
         )
     return is_allowed, [f"note: {one}" for one in notes]
 

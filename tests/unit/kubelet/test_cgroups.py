@@ -7,7 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from kvstore_kube.kubelet.runtime.cgroups import ControlGroups, control_groups, limits
+from kvstore_kube.kubelet.runtime.cgroups import (
+    ControlGroups,
+    can_limit_swap,
+    control_groups,
+    is_occupied,
+    limits,
+)
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Phase
 from kvstore_kube.kubelet.runtime.process_runtime import ProcessRuntime
 
@@ -67,3 +73,20 @@ async def test_an_oom_kill_is_reported(tmp_path: Path, ended: int, reason: str) 
     await until(lambda: runtime.runs("uid")[0].phase is Phase.EXITED)
     assert runtime.runs("uid")[0].reason == reason
     await until(lambda: not (runtime.runs("uid") and runtime._shims))
+
+
+def test_swap_accounting_of_v2_shows_only_below_the_root(tmp_path):
+    (tmp_path / "cgroup.controllers").write_text("cpu memory\n")
+    (tmp_path / "user.slice").mkdir()
+    assert not can_limit_swap(tmp_path)
+    (tmp_path / "user.slice/memory.swap.max").write_text("max\n")
+    assert can_limit_swap(tmp_path)
+
+
+def test_only_the_machines_root_cgroup_may_have_both_processes_and_limited_children(tmp_path):
+    (tmp_path / "cgroup.procs").write_text("1\n")
+    assert not is_occupied(tmp_path)
+    (tmp_path / "cgroup.type").write_text("domain\n")
+    assert is_occupied(tmp_path)
+    (tmp_path / "cgroup.procs").write_text("")
+    assert not is_occupied(tmp_path)

@@ -233,3 +233,40 @@ def test_without_privileges_volumes_are_mounted_in_a_user_namespace() -> None:
     found = container_config(one, IMAGE, facts(mounts={"v": "/vol"}, can_mount=False), Sources())
     assert (found.mounts, found.read_only) == ({"/relative": "/vol"}, ["/relative"])
     assert found.has_user_namespace
+
+
+@pytest.mark.parametrize(
+    ("spec", "name"),
+    [
+        ({"hostname": "a", "subdomain": "s"}, "a"),
+        ({"subdomain": "s", "setHostnameAsFQDN": True}, "p.s.default.svc.cluster.local"),
+        ({"setHostnameAsFQDN": True}, "p"),
+        ({"hostname": "a", "hostnameOverride": "z.example"}, "z.example"),
+        ({"hostNetwork": True}, "machine"),
+    ],
+)
+def test_the_hostname_follows_the_spec(spec, name):
+    known = facts(machine_name="machine")
+    known.pod["spec"] |= spec
+    config = container_config({}, IMAGE, known, Sources())
+    assert config.env["HOSTNAME"] == name
+    assert config.hostname == ("" if "hostNetwork" in spec else name)
+
+
+def test_an_fqdn_that_the_kernel_would_refuse_is_named():
+    known = facts()
+    known.pod["spec"] |= {"subdomain": "s" * 40, "setHostnameAsFQDN": True}
+    with pytest.raises(CannotStart, match="more than 64 characters"):
+        container_config({}, IMAGE, known, Sources())
+
+
+@pytest.mark.parametrize("kind", ["containers", "initContainers"])
+def test_a_resource_field_can_be_that_of_another_container(kind):
+    reference = {"containerName": "app", "resource": "limits.memory"}
+    container, known = (
+        {"env": [{"name": "A", "valueFrom": {"resourceFieldRef": reference}}]},
+        facts(),
+    )
+    known.pod["spec"][kind] = [{"name": "app", "resources": {"limits": {"memory": "128Mi"}}}]
+    assert environment(container, known, Sources()) == {"A": "134217728"}
+    assert reason(container)[1] == 'no container named "app"'

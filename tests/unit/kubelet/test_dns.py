@@ -56,3 +56,11 @@ def test_the_hosts_file_has_the_pod_names_and_host_aliases() -> None:
     ]
     of_node = hosts_of(pod(hostNetwork=True), "", "", "127.0.0.1 here\n")
     assert of_node == "# Kubernetes-managed hosts file (host network).\n127.0.0.1 here\n"
+
+
+def test_a_pod_with_its_own_network_gets_no_loopback_server():
+    one, stub = pod(dnsPolicy="Default"), read("nameserver 127.0.0.53\nsearch example.org")
+    found = resolver_of(one, "10.0.0.10", "c", stub, has_network=True)
+    assert found == Resolver(["10.0.0.10"], ["example.org"], [])
+    assert resolver_of(one, "10.0.0.10", "c", stub) is None
+    assert resolver_of(one, "10.0.0.10", "c", MACHINE, has_network=True) is None

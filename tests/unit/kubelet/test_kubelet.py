@@ -34,12 +34,14 @@ class HookedRuntime(IdleRuntime):
         super().__init__(directory, SettableClock())
         self.codes: asyncio.Queue[int] = asyncio.Queue()
         self.started: list[ContainerId] = []
+        self.configs: dict[str, ContainerConfig] = {}
         self.is_stubborn = False
         """Whether containers ignore every signal but SIGKILL."""
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
         if container not in (run.id for run in self.runs()):
             self.started.append(container)
+            self.configs[container.name] = config
         super().start(container, config)
 
     def signal(self, container: ContainerId, number: int) -> None:
@@ -385,6 +387,46 @@ async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(tmp_p
         machine.runtime.codes.put_nowait(0)
         await machine.until(lambda: "running" in state())
     assert machine.status("web")["containerStatuses"][0]["restartCount"] == 1
+
+
+async def test_a_post_start_hook_holds_back_the_next_container(tmp_path):
+    machine, one = Machine(tmp_path), placed("web")
+    hook = {"postStart": {"exec": {"command": ["wait"]}}}
+    one["spec"]["containers"].insert(0, {"name": "proxy", "image": "busybox", "lifecycle": hook})
+    machine.api.put(PODS, one)
+    async with machine.running():
+        await machine.until(lambda: "containerStatuses" in machine.status("web"))
+        machine.api.put(PODS, placed("other"))  # meanwhile, the first pod is synced again
+        await machine.until(lambda: machine.status("other").get("phase") == "Running")
+        assert [one.name for one in machine.runtime.started] == ["proxy", "c"]
+        machine.runtime.codes.put_nowait(0)
+        await machine.until(lambda: machine.status("web")["phase"] == "Running")
+    assert len(machine.runtime.started) == 3
+
+
+async def test_a_corrected_image_ends_the_backoff(tmp_path):
+    machine, one = Machine(tmp_path), placed("web")
+    one["spec"]["containers"][0]["image"] = "bussybox"
+    machine.api.put(PODS, one)
+    async with machine.running():
+        await machine.until(lambda: "ImagePullBackOff" in str(machine.status("web")))
+        stored = await machine.api.get(Ref(PODS, "default", "web"))
+        machine.api.put(PODS, {**stored, "spec": placed("web")["spec"]})
+        await machine.until(lambda: bool(machine.runtime.started))  # the clock stands still
+    assert machine.runtime.configs["c"].image == "busybox"
+
+
+async def test_a_container_starts_with_the_current_config_map(tmp_path):
+    machine, one = Machine(tmp_path), placed("web")
+    one["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "m", "optional": True}}]
+    machine.api.put(PODS, one)
+    async with machine.running():
+        await machine.until(lambda: bool(machine.runtime.started))
+        metadata = {"namespace": "default", "name": "m"}
+        machine.api.put(CONFIG_MAPS, {"metadata": metadata, "data": {"A": "new"}})
+        machine.runtime.signal(machine.runtime.started[0], signal.SIGKILL)
+        await machine.until(lambda: len(machine.runtime.started) == 2)
+    assert machine.runtime.configs["c"].env["A"] == "new"
 
 
 async def test_projected_files_of_a_running_pod_are_refreshed(

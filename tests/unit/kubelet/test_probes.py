@@ -115,3 +115,15 @@ def test_pod_ips_are_kept_released_and_exhausted() -> None:
         addresses.take("f")
     addresses.release("a")
     assert addresses.take("f") == "127.20.1.4"
+
+
+async def test_an_exec_probe_expands_the_containers_variables():
+    async def echo(command, _timeout_s):
+        return 1, " ".join(command)
+
+    container = {
+        "env": [{"name": "PORT", "value": "6379"}],
+        "livenessProbe": {"exec": {"command": ["ping", "$(PORT)", "$(date)"]}},
+    }
+    prober = NetworkProber("127.0.0.1", container, echo)
+    assert await prober.probe(probe_of(container, "livenessProbe")) == "ping 6379 $(date)"

@@ -164,7 +164,7 @@ async def test_a_client_disconnect_kills_the_command(running: Container) -> None
 
 
 async def test_attached_clients_can_write_stdin_and_receive_all_output(running: Container) -> None:
-    await running.start("sh", "-c", "cat; echo bye >&2", stdin=True)
+    await running.start("sh", "-c", "cat; echo bye >&2", stdin=True, stdin_once=True)
     one, other = await running.attach(), await running.attach()
     texts = asyncio.gather(whole(one), whole(other))
     # Connections are accepted in order, so both are attached once the shim has read this input.
@@ -174,6 +174,16 @@ async def test_attached_clients_can_write_stdin_and_receive_all_output(running: 
         assert captured == {Channel.STDOUT: big, Channel.STDERR: b"bye\n"}
     await running.until(Phase.EXITED)
     assert await running.runtime.attach(CONTAINER) is None
+
+
+async def test_without_stdin_once_the_end_of_input_only_detaches(running: Container) -> None:
+    await running.start("sh", stdin=True)
+    for line in (b"code=7\n", b"exit $code\n"):
+        session = await running.attach()
+        await _send(session, [line])
+        await whole(session)
+    await running.until(Phase.EXITED)
+    assert running.runtime.runs("uid")[0].exit_code == 7
 
 
 async def test_stdin_once_closes_stdin_when_the_client_detaches(running: Container) -> None:

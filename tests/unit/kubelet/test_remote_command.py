@@ -87,6 +87,19 @@ async def test_stdin_and_output_work_in_every_subprotocol(url: str, protocol: st
         assert status[1].decode() == FAILURE
 
 
+async def test_a_client_without_stdin_does_not_end_the_input(url, monkeypatch):
+    async def report(command, sink):
+        await asyncio.sleep(0)
+        await sink(Channel.STDOUT, b"closed" if command._is_over.is_set() else b"open")
+
+    monkeypatch.setattr(EchoCommand, "copy_output", report)
+    async with (
+        aiohttp.ClientSession() as http,
+        http.ws_connect(url.replace("input=1&", "")) as socket,
+    ):
+        assert await socket.receive_bytes() == b"\x01open"
+
+
 async def test_an_unsupported_subprotocol_is_rejected(url: str) -> None:
     async with aiohttp.ClientSession() as http:
         with pytest.raises(aiohttp.WSServerHandshakeError) as refused:

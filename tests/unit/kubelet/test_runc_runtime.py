@@ -7,6 +7,7 @@ import signal
 import subprocess
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
@@ -185,6 +186,30 @@ async def test_a_start_that_a_killed_kubelet_began_is_repeated(pod: Pod) -> None
 async def test_the_seccomp_profile_covers_32_bit_programs(pod: Pod) -> None:
     file = pod.runtime.log_path(await pod.start()).with_name("bundle") / "config.json"
     assert "SCMP_ARCH_X86" in json.loads(file.read_text())["linux"]["seccomp"]["architectures"]
+
+
+@pytest.mark.parametrize(("added", "output"), [([], "not permitted"), (["SYS_ADMIN"], "inside")])
+async def test_under_runtime_default_new_namespaces_need_sys_admin(pod, added, output):
+    profile = {"seccompProfile": {"type": "RuntimeDefault"}, "capabilities": {"add": added}}
+    await pod.start(securityContext=ROOT | profile)
+    assert output in await pod.sh("unshare -U echo inside | cat")
+
+
+async def test_a_read_only_volume_may_be_on_a_nosuid_filesystem(pod):
+    with TemporaryDirectory(dir="/dev/shm") as pod._facts.mounts["settings"]:
+        await pod.start(
+            volumeMounts=[{"name": "settings", "mountPath": "/s"}], securityContext=ROOT
+        )
+        assert "Read-only" in await pod.sh("touch /s/a")
+
+
+@pytest.mark.parametrize(("requests", "score"), [({}, 1000), ({"memory": "1Gi"}, 750)])
+async def test_the_oom_killer_prefers_containers_with_small_requests(pod, requests, score):
+    container = {"name": "c", "resources": {"requests": requests}}
+    pod.spec["containers"], pod._facts.allocatable["memory"] = [container], "4Gi"
+    await pod.start(**container)
+    own = int(await asyncio.to_thread(Path("/proc/self/oom_score_adj").read_text))
+    assert int(await pod.sh("cat /proc/1/oom_score_adj")) == max(score, own)
 
 
 @pytest.mark.parametrize("name", ["SIGRTMIN+3", "rtmax-27", "37"])

@@ -102,6 +102,7 @@ class Node:
 
 @dataclass(slots=True)
 class _StartFailure:
+    image: str
     due: float
     times: int
     reason: str
@@ -374,10 +375,32 @@ class PodWorker:
     async def _act(self, step: Step, now: float) -> None:
         if not step.start and not self._runs:
             return
+        due = [start for start in step.start if not self._backs_off(step, start.name, now)]
+        if due and self._prepared_until is not None:
+            self._prepared_until = 0.0  # a container keeps its environment, so it must be current
         await self._prepare(now)
-        if self._prepared_until is not None:
-            for start in step.start:
-                self._start(step, start, now)
+        if self._prepared_until is None:
+            return
+        for start in due:
+            # A postStart hook holds back later containers; proxies of service meshes rely on it.
+            if self._unsettled:
+                return
+            self._start(step, start, now)
+            has_hook = object_at(self._container(start.name), "lifecycle", "postStart")
+            if has_hook and start.name not in self._start_failures:
+                return  # also while its image is being pulled
+
+    def _backs_off(self, step: Step, name: str, now: float) -> bool:
+        """Whether a container must wait after a failed start; if so, `step` gets the reason."""
+        failure = self._start_failures.get(name)
+        if failure is not None and failure.image != string_at(self._container(name), "image"):
+            del self._start_failures[name]
+            return False
+        if failure is None or failure.due <= now:
+            return False
+        step.waiting[name] = WaitingState(failure.reason, failure.message)
+        self._resync_at = min(self._resync_at, failure.due)
+        return True
 
     def _admit_resize(self, now: float) -> None:
         if is_resizing(self._pod, self._runs):
@@ -414,11 +437,6 @@ class PodWorker:
     def _start(self, step: Step, start: Start, now: float) -> None:
         node, name = self._node, start.name
         container = self._container(name)
-        failure = self._start_failures.get(name)
-        if failure is not None and failure.due > now:
-            step.waiting[name] = WaitingState(failure.reason, failure.message)
-            self._resync_at = min(self._resync_at, failure.due)
-            return
         try:
             run_id = ContainerId(self._uid, name, start.attempt)
             config = node.preparation.config(self._pod, container, string_at(container, "image"))
@@ -456,7 +474,7 @@ class PodWorker:
         if reason == "ErrImagePull":  # until the next attempt
             reason = "ImagePullBackOff"
             message = f'Back-off pulling image "{image}": {error.message}'
-        self._start_failures[name] = _StartFailure(due, times, reason, message)
+        self._start_failures[name] = _StartFailure(image, due, times, reason, message)
         self._resync_at = min(self._resync_at, due)
         step.waiting[name] = WaitingState(error.reason, error.message)
         self._node.recorder.warning(self._pod, "Failed", f"Error: {error.message}")

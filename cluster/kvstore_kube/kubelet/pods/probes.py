@@ -23,6 +23,7 @@ from kvstore_kube.kube_api.objects import (
     string_at,
 )
 from kvstore_kube.kubelet.pods.pod_lifecycle import Health
+from kvstore_kube.kubelet.sandbox.container_config import expanded
 
 logger = logging.getLogger(__name__)
 
@@ -191,7 +192,9 @@ class NetworkProber:
 
     async def _probe(self, probe: Probe) -> str | None:
         if action := object_at(probe.spec, "exec"):
-            command = [str(one) for one in list_at(action, "command")]
+            # As in Kubernetes, only literal values count.
+            env = {one["name"]: string_at(one, "value") for one in list_at(self._container, "env")}
+            command = [expanded(str(one), env) for one in list_at(action, "command")]
             code, output = await self._execute(command, probe.timeout_s)
             return None if code == 0 else output or f"exit code {code}"
         if action := object_at(probe.spec, "httpGet"):

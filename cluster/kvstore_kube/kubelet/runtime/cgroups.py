@@ -50,6 +50,22 @@ def limits(config: ContainerConfig) -> Mapping[str, str]:
     return found
 
 
+def is_v2(mount: Path = MOUNT) -> bool:
+    """Whether the machine uses cgroup v2."""
+    return (mount / "cgroup.controllers").exists()
+
+
+def can_limit_swap(mount: Path = MOUNT) -> bool:
+    """Whether the kernel accounts for swap. The root cgroup of v2 has no limits to show it."""
+    files = ("memory/memory.memsw.limit_in_bytes", "memory.swap.max", "*/memory.swap.max")
+    return any(any(mount.glob(one)) for one in files)
+
+
+def is_occupied(mount: Path = MOUNT) -> bool:
+    """Whether the top cgroup is a container's and has processes, so its children get no limits."""
+    return (mount / "cgroup.type").exists() and bool((mount / "cgroup.procs").read_text())
+
+
 def control_groups(parent: Path) -> ControlGroups | None:
     """Set up a cgroup under `parent`; None if the cpu and memory controllers are unavailable."""
     directory = parent / "kvstore"

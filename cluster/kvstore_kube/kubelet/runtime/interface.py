@@ -80,6 +80,7 @@ class Isolation:
     stop_signal: int
     """The signal that the image wants instead of SIGTERM."""
     shares_pids: bool = False
+    oom_score_adj: int = 0
 
 
 @dataclass(frozen=True, slots=True)

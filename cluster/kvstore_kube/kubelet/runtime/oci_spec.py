@@ -1,21 +1,16 @@
 """Translates a container's configuration into that of the OCI runtime specification. Pure."""
 
 import posixpath
-from collections.abc import Collection
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
 
-from kvstore_kube.kube_api.objects import JsonObject, list_at
+from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.bundle import pinned
 from kvstore_kube.kubelet.runtime.cgroups import PERIOD_US, quota_us
-from kvstore_kube.kubelet.runtime.interface import (
-    CAPABILITIES,
-    CannotStart,
-    ContainerConfig,
-    Isolation,
-)
+from kvstore_kube.kubelet.runtime.interface import CAPABILITIES, ContainerConfig, Isolation
+from kvstore_kube.kubelet.runtime.seccomp import seccomp_filter
 
 SHARED_MEMORY = "/dev/shm"  # noqa: S108  # a mount point
-_SECCOMP_NAMES = {"amd64": "SCMP_ARCH_X86_64", "arm64": "SCMP_ARCH_AARCH64"}
 _TASKS_MAX = 8192
 _MASKED = (
     *("/proc/acpi", "/proc/asound", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
@@ -39,6 +34,11 @@ class Machine:
     group: int
     is_rootless: bool = False
     """Whether it lacks cgroups, and a sysfs for the machine's network."""
+    has_cgroup_v2: bool = False
+    oom_score_adj: int = 0
+    """The kubelet's own; a lower one needs privileges."""
+    locked_options: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """By mount source, the options that a user namespace may not drop in a read-only remount."""
 
 
 def spec(
@@ -62,7 +62,9 @@ def spec(
     linux: JsonObject = {"namespaces": _namespaces(config, isolation, ipc, pids)}
     if not is_privileged:
         linux |= {"maskedPaths": _MASKED, "readonlyPaths": _READ_ONLY}
-        linux["seccomp"] = _seccomp(isolation.seccomp, machine, capabilities)
+        linux["seccomp"] = seccomp_filter(
+            isolation.seccomp, machine.seccomp, machine.architecture, capabilities
+        )
     if config.has_user_namespace:
         # Only one ID can be mapped, and runc needs it to be 0. Other users get no capabilities.
         capabilities = [] if user else capabilities
@@ -87,10 +89,11 @@ def spec(
             "cwd": posixpath.join("/", config.working_directory),
             "terminal": config.tty,
             "user": {"uid": user, "gid": group, "additionalGids": groups},
+            "oomScoreAdj": max(isolation.oom_score_adj, machine.oom_score_adj),
             "noNewPrivileges": config.gains_nothing,
             "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
         },
-        "mounts": [*_kernel_mounts(config, machine), *_volumes(config, isolation)],
+        "mounts": [*_kernel_mounts(config, machine), *_volumes(config, isolation, machine)],
         "linux": linux,
     }
 
@@ -115,6 +118,7 @@ def _resources(config: ContainerConfig, machine: Machine) -> JsonObject:
     return {
         "devices": [{"allow": config.capabilities is None, "access": "rwm"}],
         "pids": {"limit": _TASKS_MAX},
+        **({"unified": {"memory.oom.group": "1"}} if machine.has_cgroup_v2 else {}),
         **limits(config.memory_bytes_max, config.cpu_milli_max, machine),
     }
 
@@ -146,48 +150,16 @@ def _kernel_mounts(config: ContainerConfig, machine: Machine) -> list[JsonObject
     return found if machine.is_rootless else [*found, _mount("cgroup", "/sys/fs/cgroup", options)]
 
 
-def _volumes(config: ContainerConfig, isolation: Isolation) -> list[JsonObject]:
+def _volumes(config: ContainerConfig, isolation: Isolation, machine: Machine) -> list[JsonObject]:
     places = {source: pinned(number) for number, source in enumerate(isolation.sub_paths)}
     found = []
     for path in sorted(config.mounts, key=lambda one: posixpath.normpath(one).count("/")):
         source, access = config.mounts[path], "ro" if path in config.read_only else "rw"
-        found.append(_mount("bind", path, f"rbind,rprivate,{access}", places.get(source, source)))
+        options = ",".join(["rbind", "rprivate", access, *machine.locked_options.get(source, ())])
+        found.append(_mount("bind", path, options, places.get(source, source)))
     return found
 
 
 def _mount(kind: str, path: str, options: str, source: str = "") -> JsonObject:
     place = {"source": source or kind, "destination": path}
     return {"type": kind, **place, "options": options.split(",")}
-
-
-def _seccomp(kind: str, machine: Machine, capabilities: Collection[str]) -> JsonObject | None:
-    """Return the rules of the default profile that hold for a container on this machine."""
-    profile = machine.seccomp
-    if kind == "Unconfined" or (not kind and profile is None):
-        return None
-    if kind == "Localhost":
-        text = "seccomp profiles of type Localhost are not supported; use RuntimeDefault"
-        raise CannotStart("CreateContainerConfigError", text)
-    if profile is None:
-        text = "this node has no default seccomp profile; install containers-common"
-        raise CannotStart("CreateContainerConfigError", text)
-
-    def holds(rule: JsonObject) -> bool:
-        return (
-            machine.architecture in (list_at(rule, "includes", "arches") or [machine.architecture])
-            and machine.architecture not in list_at(rule, "excludes", "arches")
-            and set(list_at(rule, "includes", "caps")).issubset(capabilities)
-            and set(list_at(rule, "excludes", "caps")).isdisjoint(capabilities)
-        )
-
-    return {
-        "defaultAction": profile["defaultAction"],
-        "defaultErrnoRet": profile.get("defaultErrnoRet"),
-        "architectures": [  # or 32-bit programs are killed
-            name
-            for one in list_at(profile, "archMap")
-            if one["architecture"] == _SECCOMP_NAMES.get(machine.architecture)
-            for name in (one["architecture"], *list_at(one, "subArchitectures"))
-        ],
-        "syscalls": list(filter(holds, list_at(profile, "syscalls"))),
-    }

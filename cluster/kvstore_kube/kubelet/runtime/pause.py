@@ -45,7 +45,7 @@ def _config(member: ContainerConfig) -> ContainerConfig:
         identity=(_USER, _USER),
         memory_bytes_max=64 << 20,
         network=member.network,
-        isolation=replace(member.isolation, seccomp="", has_host_ipc=False),
+        isolation=replace(member.isolation, seccomp="", has_host_ipc=False, oom_score_adj=0),
     )
 
 

@@ -24,7 +24,7 @@ from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.namespaces import is_rootless, mount_filesystem
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.runtime import pause
-from kvstore_kube.kubelet.runtime.cgroups import MOUNT, ControlGroups
+from kvstore_kube.kubelet.runtime.cgroups import ControlGroups, can_limit_swap, is_v2
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
 from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, limits, spec
 from kvstore_kube.kubelet.runtime.process_runtime import (
@@ -38,6 +38,7 @@ _EXEC_START_S_MAX = 10.0
 _POLL_S = 0.01
 _PID_FILES = "volumes/.exec"
 """A pod's tmpfs for the PIDs of commands, so that exec and probes work on a full disk."""
+_LOCKED_OPTIONS = {"nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 _HOSTNAME = "/etc/hostname"
 _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
 
@@ -111,6 +112,9 @@ class RuncRuntime(ProcessRuntime):
             read_only=[*config.read_only, *own.keys() & {_HOSTNAME}],
         )
         machine, cgroups, pids = _machine(), Path(self._cgroup_root), ""
+        if machine.is_rootless:
+            sources = {config.mounts[path] for path in config.read_only}
+            machine = replace(machine, locked_options={one: _locked(one) for one in sources})
         if isolation.shares_pids:
             place = self.directory(container.pod_uid) / pause.DIRECTORY
             pids = pause.pid_namespace(Bundle(str(place)), config, machine, cgroups / _name(place))
@@ -191,6 +195,11 @@ def _own_files(config: ContainerConfig, bundle: Path) -> dict[str, str]:
     return {path: str(source) for path, source in found.items()}
 
 
+def _locked(source: str) -> list[str]:
+    flags = os.statvfs(source).f_flag
+    return [name for name, flag in _LOCKED_OPTIONS.items() if flags & flag]
+
+
 def _name(directory: Path) -> str:
     return f"kvstore-{hashlib.sha256(bytes(directory)).hexdigest()[:24]}"
 
@@ -216,12 +225,13 @@ def _finish(pid_file: Path, *, is_killed: bool) -> None:
 
 def _machine() -> Machine:
     bounding = int(Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0], 16)
-    swap_limits = ("cgroup.controllers", "memory/memory.memsw.limit_in_bytes")  # v2, v1
     return Machine(
         architecture=architecture(),
         capabilities=[one for one in range(bounding.bit_length()) if bounding >> one & 1],
         seccomp=next((json.loads(one.read_bytes()) for one in _SECCOMP if one.exists()), None),
-        can_limit_swap=any((MOUNT / one).exists() for one in swap_limits),
+        can_limit_swap=can_limit_swap(),
+        has_cgroup_v2=is_v2(),
+        oom_score_adj=int(Path("/proc/self/oom_score_adj").read_text()),
         user=os.geteuid(),
         group=os.getegid(),
         is_rootless=is_rootless(),

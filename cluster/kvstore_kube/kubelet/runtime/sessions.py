@@ -156,7 +156,7 @@ class Attachment:
         await self._send(Channel.STDIN, data)
 
     async def end_input(self) -> None:
-        """Close the container's stdin."""
+        """Close the container's stdin if it has `stdinOnce`, and otherwise detach."""
         await self._send(Channel.CLOSE, b"")
 
     def resize(self, size: Size) -> None:

@@ -6,18 +6,20 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import containers_of
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig
-from kvstore_kube.kubelet.sandbox.dns import hostname_of
+from kvstore_kube.kubelet.sandbox.dns import fqdn_of, hostname_of
 from kvstore_kube.kubelet.sandbox.images import Image
 from kvstore_kube.kubelet.sandbox.security import capabilities_of, settings_of
 
 _REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
+_KERNEL_HOSTNAME_MAX = 64
 _KEY = re.compile(r"(metadata\.(?:labels|annotations))\['(.*)'\]")
 
 
 class Sources(Protocol):
-    """ConfigMaps and Secrets of a pod's namespace."""
+    """ConfigMaps and Secrets of a pod's namespace, and the files of its volumes."""
 
     def config_map(self, name: str) -> Mapping[str, str] | None:
         """Return a ConfigMap's `data`, or None if it does not exist."""
@@ -29,6 +31,14 @@ class Sources(Protocol):
 
     def secret(self, name: str) -> Mapping[str, bytes] | None:
         """Return a Secret's decoded data, or None if it does not exist."""
+        ...
+
+    def file_value(self, volume: str, path: str, key: str) -> str:
+        """Return a variable from a file in the directory `volume`; empty if it is not set there.
+
+        Raises:
+            ValueError: the file is missing or malformed.
+        """
         ...
 
 
@@ -48,6 +58,8 @@ class PodFacts:
     """Whether the kubelet is privileged; otherwise volumes need a user namespace."""
     files: Mapping[str, str] = field(default_factory=dict)
     """Maps container paths, such as /etc/hosts, to the generated files that replace them."""
+    cluster_domain: str = "cluster.local"
+    machine_name: str = ""
 
 
 def expanded(text: str, env: Mapping[str, str]) -> str:
@@ -68,7 +80,9 @@ def container_config(
     Raises:
         CannotStart: something that the container needs is missing (CreateContainerConfigError).
     """
-    env = {"HOSTNAME": hostname_of(facts.pod), **image.env}
+    is_host = member(facts.pod, "spec", "hostNetwork") is True
+    hostname = facts.machine_name if is_host else _hostname(facts)
+    env = {"HOSTNAME": hostname, **image.env}
     env |= environment(container, facts, sources)
     if binary := [name for name, value in env.items() if "\0" in value]:
         # runc's own error would show the value, which may be a Secret's.
@@ -81,7 +95,6 @@ def container_config(
     directory = string_at(container, "workingDir") or image.working_directory
     limits = object_at(container, "resources", "limits")
     security = object_at(container, "securityContext")
-    is_host = member(facts.pod, "spec", "hostNetwork") is True
     if container.get("tty") is True:
         env.setdefault("TERM", "xterm")
     return ContainerConfig(
@@ -109,8 +122,18 @@ def container_config(
         tty=container.get("tty") is True,
         termination_log=string_at(container, "terminationMessagePath") if facts.can_mount else "",
         log_explains=string_at(container, "terminationMessagePolicy") == "FallbackToLogsOnError",
-        hostname=hostname_of(facts.pod) if facts.can_mount and not is_host else "",
+        hostname=hostname if facts.can_mount and not is_host else "",
     )
+
+
+def _hostname(facts: PodFacts) -> str:
+    if member(facts.pod, "spec", "setHostnameAsFQDN") is not True:
+        return hostname_of(facts.pod)
+    name = fqdn_of(facts.pod, facts.cluster_domain)
+    if len(name) > _KERNEL_HOSTNAME_MAX:
+        text = f"setHostnameAsFQDN: {name} has more than {_KERNEL_HOSTNAME_MAX} characters"
+        raise CannotStart("CreateContainerConfigError", text)
+    return name
 
 
 def _mounts(container: JsonObject, facts: PodFacts, env: Mapping[str, str]) -> dict[str, str]:
@@ -189,6 +212,8 @@ def _value_from(
         return field_value(string_at(reference, "fieldPath"), facts)
     if reference := object_at(origin, "resourceFieldRef"):
         return resource_value(reference, container, facts)
+    if reference := object_at(origin, "fileKeyRef"):
+        return _file_value(reference, facts, sources)
     if reference := object_at(origin, "configMapKeyRef"):
         data = sources.config_map(string_at(reference, "name"))
         value = None if data is None else data.get(string_at(reference, "key"))
@@ -208,6 +233,21 @@ def _value_from(
         text = f"couldn't find key {key} in {kind.title()} {namespace}/{name}"
         raise CannotStart("CreateContainerConfigError", text)
     return value
+
+
+def _file_value(reference: JsonObject, facts: PodFacts, sources: Sources) -> str | None:
+    volume, path, key = (string_at(reference, one) for one in ("volumeName", "path", "key"))
+    if volume not in facts.mounts:
+        raise CannotStart("CreateContainerConfigError", f'volume "{volume}" not found')
+    try:
+        value = sources.file_value(facts.mounts[volume], path, key)
+    except ValueError as error:
+        text = f'couldn\'t parse env file "{path}": {error}'
+        raise CannotStart("CreateContainerConfigError", text) from error
+    if not value and reference.get("optional") is not True:
+        text = f'environment variable key "{key}" not found in file "{path}"'
+        raise CannotStart("CreateContainerConfigError", text)
+    return value or None
 
 
 def field_value(path: str, facts: PodFacts) -> str:
@@ -240,7 +280,16 @@ def _escaped(value: str) -> str:
 
 
 def resource_value(reference: JsonObject, container: JsonObject, facts: PodFacts) -> str:
-    """Return a request or limit in units of the divisor; without a limit, the node's capacity."""
+    """Return a request or limit in units of the divisor; without a limit, the node's capacity.
+
+    Raises:
+        CannotStart: the reference names a container that the pod does not have.
+    """
+    if wanted := string_at(reference, "containerName"):
+        by_name = {one["name"]: one for one, _ in containers_of(facts.pod["spec"])}
+        if wanted not in by_name:
+            raise CannotStart("CreateContainerConfigError", f'no container named "{wanted}"')
+        container = by_name[wanted]
     kind, _, name = string_at(reference, "resource").partition(".")
     text = str(object_at(container, "resources", kind).get(name, ""))
     if not text and kind == "limits":

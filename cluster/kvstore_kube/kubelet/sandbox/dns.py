@@ -1,7 +1,7 @@
 """Generates a pod's `/etc/resolv.conf` and `/etc/hosts`. Pure."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 
@@ -47,11 +47,14 @@ def read(text: str) -> Resolver:
     return Resolver(servers, searches, options)
 
 
-def resolver_of(pod: JsonObject, cluster: str, domain: str, machine: Resolver) -> Resolver | None:
+def resolver_of(
+    pod: JsonObject, cluster: str, domain: str, machine: Resolver, *, has_network: bool = False
+) -> Resolver | None:
     """Return the pod's resolver configuration; None if it uses the host's file unchanged.
 
     `cluster` is the address of the cluster DNS server, which serves `domain` and forwards other
     queries. Without cluster DNS, the pod gets the host's configuration plus its `dnsConfig`.
+    A pod that `has_network` of its own reaches the host's loopback servers through `cluster`.
     """
     policy = string_at(pod, "spec", "dnsPolicy") or "ClusterFirst"
     is_host = member(pod, "spec", "hostNetwork") is True
@@ -59,9 +62,11 @@ def resolver_of(pod: JsonObject, cluster: str, domain: str, machine: Resolver) -
     if policy == "None":
         base = Resolver()
     elif not cluster or policy == "Default" or (policy == "ClusterFirst" and is_host):
-        if not extra:
-            return None
         base = machine
+        if has_network and cluster and any(map(_is_loopback, machine.servers)):
+            base = replace(machine, servers=[cluster])
+        elif not extra:
+            return None
     else:
         namespace = string_at(pod, "metadata", "namespace")
         ours = [f"{namespace}.svc.{domain}", f"svc.{domain}", domain]
@@ -74,24 +79,33 @@ def resolver_of(pod: JsonObject, cluster: str, domain: str, machine: Resolver) -
 
 
 def hostname_of(pod: JsonObject) -> str:
-    """Return `spec.hostname` or else the pod's name, truncated to 63 characters."""
-    name = string_at(pod, "spec", "hostname") or string_at(pod, "metadata", "name")
-    return name[:_HOSTNAME_MAX].rstrip("-.")
+    """Return the hostname in the pod's spec or else its name, truncated to 63 characters."""
+    name = string_at(pod, "spec", "hostnameOverride") or string_at(pod, "spec", "hostname")
+    return (name or string_at(pod, "metadata", "name"))[:_HOSTNAME_MAX].rstrip("-.")
+
+
+def fqdn_of(pod: JsonObject, domain: str) -> str:
+    """Return the pod's hostname, with its subdomain if it has one."""
+    subdomain = string_at(pod, "spec", "subdomain")
+    if not subdomain or string_at(pod, "spec", "hostnameOverride"):
+        return hostname_of(pod)
+    return f"{hostname_of(pod)}.{subdomain}.{string_at(pod, 'metadata', 'namespace')}.svc.{domain}"
 
 
 def hosts_of(pod: JsonObject, address: str, domain: str, machine: str) -> str:
     """Return a pod's hosts file, with `hostAliases`. With `hostNetwork`, it extends the host's."""
     lines = ["# Kubernetes-managed hosts file (host network).", machine.rstrip("\n")]
     if member(pod, "spec", "hostNetwork") is not True:
-        own, subdomain = hostname_of(pod), string_at(pod, "spec", "subdomain")
-        namespace = string_at(pod, "metadata", "namespace")
-        full = f"{own}.{subdomain}.{namespace}.svc.{domain}\t" if subdomain else ""
         lines = ["# Kubernetes-managed hosts file.", "127.0.0.1\tlocalhost", "::1\tlocalhost"]
-        lines.append(f"{address}\t{full}{own}")
+        lines.append("\t".join(_unique([address, fqdn_of(pod, domain), hostname_of(pod)])))
     for alias in list_at(pod, "spec", "hostAliases"):
         names = "\t".join(map(str, list_at(alias, "hostnames")))
         lines.append(f"{string_at(alias, 'ip')}\t{names}")
     return "".join(f"{line}\n" for line in lines)
+
+
+def _is_loopback(server: str) -> bool:
+    return server.startswith("127.") or server == "::1"
 
 
 def _unique(texts: Iterable[str]) -> list[str]:

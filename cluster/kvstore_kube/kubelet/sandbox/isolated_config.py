@@ -7,6 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import qos_class
+from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.namespaces import is_rootless
 from kvstore_kube.kubelet.oci.store import StoredImage
 from kvstore_kube.kubelet.oci.users import with_user
@@ -76,8 +78,19 @@ def isolated_config(
             shares_pids=shares_pids,
             has_host_ipc=spec.get("hostIPC") is True,
             stop_signal=_signal(string_at(image.config, "StopSignal")),
+            oom_score_adj=_oom_score_adj(container, facts),
         ),
     )
+
+
+def _oom_score_adj(container: JsonObject, facts: PodFacts) -> int:
+    """Rank a container for the OOM killer by its QoS class, but never above the user's programs."""
+    quality = qos_class(facts.pod["spec"])
+    if quality != "Burstable":
+        return 1000 if quality == "BestEffort" else 0
+    request = parse_quantity(str(member(container, "resources", "requests", "memory") or 0)).units
+    capacity = parse_quantity(facts.allocatable.get("memory", "0")).units
+    return min(max(1000 - 1000 * request // max(capacity, 1), 3), 999)
 
 
 def _read_only_volumes(spec: JsonObject) -> list[str]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -22,7 +23,7 @@ from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.volume_claims import claim_of
 from kvstore_kube.kubelet.oci.pulls import Pulls
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, Runtime
-from kvstore_kube.kubelet.sandbox import dns, image_volumes, volumes
+from kvstore_kube.kubelet.sandbox import dns, env_files, image_volumes, volumes
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_config
 from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
@@ -63,6 +64,10 @@ class LoadedSources:
         if found is None:
             return None
         return {key: base64.b64decode(text) for key, text in object_at(found, "data").items()}
+
+    def file_value(self, volume: str, path: str, key: str) -> str:
+        """Read a variable from a file of a volume."""
+        return env_files.read_value(volume, path, key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +153,8 @@ class NodePreparation:
             allocatable=self.allocatable,
             services=self._services_for(namespace),
             can_mount=self._can_mount,
+            cluster_domain=self._dns.domain,
+            machine_name=os.uname().nodename,
         )
         return facts, sources
 
@@ -205,7 +212,10 @@ class NodePreparation:
         own = {path: Path(path).read_text() for path in (RESOLV_CONF, HOSTS) if Path(path).exists()}
         texts = {HOSTS: dns.hosts_of(pod, address, self._dns.domain, own.get(HOSTS, ""))}
         machine = dns.read(own.get(RESOLV_CONF, ""))
-        found = dns.resolver_of(pod, self._dns.address, self._dns.domain, machine)
+        has_network = self._networks is not None and address != self._host_ip
+        found = dns.resolver_of(
+            pod, self._dns.address, self._dns.domain, machine, has_network=has_network
+        )
         if found is not None:
             texts[RESOLV_CONF] = found.text()
         files = {path: directory / Path(path).name for path in texts}

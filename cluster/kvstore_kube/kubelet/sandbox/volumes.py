@@ -305,12 +305,10 @@ def _files(
 def _downward(item: JsonObject, facts: PodFacts) -> bytes:
     if reference := object_at(item, "fieldRef"):
         return field_value(string_at(reference, "fieldPath"), facts).encode()
-    reference = object_at(item, "resourceFieldRef")
-    name = string_at(reference, "containerName")
-    for container in list_at(facts.pod, "spec", "containers"):
-        if string_at(container, "name") == name:
-            return resource_value(reference, container, facts).encode()
-    raise FailedMount(f'no container named "{name}"')
+    try:
+        return resource_value(object_at(item, "resourceFieldRef"), {}, facts).encode()
+    except CannotStart as error:
+        raise FailedMount(error.message) from error
 
 
 def _host_path(source: JsonObject, name: str) -> str:

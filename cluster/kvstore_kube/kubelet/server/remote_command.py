@@ -165,14 +165,15 @@ def outcome(code: int) -> JsonObject:
 async def run_session(channels: Channels, process: Session, *, stdin: bool) -> None:
     """Connect a client to a session until the process exits or the client disconnects.
 
-    Without `stdin`, the process's stdin is closed immediately.
+    A client without `stdin` leaves that of a container open; a command has none then.
     """
     channels.resized = process.resize
 
     async def listen() -> None:
-        while stdin and (data := await channels.read()):
-            await process.write(data)
-        await process.end_input()
+        if stdin:
+            while data := await channels.read():
+                await process.write(data)
+            await process.end_input()
 
     async def talk() -> int:
         await process.copy_output(channels.write)
