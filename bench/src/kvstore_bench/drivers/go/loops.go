@@ -8,17 +8,26 @@ import (
 	"time"
 )
 
-// openLoop starts requests at a fixed rate, however many are still unanswered. Each gets the time
-// at which it was due, so a stall counts toward the latency of every request that it delayed.
+// inFlightMax is kube-apiserver's default limit. Without one, the queue of an overloaded store
+// would grow until its requests time out.
+const inFlightMax = 600
+
+// openLoop starts requests at a fixed rate, up to inFlightMax at once. Each gets the time at which
+// it was due, so a stall counts toward the latency of every request that it delayed.
 func openLoop(first, end time.Time, perSecond int, request func(due time.Time)) {
 	var running sync.WaitGroup
+	slots := make(chan struct{}, inFlightMax)
 	for number := 0; ; number++ {
 		due := first.Add(time.Duration(number) * time.Second / time.Duration(perSecond))
 		if !due.Before(end) {
 			break
 		}
 		time.Sleep(time.Until(due))
-		running.Go(func() { request(due) })
+		slots <- struct{}{}
+		running.Go(func() {
+			request(due)
+			<-slots
+		})
 	}
 	running.Wait()
 }
