@@ -376,19 +376,18 @@ class PodWorker:
         if not step.start and not self._runs:
             return
         due = [start for start in step.start if not self._backs_off(step, start.name, now)]
+        if self._unsettled:
+            due = []  # a postStart hook holds back later containers; service meshes rely on it
         if due and self._prepared_until is not None:
             self._prepared_until = 0.0  # a container keeps its environment, so it must be current
         await self._prepare(now)
         if self._prepared_until is None:
             return
         for start in due:
-            # A postStart hook holds back later containers; proxies of service meshes rely on it.
-            if self._unsettled:
-                return
             self._start(step, start, now)
             has_hook = object_at(self._container(start.name), "lifecycle", "postStart")
             if has_hook and start.name not in self._start_failures:
-                return  # also while its image is being pulled
+                return  # the others wait for its hook, also while its image is being pulled
 
     def _backs_off(self, step: Step, name: str, now: float) -> bool:
         """Whether a container must wait after a failed start; if so, `step` gets the reason."""

@@ -212,7 +212,7 @@ class NodePreparation:
         own = {path: Path(path).read_text() for path in (RESOLV_CONF, HOSTS) if Path(path).exists()}
         texts = {HOSTS: dns.hosts_of(pod, address, self._dns.domain, own.get(HOSTS, ""))}
         machine = dns.read(own.get(RESOLV_CONF, ""))
-        has_network = self._networks is not None and address != self._host_ip
+        has_network = self.namespace(string_at(pod, "metadata", "uid")) is not None
         found = dns.resolver_of(
             pod, self._dns.address, self._dns.domain, machine, has_network=has_network
         )
