@@ -31,6 +31,7 @@ pytestmark = [
     pytest.mark.timeout(1200),
 ]
 CHART, IMAGE = str(ROOT / "cluster/chart"), "localhost/kvstore:test"
+NEXT_IMAGE = "localhost/kvstore:next"
 UPGRADE = ("upgrade", "db", CHART, "--reuse-values", "--wait", "--timeout=4m")
 
 
@@ -93,7 +94,8 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
     image = store_image(directory / "image.tar")
     with nodes_cluster(directory / "cluster", nodes=2, network="namespaces") as cluster:
         command = [sys.executable, "-m", "kvstore.cli.umbrella", "kube", "load", str(image)]
-        subprocess.run([*command, f"--name={IMAGE}", f"--dir={cluster.directory}"], check=True)
+        for name in (IMAGE, NEXT_IMAGE):
+            subprocess.run([*command, f"--name={name}", f"--dir={cluster.directory}"], check=True)
         made = Release(cluster)
         made.install()
         yield made
@@ -133,7 +135,8 @@ def test_nothing_is_lost_with_a_pod_a_volume_or_in_a_rolling_upgrade(release: Re
         with release.replacing(1, written):
             release.kubectl("delete", "pvc/data-db-1", "pod/db-1", "--wait=false")
         with release.replacing(3, written):
-            release.helm(*UPGRADE, "--set=clusterState=existing")
+            release.helm(*UPGRADE, f"--set=image={NEXT_IMAGE},clusterState=existing")
+        assert release.kubectl("get", "pods", "-o=jsonpath={..spec..image}").count(NEXT_IMAGE) == 3
         with release.replacing(1, written):
             release.kubectl("delete", "pvc/data-db-2", "pod/db-2", "--wait=false")
     assert len(release.member_ids() - members) == 2, "the emptied members were replaced"
