@@ -13,14 +13,15 @@ from tests.support.kube_nodes import processes, until
 from tests.support.oci_images import PASSWORD, USER, Registry, base, program
 from tests.support.ports import free_base_port
 
-NGINX = b"""daemon off; user app; pid /tmp/pid; error_log stderr; events {}
+_NGINX_CONF = b"""daemon off; user app; pid /tmp/pid; error_log stderr; events {}
 http { access_log /dev/stdout; server { listen 80; root /data; } }"""
+NGINX = {"etc/nginx/nginx.conf": _NGINX_CONF, "var/lib/nginx/.keep": b""}
+"""A layer that makes nginx serve /data."""
 
 
 def push_nginx(registry: Registry) -> None:
     """Upload `nginx:1`, which serves /data."""
-    files = {"etc/nginx/nginx.conf": NGINX, "var/lib/nginx/.keep": b""}
-    registry.push("nginx:1", base(), program("nginx"), files, Cmd=["nginx"], StopSignal="SIGQUIT")
+    registry.push("nginx:1", base(), program("nginx"), NGINX, Cmd=["nginx"], StopSignal="SIGQUIT")
 
 
 def output(*command: str, **how: Any) -> str:

@@ -96,7 +96,7 @@ def extracted(file: Path) -> str:
 
 
 class Registry:
-    """A running registry, which wants `USER` and `PASSWORD`."""
+    """A running registry."""
 
     def __init__(self, directory: Path, address: str) -> None:
         self.directory = directory
@@ -112,8 +112,8 @@ class Registry:
 
 
 @contextmanager
-def running_registry(directory: Path) -> Iterator[Registry]:
-    """Run `docker-registry` with its files in `directory`."""
+def running_registry(directory: Path, *, needs_login: bool = True) -> Iterator[Registry]:
+    """Run `docker-registry` with its files in `directory`. The login is `USER`, `PASSWORD`."""
     need("docker-registry", "skopeo", "umoci")
     (port,) = free_ports(1)
     secret = bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)).decode()
@@ -122,8 +122,9 @@ def running_registry(directory: Path) -> Iterator[Registry]:
         "version": "0.1",
         "storage": {"filesystem": {"rootdirectory": str(directory)}},
         "http": {"addr": f"127.0.0.1:{port}"},
-        "auth": {"htpasswd": {"realm": "tests", "path": "users"}},
     }
+    if needs_login:
+        config["auth"] = {"htpasswd": {"realm": "tests", "path": "users"}}
     (directory / "config.yml").write_text(json.dumps(config))
 
     def listens() -> bool:

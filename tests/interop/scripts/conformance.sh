@@ -3,12 +3,11 @@
 # namespaces`.
 #
 # The specs and their pods' binaries are built once with Go, which takes half an hour on two cores,
-# and cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They
-# run in namespaces on an overlay of this machine's files, so only the logs in
-# KVSTORE_CONFORMANCE_LOGS persist. KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 6). Pods
-# run this machine's binaries; on Debian they need the packages bind9-dnsutils, busybox, curl,
-# iproute2, netcat-openbsd, nftables, openssl, perl, util-linux and wget. Skipped
-# specs are listed with their reasons in peers/conformance/not_run.tsv.
+# and cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). Pods
+# run in runc, from substitute images in a registry on loopback. On Debian, that needs the packages
+# bind9-dnsutils, busybox-static, catatonit, curl, docker-registry, iproute2, netcat-openbsd,
+# nftables, nginx, openssl, runc, skopeo and umoci. Logs go to KVSTORE_CONFORMANCE_LOGS.
+# KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 6).
 # KUBERNETES_VERSION selects the release of the specs and of the cluster (default: 1.37).
 # Arguments: a pattern that selects specs by name.
 # Exit status: 0 passed, 1 failed, 77 a dependency is missing.
@@ -17,7 +16,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
 missing=()
 ((UID == 0)) || missing+=("root's rights, to give pods networks of their own")
-for program in busybox curl dig ip nc nft openssl perl unshare wget; do
+for program in busybox catatonit curl dig docker-registry ip nc nft nginx openssl runc skopeo umoci; do
   command -v "$program" >/dev/null || missing+=("$program")
 done
 if ((${#missing[@]})); then
@@ -26,11 +25,9 @@ if ((${#missing[@]})); then
 fi
 export KUBERNETES_VERSION=${KUBERNETES_VERSION:-1.37.2}
 programs=$(tools/build_kubernetes.sh agnhost e2e.test ginkgo kubectl nnp sample-apiserver) || exit $?
+etcd=$(tools/build_etcd.sh etcd)/etcd || exit $?
 
 export KVSTORE_CONFORMANCE_LOGS=${KVSTORE_CONFORMANCE_LOGS:-$(mktemp -d)}
 mkdir -p "$KVSTORE_CONFORMANCE_LOGS"
-files=$(mktemp -d)
-trap 'rmdir "$files"' EXIT
-unshare --mount --net --pid --fork --kill-child --propagation private \
-  bash tests/interop/peers/conformance/world.sh "$files" \
-  "${PYTHON:-$PWD/.venv/bin/python}" tests/interop/peers/conformance/run.py "$programs" "$@"
+exec bash tests/support/own_network.sh \
+  "${PYTHON:-$PWD/.venv/bin/python}" -m tests.interop.peers.conformance.run "$programs" "$etcd" "$@"
