@@ -1,6 +1,7 @@
 """`kvstore kube load`: gives an image to the nodes of a local cluster, without a registry."""
 
 import asyncio
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -35,6 +36,10 @@ def load(*, file: Path, name: str, user: int | None, directory: Path) -> None:
         raise click.ClickException(
             f"there is no Kubernetes cluster in {directory}; `kvstore local up --kube` starts one"
         )
+    if (owner_id := companion.kubeconfig_of(directory).stat().st_uid) != os.geteuid():
+        raise click.ClickException(f"the cluster belongs to UID {owner_id}; run this as that user")
+    if not file.is_file():
+        raise click.UsageError(f"{file} is not a regular file; save the archive to one first")
     if "@" in name:
         raise click.UsageError("--name takes a tag, not a digest")
     if rootless.is_used(directory / companion.DIRECTORY):  # so that its files get their owners

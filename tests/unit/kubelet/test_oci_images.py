@@ -317,3 +317,23 @@ async def test_any_user_can_enter_a_programs_image_whatever_the_umask(tmp_path: 
     finally:
         os.umask(before)
     assert (image.directory / "rootfs").stat().st_mode & 0o777 == 0o755
+
+
+async def test_a_gzipped_docker_archive_is_loaded_under_all_its_tags(tmp_path):
+    need("skopeo", "umoci")
+    places = [extracted(archive(tmp_path / "oci", {"a": b""})), "docker-archive:web.tar:web:1"]
+    await tools.run("skopeo", "copy", "--additional-tag=web:2", *places, directory=tmp_path)
+    await tools.run("gzip", "web.tar", directory=tmp_path)
+    await sources.load_archive(store := ImageStore(tmp_path), tmp_path / "web.tar.gz")
+    assert [files(store.find(parse(one))) for one in ("web:1", "web:2")] == [["a"], ["a"]]
+    assert (tmp_path / "web.tar.gz").exists()
+
+
+def test_load_refuses_a_pipe_and_the_cluster_of_another_user(tmp_path, monkeypatch):
+    (tmp_path / "kube").mkdir()
+    (tmp_path / "kube/kubeconfig").touch()
+    os.mkfifo(tmp_path / "pipe")
+    arguments = [f"{tmp_path}/pipe", f"--dir={tmp_path}"]
+    assert "not a regular file" in CliRunner().invoke(load, arguments).output
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    assert "run this as that user" in CliRunner().invoke(load, arguments).output

@@ -59,11 +59,11 @@ async def pull(
 
 
 async def load_archive(store: ImageStore, archive: Path, name: str = "") -> StoredImage:
-    """Add the one image of an OCI or Docker archive, by default under the name that it has."""
-    is_oci, own_name = _describe(archive)
-    if not name and not own_name:
+    """Add the one image of an OCI or Docker archive, by default under all names that it has."""
+    is_oci, own_names = _describe(archive)
+    if not name and not own_names:
         raise ImageError("the archive does not name its image; use --name")
-    reference = parse(name or own_name)
+    reference, *aliases = map(parse, [name] if name else own_names)
     async with store.draft(reference, is_load=True) as draft:
         (draft / "archive").symlink_to(Path.cwd() / archive)  # skopeo splits paths at colons
         source = "docker-archive:archive"
@@ -71,16 +71,26 @@ async def load_archive(store: ImageStore, archive: Path, name: str = "") -> Stor
             extract = "tar", "--no-same-owner", "--one-top-level=source", "-xf", "archive"
             await tools.run(*extract, directory=draft)
             source = "oci:source"
+        elif _is_gzip(archive):  # skopeo 1.9 fails on it
+            (draft / "archive").rename(draft / "archive.gz")
+            await tools.run("gzip", "-d", "--force", "--keep", "archive.gz", directory=draft)
         flags = f"--tmpdir={draft}", "--digestfile=digest"
         await tools.run(*_COPY, *flags, source, f"oci:{_LAYOUT}", directory=draft)
         digest = (draft / "digest").read_text()
         if not store.has(digest):
             await _unpack(store, draft, digest)
+        for alias in aliases:
+            store.name(alias, digest, is_loaded=True)
         return store.name(reference, digest, is_loaded=True)
 
 
-def _describe(archive: Path) -> tuple[bool, str]:
-    """Return whether an archive is in the OCI format, and the name of its image, if it has one."""
+def _is_gzip(archive: Path) -> bool:
+    with archive.open("rb") as file:
+        return file.read(2) == b"\x1f\x8b"
+
+
+def _describe(archive: Path) -> tuple[bool, list[str]]:
+    """Return whether an archive is in the OCI format, and the names of its image."""
     indexes = {}
     try:
         with tarfile.open(archive) as files:
@@ -94,10 +104,10 @@ def _describe(archive: Path) -> tuple[bool, str]:
     if len(docker or oci) != 1:
         raise ImageError(f"expected an archive of one image, found {len(docker or oci)} images")
     if docker:
-        return False, str(next(iter(list_at(docker[0], "RepoTags")), ""))
+        return False, [str(one) for one in list_at(docker[0], "RepoTags")]
     keys = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
     names = [string_at(oci[0], "annotations", key) for key in keys]
-    return True, next((one for one in names if ":" in one), "")  # others are only tags
+    return True, [one for one in names if ":" in one][:1]  # others are only tags
 
 
 async def _unpack(store: ImageStore, draft: Path, digest: str) -> None:

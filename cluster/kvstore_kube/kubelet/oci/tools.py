@@ -64,6 +64,8 @@ async def run(
     if process.returncode:
         text = errors.decode(errors="replace").strip() or f"exit code {process.returncode}"
         text = re.sub(r'time="\S+" level=\w+ msg="(.*)"', r"\1", text).replace('\\"', '"')
+        # skopeo starts with this whatever the cause is.
+        text = re.sub(r'Error parsing image name "\S+": ', "", text)
         raise ImageError(f"{command[0]}: {text[-_MESSAGE_CHARACTERS_MAX:]}")
     return output
 

@@ -20,12 +20,15 @@ def with_user(pod: JsonObject, container: JsonObject, rootfs: Path, default: str
     `default` is the image's `USER[:GROUP]`, in names or numbers.
 
     Raises:
-        CannotStart: the image has no user or group of that name.
+        CannotStart: the image has no user or group of that name, or `runAsNonRoot` needs a UID.
     """
     own = object_at(container, "securityContext")
     context = {**object_at(pod, "spec", "securityContext"), **own}
     users, groups = _USER.findall(_read(rootfs, "passwd")), _GROUP.findall(_read(rootfs, "group"))
     user, _, group = str(context.get("runAsUser", default)).partition(":")
+    if context.get("runAsNonRoot") is True and user and not user.isdecimal():
+        text = f"container has runAsNonRoot and image has non-numeric user ({user}); set runAsUser"
+        raise CannotStart("CreateContainerConfigError", text)
     uid = _number("user", user or "0", users)
     entries = (one for one in users if int(one[1]) == uid)  # several names may share a UID
     name, _, primary = min(entries, key=lambda one: one[0] != user, default=(None, "", "0"))
