@@ -27,7 +27,7 @@ _MS_UNBINDABLE = 1 << 17
 _MS_PRIVATE = 1 << 18
 _MS_BIND_READ_ONLY = _MS_BIND | 32 | 1
 _MOUNT_OPTIONS = {b"nosuid": 2, b"nodev": 4, b"noexec": 8, b"noatime": 1024, b"relatime": 1 << 21}
-_LOCKED_OPTIONS = os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
+LOCKED_OPTIONS = {"nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 """A remount in a user namespace must repeat these flags; mount(2) uses the same values."""
 _KERNEL = ("/dev", "/proc", "/sys")
 ROOTLESS = "KVSTORE_ROOTLESS"
@@ -103,7 +103,7 @@ class MountNamespace:
             _mount("none", place, _MS_PRIVATE)
             self._volumes.add(os.path.realpath(place))
             if target in read_only:
-                kept = os.statvfs(place).f_flag & _LOCKED_OPTIONS
+                kept = os.statvfs(place).f_flag & sum(LOCKED_OPTIONS.values())
                 _mount("none", place, _MS_BIND_READ_ONLY | kept)
 
     def ensure_mount_point(self, place: str, *, is_directory: bool) -> None:

@@ -568,3 +568,15 @@ async def test_an_idle_node_pretends_to_run_any_pod(
             lambda: machine.status("a")["containerStatuses"][0]["ready"] == (phase == "Running")
         )
     assert not (tmp_path / "volume").exists()
+
+
+async def test_a_crash_loop_has_a_warning_event(tmp_path):
+    machine, one = Machine(tmp_path), placed("web")
+    probe = {"exec": {"command": ["false"]}, "failureThreshold": 1}
+    one["spec"]["containers"][0]["livenessProbe"] = probe
+    machine.api.put(PODS, one)
+    for _ in range(2):
+        machine.runtime.codes.put_nowait(1)
+    async with machine.running():
+        await machine.until(lambda: "BackOff" in str(machine.recorder.events))
+    assert machine.recorder.events[-1][1:] == ("BackOff", "Back-off restarting failed container c")

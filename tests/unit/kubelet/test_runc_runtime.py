@@ -3,9 +3,11 @@
 import asyncio
 import json
 import os
+import shutil
 import signal
 import subprocess
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -15,6 +17,7 @@ import pytest
 from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.oci import sources
 from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
+from kvstore_kube.kubelet.pods.probes import ContainerHealth, NetworkProber, Probe
 from kvstore_kube.kubelet.pods.resizing import resized
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerId, Phase, Run, Size
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
@@ -350,3 +353,41 @@ async def test_the_copy_of_an_image_ends_with_its_container(on_an_overlay: None,
     pod.runtime.signal(container, signal.SIGKILL)
     assert (await pod.ended()).signal == signal.SIGKILL
     assert not any(directory.rglob("passwd"))
+
+
+@pytest.mark.parametrize("timeout_s", [0.01, 0.5], ids=["starting", "running"])
+async def test_a_probe_that_times_out_is_killed_with_its_children(pod, timeout_s):
+    execute = partial(pod.runtime.execute, await pod.start())
+    action = {"exec": {"command": ["sh", "-c", "sleep 500 & wait"]}}
+    probe = Probe(action, 0, 1, timeout_s, 1, 1)
+    assert "timed out" in await NetworkProber("", {}, execute).probe(probe)
+    await _until(lambda: not pod.runtime._commands)
+    assert "sleep 500" not in await pod.sh("ps -o args")
+
+
+async def test_a_liveness_probe_whose_program_is_missing_does_not_count(pod):
+    probe = {"exec": {"command": ["curl"]}, "failureThreshold": 1, "timeoutSeconds": 60}
+    container, events = {"livenessProbe": probe}, []
+    prober = NetworkProber("", container, partial(pod.runtime.execute, await pod.start()))
+    health = ContainerHealth(container, prober, lambda: None, lambda _, why: events.append(why))
+    probing = asyncio.ensure_future(health.run())
+    await _until(lambda: events)
+    probing.cancel()
+    assert events[0].startswith("exec failed:")
+    assert '"curl": executable file not found' in events[0]
+    assert health.failed_probe is None
+
+
+async def test_run_as_non_root_needs_a_numeric_user(pod):
+    with pytest.raises(CannotStart, match=r"non-numeric user \(app\)"):
+        await pod.start(securityContext={"runAsNonRoot": True})
+    await pod.start(securityContext={"runAsNonRoot": True, "runAsUser": 70})
+    assert pod.run().phase is Phase.RUNNING
+
+
+async def test_a_container_has_no_keyrings(pod, tmp_path):
+    need("perl")
+    keyctl = {"x86_64": 250, "aarch64": 219}[os.uname().machine]
+    pod.image = await sources.load_program(ImageStore(tmp_path), Path(shutil.which("perl")), "perl")
+    await pod.start(args=["-e", f"exit(syscall({keyctl}, 0, -3, 1) < 0 ? 7 : 0)"])
+    assert (await pod.ended()).exit_code == 7

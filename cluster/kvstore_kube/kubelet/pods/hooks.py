@@ -7,6 +7,7 @@ import aiohttp
 
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at
 from kvstore_kube.kubelet.pods.probes import Exec, NetworkProber, http_status
+from kvstore_kube.kubelet.runtime.interface import CannotStart
 
 logger = logging.getLogger(__name__)
 
@@ -21,7 +22,7 @@ async def run_hook(hook: JsonObject, prober: NetworkProber, execute: Exec) -> st
     """
     try:
         return await _run(hook, prober, execute)
-    except (OSError, aiohttp.ClientError) as error:
+    except (CannotStart, OSError, aiohttp.ClientError) as error:
         return str(error) or type(error).__name__
     except Exception as error:  # a failing hook must not crash the worker
         logger.exception("unexpected error in a lifecycle hook")

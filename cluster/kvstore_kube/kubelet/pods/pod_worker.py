@@ -473,6 +473,7 @@ class PodWorker:
         if reason == "ErrImagePull":  # until the next attempt
             reason = "ImagePullBackOff"
             message = f'Back-off pulling image "{image}": {error.message}'
+            self._node.recorder.normal(self._pod, "BackOff", f'Back-off pulling image "{image}"')
         self._start_failures[name] = _StartFailure(image, due, times, reason, message)
         self._resync_at = min(self._resync_at, due)
         step.waiting[name] = WaitingState(error.reason, error.message)
@@ -578,6 +579,10 @@ class PodWorker:
         else:
             self._written = wanted
             self._take(shown)
+            for name, waiting in step.waiting.items():
+                if waiting.reason == "CrashLoopBackOff":
+                    text = f"Back-off restarting failed container {name}"
+                    self._node.recorder.warning(self._pod, "BackOff", text)
 
     def _retry(self, error: Exception, now: float) -> None:
         logger.warning("status not written", extra={"pod": self._uid, "error": str(error)})

@@ -23,6 +23,7 @@ from kvstore_kube.kube_api.objects import (
     string_at,
 )
 from kvstore_kube.kubelet.pods.pod_lifecycle import Health
+from kvstore_kube.kubelet.runtime.interface import CannotStart
 from kvstore_kube.kubelet.sandbox.container_config import expanded
 
 logger = logging.getLogger(__name__)
@@ -88,7 +89,11 @@ class Prober(Protocol):
     """Executes probes against one container."""
 
     async def probe(self, probe: Probe) -> str | None:
-        """Probe once, within `probe.timeout_s`. Return the error message, or None on success."""
+        """Probe once, within `probe.timeout_s`. Return the error message, or None on success.
+
+        Raises:
+            CannotStart: the runtime could not start the probe's command.
+        """
         ...
 
 
@@ -152,8 +157,11 @@ class ContainerHealth:
         await asyncio.sleep(probe.delay_s)
         while True:
             before = self.health
-            why = await self._prober.probe(probe)
-            tally.count(succeeded=why is None)
+            try:
+                why = await self._prober.probe(probe)
+                tally.count(succeeded=why is None)
+            except CannotStart as error:  # as in Kubernetes, it says nothing about the container
+                why = f"{error.message} (not counted)"
             if why is not None:
                 self._failed(kind, why)
             if self.health != before:
@@ -180,6 +188,8 @@ class NetworkProber:
         try:
             async with asyncio.timeout(probe.timeout_s):
                 return await self._probe(probe)
+        except CannotStart:
+            raise
         except TimeoutError:
             return f"timed out after {probe.timeout_s}s"
         except aiohttp.ClientConnectorError as error:

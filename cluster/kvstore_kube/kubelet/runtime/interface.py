@@ -230,7 +230,11 @@ class Runtime(Protocol):
     async def execute(
         self, container: ContainerId, command: Sequence[str], timeout_s: float
     ) -> tuple[int, str]:
-        """Run a command in a container, and return its exit code and truncated output."""
+        """Run a command in a container, and return its exit code and truncated output.
+
+        Raises:
+            CannotStart: the runtime could not start the command.
+        """
         ...
 
     async def command(

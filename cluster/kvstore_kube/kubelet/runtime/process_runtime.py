@@ -42,7 +42,7 @@ from kvstore_kube.kubelet.runtime.interface import (
     Usage,
 )
 from kvstore_kube.kubelet.runtime.logs import end_of
-from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends
+from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends, kill_command
 from kvstore_kube.kubelet.runtime.usage import ProcessTable
 
 logger = logging.getLogger(__name__)
@@ -191,9 +191,9 @@ class ProcessRuntime:
                     output = (output + chunk)[:_OUTPUT_BYTES_MAX]
                 await process.wait()
         except TimeoutError:
-            process.kill()
-            await process.wait()
             return 124, f"command timed out after {timeout_s:g}s"
+        finally:
+            kill_command(process)  # also if the caller's own timeout cancels us
         code = process.returncode or 0
         return (code if code >= 0 else 128 - code), output.decode(errors="replace")
 

@@ -7,6 +7,7 @@ import asyncio
 import hashlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -21,24 +22,31 @@ from kvstore.base.atomic_file import write_atomically
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.bundle import Bundle
-from kvstore_kube.kubelet.namespaces import is_rootless, mount_filesystem
+from kvstore_kube.kubelet.namespaces import LOCKED_OPTIONS, is_rootless, mount_filesystem
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.runtime import pause
 from kvstore_kube.kubelet.runtime.cgroups import ControlGroups, can_limit_swap, is_v2
-from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId, Run, Usage
+from kvstore_kube.kubelet.runtime.interface import (
+    CannotStart,
+    ContainerConfig,
+    ContainerId,
+    Run,
+    Usage,
+)
 from kvstore_kube.kubelet.runtime.oci_spec import SHARED_MEMORY, Machine, limits, spec
 from kvstore_kube.kubelet.runtime.process_runtime import (
     ProcessRuntime,
     can_mount,
     can_mount_in_user_namespace,
 )
+from kvstore_kube.kubelet.runtime.sessions import kill_command
 from kvstore_kube.kubelet.runtime.usage import cgroup_usage
 
 _EXEC_START_S_MAX = 10.0
+_EXEC_FAILED = re.compile(r'time="\S+" level=error msg="(exec failed: .*)"')
 _POLL_S = 0.01
 _PID_FILES = "volumes/.exec"
 """A pod's tmpfs for the PIDs of commands, so that exec and probes work on a full disk."""
-_LOCKED_OPTIONS = {"nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 _HOSTNAME = "/etc/hostname"
 _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/seccomp.json"))
 
@@ -88,6 +96,15 @@ class RuncRuntime(ProcessRuntime):
         except OSError as error:
             return str(error)
         return None
+
+    async def execute(
+        self, container: ContainerId, command: Sequence[str], timeout_s: float
+    ) -> tuple[int, str]:
+        """Tell runc's own failures from those of the command."""
+        code, output = await super().execute(container, command, timeout_s)
+        if code and (failure := _EXEC_FAILED.match(output)):
+            raise CannotStart("StartError", failure[1].replace('\\"', '"'))
+        return code, output
 
     def _set_up(self, container: ContainerId, config: ContainerConfig) -> dict[str, Any]:
         if (isolation := config.isolation) is None:
@@ -162,10 +179,12 @@ class RuncRuntime(ProcessRuntime):
         task = asyncio.ensure_future(_end_with(process, pid_file))
         self._commands.add(task)
         task.add_done_callback(self._commands.discard)
-        # runc writes the file after the command has begun. Killed before, it would leave it behind.
-        for _ in range(round(_EXEC_START_S_MAX / _POLL_S)):
-            if pid_file.exists() or (await asyncio.wait([task], timeout=_POLL_S))[0]:  # noqa: ASYNC240
-                break
+        try:
+            await _started(task, pid_file)
+        except asyncio.CancelledError:
+            await _started(task, pid_file)
+            kill_command(process)
+            raise
         return process
 
     def kill_all(self) -> None:
@@ -197,7 +216,7 @@ def _own_files(config: ContainerConfig, bundle: Path) -> dict[str, str]:
 
 def _locked(source: str) -> list[str]:
     flags = os.statvfs(source).f_flag
-    return [name for name, flag in _LOCKED_OPTIONS.items() if flags & flag]
+    return [name for name, flag in LOCKED_OPTIONS.items() if flags & flag]
 
 
 def _name(directory: Path) -> str:
@@ -209,6 +228,13 @@ def _usage(bundle: Bundle) -> Usage | None:
         return None  # runc may name a cgroup that other processes share
     cpu, memory = bundle.cgroup("cpuacct"), bundle.cgroup("memory")
     return cgroup_usage(Path(cpu), Path(memory)) if cpu and memory else None
+
+
+async def _started(ending: asyncio.Future[None], pid_file: Path) -> None:
+    """Wait for a command's PID file. If runc were killed before, the command would be left over."""
+    for _ in range(round(_EXEC_START_S_MAX / _POLL_S)):
+        if pid_file.exists() or (await asyncio.wait([ending], timeout=_POLL_S))[0]:  # noqa: ASYNC240
+            return
 
 
 async def _end_with(runc: asyncio.subprocess.Process, pid_file: Path) -> None:

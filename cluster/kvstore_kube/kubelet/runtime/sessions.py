@@ -23,7 +23,8 @@ def _exit_code(process: asyncio.subprocess.Process) -> int:
     return code if code >= 0 else 128 - code
 
 
-def _kill(process: asyncio.subprocess.Process) -> None:
+def kill_command(process: asyncio.subprocess.Process) -> None:
+    """Kill a command and its process group, unless it has exited."""
     if process.returncode is None:
         try:
             os.killpg(process.pid, signal.SIGKILL)
@@ -126,7 +127,7 @@ class Command:
 
     def hang_up(self) -> None:
         """Kill the command because its client has disconnected."""
-        _kill(self._process)
+        kill_command(self._process)
         self._close()
 
     def _close(self) -> None:
