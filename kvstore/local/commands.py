@@ -181,16 +181,16 @@ def stop(directory: Path) -> None:
         launcher_pid = None if is_alone else state.launcher_pid
     pids = running_members(state)
     companions = list(companion.running(directory))
-    if not pids and not companions and launcher_pid is None:
-        click.echo("nothing is running")
-        return
     # A running launcher stops its processes in order. Then stop any orphans.
     timeout_s = STOP_TIMEOUT_S + len(companions) * companion.STOP_TIMEOUT_S
     if launcher_pid is not None:
         stop_pids([launcher_pid], timeout_s=timeout_s)
     companion.stop(directory)
     stop_pids(running_members(state).values(), timeout_s=STOP_TIMEOUT_S)
-    click.echo(f"stopped: {', '.join([*map(companion.short, companions), *pids])}")
+    port, profile = state.topology.base_port, state.topology.profile
+    place = companion.Place(directory=directory, base_port=port, profile=profile)
+    names = [*map(companion.short, companions), *pids, *companion.stop_leftovers(place)]
+    click.echo(f"stopped: {', '.join(names)}" if names or launcher_pid else "nothing is running")
 
 
 @local.command(epilog="Examples: `kvstore local ls`, `kvstore local ls --json`")

@@ -2,7 +2,7 @@
 
 An add-on registers a function from `Place` to `Plan` in the entry-point group `kvstore.companions`.
 A state file lists a cluster's add-ons, so that the next `up` starts them again. If the
-function's module has a `clean_up(place)`, `rm` calls it.
+function's module has a `stop_leftovers(place)`, `stop` calls it; if a `clean_up(place)`, `rm` does.
 """
 
 import json
@@ -15,6 +15,7 @@ from functools import partial
 from importlib import import_module
 from importlib.metadata import entry_points
 from pathlib import Path
+from typing import Any
 
 import click
 
@@ -119,16 +120,32 @@ def stop(directory: Path) -> list[str]:
     return list(pids)
 
 
+def stop_leftovers(place: Place) -> list[str]:
+    """Stop what killed add-ons have left running; return its names."""
+    orphans = _stop_orphans(place.directory)
+    return orphans + [name for hook in _hooks(place, "stop_leftovers") for name in hook()]
+
+
 def clean_up(place: Place) -> None:
     """Stop what a killed cluster has left running, and let its add-ons release what they hold."""
     stop(place.directory)
-    orphans = [one.pid for one in listed(place.directory, {}) if one.pid]
-    stop_pids(orphans, timeout_s=STOP_TIMEOUT_S, runs=partial(_is_of, place.directory))
+    _stop_orphans(place.directory)
+    for hook in _hooks(place, "clean_up"):
+        hook()
+
+
+def _stop_orphans(directory: Path) -> list[str]:
+    orphans = {one.name: one.pid for one in listed(directory, {}) if one.pid}
+    stop_pids(orphans.values(), timeout_s=STOP_TIMEOUT_S, runs=partial(_is_of, directory))
+    return list(orphans)
+
+
+def _hooks(place: Place, function: str) -> Iterator[Callable[[], Any]]:
     for name in reversed(remembered(place.directory)):
         for entry_point in entry_points(group=GROUP, name=short(name)):
-            if release := getattr(import_module(entry_point.module), "clean_up", None):
+            if hook := getattr(import_module(entry_point.module), function, None):
                 extras.require(entry_point.name.partition("-")[0])
-                release(replace(place, argument=name.partition(":")[2]))
+                yield partial(hook, replace(place, argument=name.partition(":")[2]))
 
 
 class Companions:

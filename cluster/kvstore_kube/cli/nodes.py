@@ -3,24 +3,20 @@
 import asyncio
 import signal
 import threading
-from contextlib import suppress
 from pathlib import Path
 
 import click
 
-from kvstore_kube.controllers.common.pod_state import condition
-from kvstore_kube.controllers.storage.default_class import ensure_default_class
-from kvstore_kube.informer.api import ApiError, Unreachable
-from kvstore_kube.informer.connection import from_kubeconfig
-from kvstore_kube.informer.http_api import HttpApi
-from kvstore_kube.informer.resources import NODES
-from kvstore_kube.launcher import companion, nodes
+from kvstore_kube.launcher import nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
-from kvstore_kube.launcher.leftovers import end_containers, remove_pod_networks
+from kvstore_kube.launcher.leftovers import (
+    end_containers,
+    remove_pod_networks,
+    terminate_containers,
+)
+from kvstore_kube.launcher.readiness import Readiness
 from kvstore_kube.launcher.supervisor import Supervisor
-
-_POLL_S = 0.2
 
 
 @click.command(name="nodes", epilog="Started by `kvstore local up --kube --nodes 2`.")
@@ -67,7 +63,7 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stopping.set())
     announcing = threading.Thread(
-        target=_announce, args=(directory, count, stopping), daemon=True, name="announce"
+        target=_announce, args=(Readiness(directory, count), stopping), daemon=True, name="announce"
     )
     announcing.start()
     try:
@@ -76,6 +72,7 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
                 (directory / nodes.RUNNING).touch()
                 supervisor.run(stopping)
             finally:
+                terminate_containers(directory)
                 end_containers(directory)
                 remove_pod_networks(addresses)
     except CannotSetUp as error:
@@ -83,29 +80,6 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     (directory / nodes.RUNNING).unlink()
 
 
-def _announce(directory: Path, count: int, stopping: threading.Event) -> None:
-    names = asyncio.run(_wait_until_ready(directory, count, stopping))
-    if names:
+def _announce(readiness: Readiness, stopping: threading.Event) -> None:
+    if names := asyncio.run(readiness.wait(stopping)):
         print(f"ready: {','.join(names)}", flush=True)
-
-
-async def _wait_until_ready(directory: Path, count: int, stopping: threading.Event) -> list[str]:
-    where = from_kubeconfig(directory / companion.KUBECONFIG)
-    async with HttpApi(where, field_manager="kvstore-local") as api:
-        has_class = False
-        while not stopping.is_set():
-            with suppress(ApiError, Unreachable):
-                if not has_class:
-                    await ensure_default_class(api)
-                    has_class = True
-                found = (await api.list(NODES)).items
-                ready = [
-                    str(one["metadata"]["name"])
-                    for one in found
-                    if condition(one, "Ready").get("status") == "True"
-                    and not one["spec"].get("taints")
-                ]
-                if len(ready) >= count:
-                    return sorted(ready)
-            await asyncio.sleep(_POLL_S)
-    return []

@@ -2,10 +2,13 @@
 
 import asyncio
 import errno
+import signal
 import socket
 import subprocess
+import time
 from pathlib import Path
 
+from kvstore_kube.kubelet.runtime.interface import Phase
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime
 from kvstore_kube.kubelet.sandbox.host_ports import removal
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
@@ -13,18 +16,46 @@ from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import host_network
 
 _KUBELET_PORT = 10250
+_GRACE_S = 10.0
+_POLL_S = 0.05
+
+
+def terminate_containers(directory: Path) -> None:
+    """Send all containers their stop signal, and give them time to save their data."""
+    running = [
+        (runtime, run)
+        for runtime in _runtimes(directory)
+        for run in runtime.runs()
+        if run.phase is Phase.RUNNING
+    ]
+    for runtime, run in running:
+        runtime.signal(run.id, signal.SIGTERM)
+    deadline = time.monotonic() + _GRACE_S
+    for runtime, run in running:
+        while run in runtime.runs(run.id.pod_uid) and time.monotonic() < deadline:
+            time.sleep(_POLL_S)
 
 
 def end_containers(directory: Path) -> None:
-    """Stop the containers of all nodes, whose kubelets must have exited."""
-    for pods in directory.glob("n[0-9]*/pods"):
-        RuncRuntime(pods.parent).end_all()
+    """Kill and release the containers of all nodes, whose kubelets must have exited."""
+    for runtime in _runtimes(directory):
+        runtime.end_all()
 
 
 def kill_containers(directory: Path) -> None:
     """Only kill them. Outside their user namespace, their files cannot be removed."""
-    for pods in directory.glob("n[0-9]*/pods"):
-        RuncRuntime(pods.parent).kill_all()
+    for runtime in _runtimes(directory):
+        runtime.kill_all()
+
+
+def exited_containers(directory: Path) -> set[str]:
+    """Return the `containerID` of each container that has exited and was not restarted."""
+    runs = (run for runtime in _runtimes(directory) for run in runtime.runs())
+    return {str(run.id) for run in runs if run.phase is Phase.EXITED}
+
+
+def _runtimes(directory: Path) -> list[RuncRuntime]:
+    return [RuncRuntime(pods.parent) for pods in directory.glob("n[0-9]*/pods")]
 
 
 def remove_pod_networks(addresses: Addresses) -> None:

@@ -107,8 +107,25 @@ def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
     return is_allowed, [f"note: {one}" for one in notes]
 
 
+def stop_leftovers(place: Place) -> list[str]:
+    """Stop the containers of a cluster that was killed; return what to report as stopped."""
+    directory = place.directory / companion.DIRECTORY
+    if not (directory / RUNNING).exists():
+        return []
+    from kvstore_kube.launcher import leftovers
+
+    leftovers.terminate_containers(directory)
+    _release(place)
+    return ["containers"]
+
+
 def clean_up(place: Place) -> None:
     """Remove the nodes' containers and files, also if the cluster was killed."""
+    _release(place)
+    rootless.remove(place.directory / companion.DIRECTORY)
+
+
+def _release(place: Place) -> None:
     from kvstore_kube.launcher import leftovers
 
     directory = place.directory / companion.DIRECTORY
@@ -119,7 +136,8 @@ def clean_up(place: Place) -> None:
         leftovers.end_containers(directory)
         if any((directory / one).exists() for one in (RUNNING, LIST_FILE)):
             leftovers.remove_network(addresses, count)
-    rootless.remove(directory)
+    for one in (RUNNING, LIST_FILE):
+        (directory / one).unlink(missing_ok=True)
 
 
 def images_directory(directory: Path) -> Path:

@@ -33,7 +33,7 @@ def why_no_users() -> str:
     done = subprocess.run([*UNSHARE, "true"], capture_output=True, text=True, check=False)
     if not done.returncode:
         return ""
-    cause = done.stderr.partition("\n")[0]
+    cause = done.stderr.partition("\n")[0].removesuffix(": Success")
     return f"it takes /etc/subuid, /etc/subgid and util-linux 2.38; {cause}"
 
 
