@@ -1,9 +1,11 @@
 """Host port forwarding, in a private network namespace."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
 
+from kvstore_kube.kubelet.sandbox import pod_networks
 from tests.support.own_network import run_in_own_network
 from tests.support.pod_networks import need_pod_networks
 
@@ -77,3 +79,16 @@ def test_a_host_port_is_reachable_from_everywhere_and_removed_with_its_pod(
 ) -> None:
     (tmp_path / "program.py").write_text(SCRIPT)
     run_in_own_network(tmp_path, SET_UP, hosts="127.0.0.1 localhost\n")
+
+
+async def test_a_node_runs_one_nft_at_a_time(monkeypatch):
+    steps = []
+
+    async def run(*command, script):
+        steps.append(script)
+        await asyncio.sleep(0)
+        steps.append(script)
+
+    monkeypatch.setattr(pod_networks, "_run", run)
+    await asyncio.gather(*map(pod_networks.PodNetworks("")._nft, "abc"))
+    assert "".join(steps) == "aabbcc"

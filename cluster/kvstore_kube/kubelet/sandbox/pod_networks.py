@@ -51,6 +51,7 @@ class PodNetworks:
 
     def __init__(self, node: str) -> None:
         self._node = node
+        self._nft_lock = asyncio.Lock()
 
     def namespace(self, address: str) -> Path:
         """Return the path of the network namespace of the pod with this IP."""
@@ -74,7 +75,7 @@ class PodNetworks:
             f"route replace {address}/32 dev {interface} src {self._node}",
         )
         if shutil.which("nft"):
-            await _nft(_GUARD.format(interface))
+            await self._nft(_GUARD.format(interface))
         for setting in ("forwarding", "route_localnet"):  # the API server listens at 127.0.0.1
             (_SETTINGS / interface / setting).write_text("1")
         await _ip(
@@ -89,7 +90,7 @@ class PodNetworks:
         await _inside(self.namespace(address), _free_low_ports)
         if ports:
             await _ip(f"link set {interface} alias {_PUBLIC}")
-            await _nft(forwarding(interface, ports, pod=address, node=self._node))
+            await self._nft(forwarding(interface, ports, pod=address, node=self._node))
         await _ip(f"link set {interface} alias {_COMPLETE}{_PUBLIC if ports else ''}")
 
     async def leave(self, address: str) -> None:
@@ -97,12 +98,12 @@ class PodNetworks:
         interface, namespace = _interface(address), self.namespace(address)
         try:
             if _alias(interface).endswith(_PUBLIC):
-                await _nft(removal(interface))
+                await self._nft(removal(interface))
             if (_INTERFACES / interface).exists():
                 await _ip(f"link del {interface}")
             if namespace.exists():
                 if shutil.which("nft"):
-                    await _nft(removal(f"{interface}-guard"))
+                    await self._nft(removal(f"{interface}-guard"))
                 await _ip(f"netns del {namespace.name}")
         except CannotStart as error:
             logger.warning("failed to remove a pod network: %s", error.message)
@@ -112,6 +113,11 @@ class PodNetworks:
         for address in addresses_in(pods):
             if address not in addresses:
                 await self.leave(address)
+
+    async def _nft(self, script: str) -> None:
+        # nft rereads all tables whenever another nft commits, so many at once starve each other.
+        async with self._nft_lock:
+            await _run("nft", "--file", "-", script=script)
 
 
 def addresses_in(pods: str) -> list[str]:
@@ -173,10 +179,6 @@ def _alias(interface: str) -> str:
 async def _ip(*commands: str, inside: str = "") -> None:
     where = ["-n", inside] if inside else []
     await _run("ip", *where, "-batch", "-", script="\n".join(commands))
-
-
-async def _nft(script: str) -> None:
-    await _run("nft", "--file", "-", script=script)
 
 
 async def _run(*command: str, script: str) -> None:
