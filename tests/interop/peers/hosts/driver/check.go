@@ -67,7 +67,7 @@ func check(args []string) {
 	compactEvery := flags.Duration("compact-every", 200*time.Millisecond, "between compactions")
 	defragmentEvery := flags.Duration("defragment-every", 0, "between defragmentations; 0: never")
 	withControls := flags.Bool("controls", false, "also validate the history with injected errors")
-	historyFile := flags.String("history", "history.json", "where a history that fails is saved")
+	historyFile := flags.String("history", "history.json", "where the history is saved")
 	flags.Parse(args)
 	if mixes[*mixName] == nil {
 		must(fmt.Errorf("unknown traffic %q", *mixName))
@@ -95,11 +95,10 @@ func check(args []string) {
 
 	h := history{reports, persisted, validate.Config{ExpectRevisionUnique: w.mix.ExpectUniqueRevision()}}
 	result.count(reports)
+	h.save(*historyFile) // first, because the search may run out of memory
 	verdict := h.validate(logger)
 	maps.Copy(result.Verdicts, verdicts(verdict))
-	if verdict.Error() != nil {
-		h.save(*historyFile)
-	} else if *withControls {
+	if verdict.Error() == nil && *withControls {
 		// In this order: watches are not validated once linearization has failed.
 		result.Controls["lost event"] = loseEvent(reports) && h.validate(logger).Watch.Status == validate.Failure
 		result.Controls["stale read"] = makeReadStale(reports) && h.validate(logger).Linearization.Status == validate.Failure

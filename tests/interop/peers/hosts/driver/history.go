@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"flag"
 	"os"
-	"slices"
 	"time"
 
 	"go.etcd.io/etcd/tests/v3/robustness/model"
@@ -23,32 +22,8 @@ type history struct {
 }
 
 func (h history) validate(logger *zap.Logger) validate.RobustnessResult {
-	return validate.ValidateAndReturnVisualize(logger, h.Config, h.withoutIneffectivePuts(), h.Persisted, searchTimeout)
-}
-
-// withoutIneffectivePuts returns the reports without the timed-out transactions that are in the log
-// but wrote nothing. etcd keeps those, and its search tries every order of the dozens that one fault
-// can leave open. Without them the check is only stricter: they can no longer explain a read.
-func (h history) withoutIneffectivePuts() []report.ClientReport {
-	written := map[model.PutOptions]bool{}
-	for _, event := range model.NewReplay(h.Persisted).Events {
-		written[model.PutOptions{Key: event.Key, Value: event.Value}] = true
-	}
-	mayHaveWritten := func(operation model.EtcdOperation) bool {
-		put := model.PutOptions{Key: operation.Put.Key, Value: operation.Put.Value}
-		return operation.Type == model.DeleteOperation || operation.Type == model.PutOperation && written[put]
-	}
-	reports := slices.Clone(h.Reports)
-	for i, r := range h.Reports {
-		reports[i].KeyValue = nil
-		for _, operation := range r.KeyValue {
-			request, response := operation.Input.(model.EtcdRequest), operation.Output.(model.MaybeEtcdResponse)
-			if response.Error == "" || request.Type != model.Txn || slices.ContainsFunc(request.Txn.AllOperations(), mayHaveWritten) {
-				reports[i].KeyValue = append(reports[i].KeyValue, operation)
-			}
-		}
-	}
-	return reports
+	h = h.withTimeoutsPlaced()
+	return validate.ValidateAndReturnVisualize(logger, h.Config, h.Reports, h.Persisted, searchTimeout)
 }
 
 func verdicts(result validate.RobustnessResult) map[string]string {
