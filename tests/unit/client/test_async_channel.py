@@ -64,7 +64,7 @@ async def connected() -> AsyncIterator[tuple[AsyncChannel, Server]]:
 
 
 async def call(channel: AsyncChannel, message: bytes = b"req", timeout_s: float = 5.0) -> bytes:
-    stream = await channel.stream(PATH, timeout_s=timeout_s)
+    stream = await channel.stream(PATH, timeout_s=5.0)  # also limits the dial
     stream.send(message, is_last=True)
     if not await stream.wait(for_end=True, timeout_s=timeout_s):
         stream.cancel()
