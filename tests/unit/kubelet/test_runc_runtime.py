@@ -355,7 +355,7 @@ async def test_the_copy_of_an_image_ends_with_its_container(on_an_overlay: None,
     assert not any(directory.rglob("passwd"))
 
 
-@pytest.mark.parametrize("timeout_s", [0.01, 0.5], ids=["starting", "running"])
+@pytest.mark.parametrize("timeout_s", [0, 0.01, 0.5], ids=["spawning", "starting", "running"])
 async def test_a_probe_that_times_out_is_killed_with_its_children(pod, timeout_s):
     execute = partial(pod.runtime.execute, await pod.start())
     action = {"exec": {"command": ["sh", "-c", "sleep 500 & wait"]}}

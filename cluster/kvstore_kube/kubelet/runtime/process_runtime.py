@@ -210,7 +210,13 @@ class ProcessRuntime:
         running, config = _read(directory / "running.json"), _read(directory / "config.json")
         if running is None or config is None or not _is_alive(running):
             return None
-        return await self._enter(directory, running["pid"], command, (stdin, stdout, stderr))
+        stdio = stdin, stdout, stderr
+        starting = asyncio.ensure_future(self._enter(directory, running["pid"], command, stdio))
+        try:
+            return await asyncio.shield(starting)
+        except asyncio.CancelledError:
+            kill_command(await starting)  # an interrupted start would leave its children running
+            raise
 
     async def _enter(
         self, directory: Path, pid: int, command: Sequence[str], stdio: tuple[int, int, int]

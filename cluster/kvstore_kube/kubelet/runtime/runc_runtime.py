@@ -39,7 +39,6 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
     can_mount,
     can_mount_in_user_namespace,
 )
-from kvstore_kube.kubelet.runtime.sessions import kill_command
 from kvstore_kube.kubelet.runtime.usage import cgroup_usage
 
 _EXEC_START_S_MAX = 10.0
@@ -179,12 +178,10 @@ class RuncRuntime(ProcessRuntime):
         task = asyncio.ensure_future(_end_with(process, pid_file))
         self._commands.add(task)
         task.add_done_callback(self._commands.discard)
-        try:
-            await _started(task, pid_file)
-        except asyncio.CancelledError:
-            await _started(task, pid_file)
-            kill_command(process)
-            raise
+        # runc writes the file after the command has begun. Killed before, it would leave it behind.
+        for _ in range(round(_EXEC_START_S_MAX / _POLL_S)):
+            if pid_file.exists() or (await asyncio.wait([task], timeout=_POLL_S))[0]:  # noqa: ASYNC240
+                break
         return process
 
     def kill_all(self) -> None:
@@ -228,13 +225,6 @@ def _usage(bundle: Bundle) -> Usage | None:
         return None  # runc may name a cgroup that other processes share
     cpu, memory = bundle.cgroup("cpuacct"), bundle.cgroup("memory")
     return cgroup_usage(Path(cpu), Path(memory)) if cpu and memory else None
-
-
-async def _started(ending: asyncio.Future[None], pid_file: Path) -> None:
-    """Wait for a command's PID file. If runc were killed before, the command would be left over."""
-    for _ in range(round(_EXEC_START_S_MAX / _POLL_S)):
-        if pid_file.exists() or (await asyncio.wait([ending], timeout=_POLL_S))[0]:  # noqa: ASYNC240
-            return
 
 
 async def _end_with(runc: asyncio.subprocess.Process, pid_file: Path) -> None:
