@@ -66,7 +66,8 @@ def cluster(registry: Registry) -> Iterator[Cluster]:
             if log.match("containers/*/*/log") or "kubelet" in log.name:
                 print(log, log.read_text()[-1500:])
         names = [path.name for path in one.directory.glob("kube/images/.oci/unpacked/*/users/*")]
-        one.kvstore("local", "stop")
+        if processes(home):  # after a kill, `rm` alone must clean up
+            one.kvstore("local", "stop")
         one.kvstore("local", "rm", "--yes")
         assert not one.directory.exists()
         assert processes(home) == set()
