@@ -329,6 +329,23 @@ async def test_a_gzipped_docker_archive_is_loaded_under_all_its_tags(tmp_path):
     assert (tmp_path / "web.tar.gz").exists()
 
 
+async def test_an_oci_archive_is_loaded_under_all_its_tags_if_they_name_one_image(tmp_path):
+    need("skopeo", "umoci")
+
+    async def add(content, tag):
+        source = extracted(archive(tmp_path / "oci", {content: b""}))
+        await tools.run("skopeo", "copy", source, f"oci:web:{tag}", directory=tmp_path)
+        await tools.run("tar", "-cf", "web.tar", "-C", "web", ".", directory=tmp_path)
+
+    await add("a", "web:1")
+    await add("a", "web:2")
+    await sources.load_archive(store := ImageStore(tmp_path), tmp_path / "web.tar")
+    assert [files(store.find(parse(one))) for one in ("web:1", "web:2")] == [["a"], ["a"]]
+    await add("b", "web:3")
+    with pytest.raises(tools.ImageError, match="found 2 images"):
+        await sources.load_archive(store, tmp_path / "web.tar")
+
+
 def test_load_refuses_a_pipe_and_the_cluster_of_another_user(tmp_path, monkeypatch):
     (tmp_path / "kube").mkdir()
     (tmp_path / "kube/kubeconfig").touch()

@@ -60,16 +60,18 @@ async def pull(
 
 async def load_archive(store: ImageStore, archive: Path, name: str = "") -> StoredImage:
     """Add the one image of an OCI or Docker archive, by default under all names that it has."""
-    is_oci, own_names = _describe(archive)
+    oci_index, own_names = _describe(archive)
     if not name and not own_names:
         raise ImageError("the archive does not name its image; use --name")
     reference, *aliases = map(parse, [name] if name else own_names)
     async with store.draft(reference, is_load=True) as draft:
         (draft / "archive").symlink_to(Path.cwd() / archive)  # skopeo splits paths at colons
         source = "docker-archive:archive"
-        if is_oci:  # skopeo would restore the files' owners, which only root may
+        if oci_index:  # skopeo would restore the files' owners, which only root may
             extract = "tar", "--no-same-owner", "--one-top-level=source", "-xf", "archive"
             await tools.run(*extract, directory=draft)
+            (draft / "source/index.json").unlink()  # it may be a symlink
+            (draft / "source/index.json").write_text(json.dumps(oci_index))
             source = "oci:source"
         elif _is_gzip(archive):  # skopeo 1.9 fails on it
             (draft / "archive").rename(draft / "archive.gz")
@@ -89,8 +91,11 @@ def _is_gzip(archive: Path) -> bool:
         return file.read(2) == b"\x1f\x8b"
 
 
-def _describe(archive: Path) -> tuple[bool, list[str]]:
-    """Return whether an archive is in the OCI format, and the names of its image."""
+def _describe(archive: Path) -> tuple[JsonObject, list[str]]:
+    """Return an index of one entry, which is empty for a Docker archive, and the image's names.
+
+    An OCI archive has an entry for each tag, and skopeo refuses to choose among them.
+    """
     indexes = {}
     try:
         with tarfile.open(archive) as files:
@@ -101,13 +106,18 @@ def _describe(archive: Path) -> tuple[bool, list[str]]:
     except (tarfile.TarError, EOFError, KeyError, ValueError) as error:
         raise ImageError("it is neither an ELF program nor a complete image archive") from error
     docker, oci = list_at(indexes, "manifest.json"), list_at(indexes, "index.json", "manifests")
-    if len(docker or oci) != 1:
-        raise ImageError(f"expected an archive of one image, found {len(docker or oci)} images")
+    count = len(docker or {string_at(one, "digest") for one in oci})
+    if count != 1:
+        raise ImageError(f"expected an archive of one image, found {count} images")
     if docker:
-        return False, [str(one) for one in list_at(docker[0], "RepoTags")]
+        return {}, [str(one) for one in list_at(docker[0], "RepoTags")]
+    return {"schemaVersion": 2, "manifests": oci[:1]}, list(filter(None, map(_name_of, oci)))
+
+
+def _name_of(entry: JsonObject) -> str:
     keys = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
-    names = [string_at(oci[0], "annotations", key) for key in keys]
-    return True, [one for one in names if ":" in one][:1]  # others are only tags
+    names = (string_at(entry, "annotations", key) for key in keys)
+    return next((one for one in names if ":" in one), "")  # others are only tags
 
 
 async def _unpack(store: ImageStore, draft: Path, digest: str) -> None:
