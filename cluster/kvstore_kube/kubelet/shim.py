@@ -20,6 +20,7 @@ import sys
 import termios
 import time
 import warnings  # noqa: F401  # execvpe imports it, possibly after a mount hides the stdlib
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
@@ -82,7 +83,7 @@ def main(directory: str) -> None:
     memory = group or bundle.cgroup("memory")
     is_out_of_memory = code != 0 and bool(memory) and _was_oom_killed(memory)
     if group:
-        _remove_group(group)
+        remove_group(group)
     bundle.delete()
     exited = {"exit_code": code, "signal": number, "finished_at": time.time()}
     _write(directory, "exited.json", {**exited, "is_out_of_memory": is_out_of_memory})
@@ -212,17 +213,19 @@ def _was_oom_killed(group: str) -> bool:
     return False
 
 
-def _remove_group(group: str) -> None:
+def remove_group(group: str) -> None:
     """Kill the container's remaining processes, and remove its cgroup."""
     deadline = time.monotonic() + _DRAIN_TIMEOUT_S
     while time.monotonic() < deadline:
         try:
-            with open(os.path.join(group, "cgroup.kill"), "w") as file:
-                file.write("1")
             os.rmdir(group)
         except FileNotFoundError:
             return
-        except OSError:  # the processes have not exited yet
+        except OSError:  # it still has processes
+            # Linux before 5.14 lacks the file, and refuses to create it.
+            kill = os.path.join(group, "cgroup.kill")
+            with suppress(FileNotFoundError, PermissionError), open(kill, "w") as file:
+                file.write("1")
             time.sleep(0.01)
 
 

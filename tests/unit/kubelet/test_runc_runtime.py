@@ -19,6 +19,7 @@ from kvstore_kube.kubelet.oci import sources
 from kvstore_kube.kubelet.oci.store import ImageStore, StoredImage
 from kvstore_kube.kubelet.pods.probes import ContainerHealth, NetworkProber, Probe
 from kvstore_kube.kubelet.pods.resizing import resized
+from kvstore_kube.kubelet.runtime.cgroups import MOUNT, control_groups
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerId, Phase, Run, Size
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts
@@ -52,7 +53,7 @@ class Pod:
     """A pod with the volumes `data` and `settings`, in a private runtime."""
 
     def __init__(self, directory: Path, image: StoredImage) -> None:
-        self.runtime, self.image = RuncRuntime(directory / "a b:c"), image
+        self.runtime, self.image = RuncRuntime(directory / "a b:c", control_groups(MOUNT)), image
         volumes = [{"name": "data", "emptyDir": {}}, {"name": "settings", "configMap": {}}]
         mounts = {name: str(directory / name) for name in ("data", "settings")}
         for path in mounts.values():

@@ -1,7 +1,7 @@
 """Enforces container limits with cgroup v2, if this process may create cgroups.
 
-Each run has its own cgroup. The container's first process joins it before exec, and the shim
-removes it when the run exits.
+Each run of a process pod has its own cgroup. The container's first process joins it before exec,
+and the shim removes it when the run exits. runc creates those of its containers in the same parent.
 """
 
 from collections.abc import Mapping
@@ -21,6 +21,11 @@ class ControlGroups:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
+    @property
+    def path(self) -> Path:
+        """The parent's path in the hierarchy."""
+        return "/" / self._directory.relative_to(MOUNT)
+
     def create(self, container: ContainerId, config: ContainerConfig) -> Path:
         """Create a run's cgroup, and set its limits.
 
@@ -31,6 +36,8 @@ class ControlGroups:
         group.mkdir(exist_ok=True)
         for name, text in limits(config).items():
             (group / name).write_text(text)
+        if config.memory_bytes_max and (swap := group / "memory.swap.max").exists():
+            swap.write_text("0")
         return group
 
 
@@ -48,11 +55,6 @@ def limits(config: ContainerConfig) -> Mapping[str, str]:
         found["memory.max"] = str(config.memory_bytes_max)
         found["memory.oom.group"] = "1"  # an OOM kill takes the whole container
     return found
-
-
-def is_v2(mount: Path = MOUNT) -> bool:
-    """Whether the machine uses cgroup v2."""
-    return (mount / "cgroup.controllers").exists()
 
 
 def can_limit_swap(mount: Path = MOUNT) -> bool:

@@ -34,7 +34,8 @@ class Machine:
     group: int
     is_rootless: bool = False
     """Whether it lacks cgroups, and a sysfs for the machine's network."""
-    has_cgroup_v2: bool = False
+    has_oom_groups: bool = False
+    """Whether its cgroups have the memory controller of v2, which can kill a whole container."""
     oom_score_adj: int = 0
     """The kubelet's own; a lower one needs privileges."""
     locked_options: Mapping[str, Collection[str]] = field(default_factory=dict)
@@ -118,7 +119,7 @@ def _resources(config: ContainerConfig, machine: Machine) -> JsonObject:
     return {
         "devices": [{"allow": config.capabilities is None, "access": "rwm"}],
         "pids": {"limit": _TASKS_MAX},
-        **({"unified": {"memory.oom.group": "1"}} if machine.has_cgroup_v2 else {}),
+        **({"unified": {"memory.oom.group": "1"}} if machine.has_oom_groups else {}),
         **limits(config.memory_bytes_max, config.cpu_milli_max, machine),
     }
 

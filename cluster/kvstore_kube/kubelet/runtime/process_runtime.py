@@ -111,6 +111,8 @@ class ProcessRuntime:
 
     def _release(self, directory: Path) -> None:
         """Release what the run in `directory` still holds if its shim was killed."""
+        if group := (_read(directory / "config.json") or {}).get("control_group"):
+            shim.remove_group(group)
 
     def _start_shim(self, container: ContainerId, config: ContainerConfig) -> None:
         directory = self._directory(container)

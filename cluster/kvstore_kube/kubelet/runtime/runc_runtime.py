@@ -25,7 +25,7 @@ from kvstore_kube.kubelet.bundle import Bundle
 from kvstore_kube.kubelet.namespaces import LOCKED_OPTIONS, is_rootless, mount_filesystem
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.runtime import pause
-from kvstore_kube.kubelet.runtime.cgroups import ControlGroups, can_limit_swap, is_v2
+from kvstore_kube.kubelet.runtime.cgroups import ControlGroups, can_limit_swap
 from kvstore_kube.kubelet.runtime.interface import (
     CannotStart,
     ContainerConfig,
@@ -60,13 +60,17 @@ def why_unavailable() -> str:
 
 
 class RuncRuntime(ProcessRuntime):
-    """Implements `Runtime`. Without a `cgroup_root`, runc puts cgroups near the kubelet's own."""
+    """Implements `Runtime`.
+
+    Cgroups go to the parent of `groups`, else to `cgroup_root`, else near the kubelet's own.
+    """
 
     def __init__(
         self, root: Path, groups: ControlGroups | None = None, cgroup_root: str = ""
     ) -> None:
         super().__init__(root.resolve(), groups)
-        self._cgroup_root = cgroup_root
+        # Near the kubelet's own, a reload of systemd would disable the cpu controller of v2.
+        self._cgroup_root = groups.path if groups else Path(cgroup_root)
         self._commands: set[asyncio.Future[None]] = set()
 
     def usage(self) -> Mapping[Run, Usage]:
@@ -83,7 +87,7 @@ class RuncRuntime(ProcessRuntime):
         bundle, record = Bundle(str(directory)), directory / "running.json"
         if (usage := _usage(bundle)) and 0 < memory.units < usage.working_set_bytes:
             return f"it uses more memory than the new limit of {wanted['memory']}"
-        change = json.dumps(limits(memory.units, cpu.milli, _machine()))
+        change = json.dumps(limits(memory.units, cpu.milli, self._machine()))
         command, piped = (*bundle.runc, "update", "--resources=-", bundle.name()), subprocess.PIPE
         try:
             runc = await asyncio.create_subprocess_exec(*command, stdin=piped, stderr=piped)
@@ -127,7 +131,7 @@ class RuncRuntime(ProcessRuntime):
             mounts={**own, **config.mounts},
             read_only=[*config.read_only, *own.keys() & {_HOSTNAME}],
         )
-        machine, cgroups, pids = _machine(), Path(self._cgroup_root), ""
+        machine, cgroups, pids = self._machine(), self._cgroup_root, ""
         if machine.is_rootless:
             sources = {config.mounts[path] for path in config.read_only}
             machine = replace(machine, locked_options={one: _locked(one) for one in sources})
@@ -137,6 +141,20 @@ class RuncRuntime(ProcessRuntime):
         document = spec(config, machine, cgroup=str(cgroups / name), ipc=ipc, pids=pids)
         (bundle / "config.json").write_text(json.dumps(document))
         return {**asdict(config), "runc_name": name}
+
+    def _machine(self) -> Machine:
+        bounding = int(Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0], 16)
+        return Machine(
+            architecture=architecture(),
+            capabilities=[one for one in range(bounding.bit_length()) if bounding >> one & 1],
+            seccomp=next((json.loads(one.read_bytes()) for one in _SECCOMP if one.exists()), None),
+            can_limit_swap=can_limit_swap(),
+            has_oom_groups=self._groups is not None,
+            oom_score_adj=int(Path("/proc/self/oom_score_adj").read_text()),
+            user=os.geteuid(),
+            group=os.getegid(),
+            is_rootless=is_rootless(),
+        )
 
     def _share_ipc(self, pod_uid: str, *, can_pin: bool) -> tuple[str, str]:
         """Return the paths of a pod's IPC namespace and /dev/shm, which end with its volumes."""
@@ -196,6 +214,7 @@ class RuncRuntime(ProcessRuntime):
 
     def _release(self, directory: Path) -> None:
         Bundle(str(directory)).delete()
+        super()._release(directory)
 
 
 def _own_files(config: ContainerConfig, bundle: Path) -> dict[str, str]:
@@ -237,18 +256,3 @@ def _finish(pid_file: Path, *, is_killed: bool) -> None:
         with suppress(FileNotFoundError, ProcessLookupError):  # it is not running
             os.killpg(int(pid_file.read_text()), signal.SIGKILL)
     pid_file.unlink(missing_ok=True)
-
-
-def _machine() -> Machine:
-    bounding = int(Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0], 16)
-    return Machine(
-        architecture=architecture(),
-        capabilities=[one for one in range(bounding.bit_length()) if bounding >> one & 1],
-        seccomp=next((json.loads(one.read_bytes()) for one in _SECCOMP if one.exists()), None),
-        can_limit_swap=can_limit_swap(),
-        has_cgroup_v2=is_v2(),
-        oom_score_adj=int(Path("/proc/self/oom_score_adj").read_text()),
-        user=os.geteuid(),
-        group=os.getegid(),
-        is_rootless=is_rootless(),
-    )
