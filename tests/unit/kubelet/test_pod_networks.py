@@ -32,6 +32,7 @@ async def main():
     with await inside(networks, POD) as server:
         server.bind(("", 8080))
         server.listen()
+        await networks.join(POD, PORTS)  # keeps the network, though /sys is that of another one
         for port, address, pod in [
             (20080, NODE, ""), (20081, "127.0.0.1", ""), (20080, NODE, OTHER), (20080, NODE, POD)
         ]:
@@ -60,7 +61,6 @@ asyncio.run(main())
 SET_UP = """
 mkdir -p /run/netns
 mount -t tmpfs own /run/netns
-mount -t sysfs own /sys
 ip addr add 10.77.0.1/32 dev lo
 echo 1 > /proc/sys/net/ipv4/ip_forward
 "$PYTHON" program.py

@@ -7,6 +7,7 @@ kubelet and the pod's containers.
 
 import asyncio
 import ctypes
+import json
 import logging
 import os
 import shutil
@@ -25,8 +26,8 @@ logger = logging.getLogger(__name__)
 
 _NAMESPACES = Path("/run/netns")
 _NAME = "pod-"
-_INTERFACES = Path("/sys/class/net")
 _SETTINGS = Path("/proc/sys/net/ipv4/conf")
+"""A directory per interface. /sys/class/net would show another network after `nsenter --net`."""
 _FIRST_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 _GATEWAY = "169.254.1.1"
 """The pods' next hop: a dummy address that only resolves to the fixed MAC address."""
@@ -64,7 +65,7 @@ class PodNetworks:
             CannotStart: the network cannot be set up.
         """
         interface = _interface(address)
-        if _alias(interface).startswith(_COMPLETE):
+        if (await _alias(interface)).startswith(_COMPLETE):
             return
         await self.leave(address)
         name = self.namespace(address).name
@@ -97,9 +98,9 @@ class PodNetworks:
         """Remove a pod's network, if any. After a failure, the next `join` retries the removal."""
         interface, namespace = _interface(address), self.namespace(address)
         try:
-            if _alias(interface).endswith(_PUBLIC):
+            if (await _alias(interface)).endswith(_PUBLIC):
                 await self._nft(removal(interface))
-            if (_INTERFACES / interface).exists():
+            if (_SETTINGS / interface).exists():
                 await _ip(f"link del {interface}")
             if namespace.exists():
                 if shutil.which("nft"):
@@ -171,9 +172,11 @@ def _interface(address: str) -> str:
     return f"pod{int(IPv4Address(address)):08x}"
 
 
-def _alias(interface: str) -> str:
-    file = _INTERFACES / interface / "ifalias"
-    return file.read_text().strip() if file.exists() else ""
+async def _alias(interface: str) -> str:
+    if not (_SETTINGS / interface).exists():
+        return ""
+    (link,) = json.loads(await _run("ip", "-json", "link", "show", interface, script=""))
+    return str(link.get("ifalias", ""))
 
 
 async def _ip(*commands: str, inside: str = "") -> None:
@@ -181,17 +184,18 @@ async def _ip(*commands: str, inside: str = "") -> None:
     await _run("ip", *where, "-batch", "-", script="\n".join(commands))
 
 
-async def _run(*command: str, script: str) -> None:
+async def _run(*command: str, script: str) -> bytes:
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
             stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
         )
     except FileNotFoundError as error:
         raise CannotStart("ContainerCreating", f"no network for the pod: {error}") from error
-    _, stderr = await process.communicate(script.encode())
+    stdout, stderr = await process.communicate(script.encode())
     if process.returncode:
         text = f"no network for the pod: {stderr.decode(errors='replace').strip()}"
         raise CannotStart("ContainerCreating", text)
+    return stdout
