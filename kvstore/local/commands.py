@@ -100,10 +100,9 @@ def local() -> None:
 @click.option(
     "--network",
     type=click.Choice(["loopback", "namespaces"]),
-    default="loopback",
-    show_default=True,
     help="With --nodes: pods share the host's ports (loopback), or each gets a network "
-    "namespace (namespaces; requires root or slirp4netns).",
+    "namespace (namespaces; requires root or slirp4netns). Default: loopback, or that of the "
+    "existing cluster.",
 )
 @click.option(
     "--cors",
@@ -138,7 +137,7 @@ def up(  # noqa: PLR0913  # one per option
     kube_version: str | None,
     nodes: int,
     process_pods: bool | None,
-    network: str,
+    network: str | None,
     origins: tuple[str, ...],
     hosts: tuple[str, ...],
     detach: bool,
@@ -157,12 +156,10 @@ def up(  # noqa: PLR0913  # one per option
     if kube_version and not (kube or companions):
         raise click.UsageError("--kube-version requires --kube")
     options = {"kube-version": kube_version} if kube_version else {}
+    network = _network(companions, network, directory)
     if kube:
         suffix = "" if network == "loopback" else f":{network}"
-        wanted = (f"kube{suffix}", *([f"kube-nodes:{nodes}{suffix}"] if nodes else []))
-        if companions and companions[0] != wanted[0]:
-            raise click.ClickException(f"the cluster in {directory} uses a different --network")
-        companions = wanted
+        companions = (f"kube{suffix}", *([f"kube-nodes:{nodes}{suffix}"] if nodes else []))
     if "kube-nodes" in map(companion.short, companions):
         options["kube-nodes"] = "yes"
     if process_pods is not None:
@@ -333,6 +330,19 @@ def _wanted(
             f"{', with TLS' if there.is_tls else ''}; "
             f"omit -n, --base-port and --tls, remove it (`kvstore local rm --dir {directory}`), "
             "or choose another --dir"
+        )
+    return there
+
+
+def _network(companions: tuple[str, ...], wanted: str | None, directory: Path) -> str:
+    """Return the pods' network. An existing cluster keeps its own, since addresses depend on it."""
+    if not companions:
+        return wanted or "loopback"
+    there = companions[0].partition(":")[2] or "loopback"
+    if wanted not in (None, there):
+        raise click.ClickException(
+            f"the cluster in {directory} uses a different --network ({there}); omit the flag, "
+            f"remove the cluster (`kvstore local rm --dir {directory}`), or choose another --dir"
         )
     return there
 

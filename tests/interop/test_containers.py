@@ -242,7 +242,7 @@ def test_an_ordinary_users_network_serves_process_pods_and_survives_restarts(
     cluster.user = NOBODY
     cluster.up("--nodes=1", "--network=namespaces", "--tls")
     cluster.kvstore("local", "stop")
-    cluster.kvstore("local", "up", "-d", "--process-pods")
+    cluster.kvstore("local", "up", "-d", "--kube", "--nodes=1", "--process-pods")  # same network
     (page := cluster.home / "page").write_text("hello")
     os.chown(page, 70, 71)
     command = {"Cmd": ["httpd", "-f"], "StopSignal": "KILL"}

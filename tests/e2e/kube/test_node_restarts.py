@@ -4,6 +4,8 @@ import json
 import os
 import signal
 
+import pytest
+
 from kvstore.local.members import STATE_FILE
 from tests.support.kube_nodes import NAMESPACE, local, nodes_cluster, processes, until
 
@@ -24,6 +26,8 @@ def test_containers_stop_gracefully_and_ready_means_this_run(tmp_path):
         local("stop", directory=directory)
         assert journal.read_text() == "up\nsaved\n"
 
+        with pytest.raises(AssertionError, match=r"different --network \(loopback\).*local rm"):
+            local("up", "-d", "--network=namespaces", directory=directory)
         local("up", "-d", directory=directory)
         cluster.until_ready("db", 1)
         assert cluster.pods("db")[0].status.container_statuses[0].restart_count == 1
