@@ -580,3 +580,12 @@ async def test_a_crash_loop_has_a_warning_event(tmp_path):
     async with machine.running():
         await machine.until(lambda: "BackOff" in str(machine.recorder.events))
     assert machine.recorder.events[-1][1:] == ("BackOff", "Back-off restarting failed container c")
+
+
+async def test_an_event_says_that_a_name_with_a_registry_means_a_process_image(tmp_path):
+    machine, one = Machine(tmp_path), placed("web")
+    one["spec"]["containers"][0]["image"] = "registry.example/team/busybox:1"
+    machine.api.put(PODS, one)
+    await machine.until_running("web")
+    (text,) = (text for _, reason, text in machine.recorder.events if reason == "Pulled")
+    assert "not isolated" in text

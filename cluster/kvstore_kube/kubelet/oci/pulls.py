@@ -131,6 +131,8 @@ class Pulls:
         text = "; ".join(dict.fromkeys(errors))
         if "unauthorized" in text or "authentication required" in text:
             text += "; check the pod's imagePullSecrets"
+        if "certificate signed by unknown authority" in text:
+            text += f"; put the registry's CA in /etc/containers/certs.d/{name.registry}/ca.crt"
         raise ImageError(text)
 
     async def _logins(self, pod: JsonObject) -> list[JsonObject]:

@@ -104,7 +104,8 @@ def _describe(archive: Path) -> tuple[JsonObject, list[str]]:
                 if name in ("manifest.json", "index.json") and (file := files.extractfile(entry)):
                     indexes[name] = json.loads(file.read(_INDEX_BYTES_MAX))
     except (tarfile.TarError, EOFError, KeyError, ValueError) as error:
-        raise ImageError("it is neither an ELF program nor a complete image archive") from error
+        text = "it is neither an ELF program nor a complete image archive (tar, gzip, bzip2 or xz)"
+        raise ImageError(text) from error
     docker, oci = list_at(indexes, "manifest.json"), list_at(indexes, "index.json", "manifests")
     count = len(docker or {string_at(one, "digest") for one in oci})
     if count != 1:

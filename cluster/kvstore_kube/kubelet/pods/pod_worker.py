@@ -456,7 +456,7 @@ class PodWorker:
             self._unsettled.add(run_id)
         self.runs_changed(latest_runs(node.runtime.runs(self._uid), self._uid))
         if config.isolation is None:  # otherwise its pull has reported
-            text = f'Container image "{config.image}" already present on machine'
+            text = f'Container image "{config.image}" already present on machine{config.image_note}'
             node.recorder.normal(self._pod, "Pulled", text)
         node.recorder.normal(self._pod, "Created", f"Created container: {name}")
         node.recorder.normal(self._pod, "Started", f"Started container {name}")

@@ -130,6 +130,8 @@ class ContainerConfig:
     """The path of the pod's network namespace; empty for the host network."""
     isolation: Isolation | None = None
     """None for a host process."""
+    image_note: str = ""
+    """What the `Pulled` event says about the image, besides that it is present."""
 
 
 class Usage(NamedTuple):

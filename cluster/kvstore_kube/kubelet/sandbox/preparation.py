@@ -237,6 +237,8 @@ class NodePreparation:
         else:
             facts = facts if self._can_mount else replace(facts, files={})
             config = container_config(container, self._images.find(image), facts, sources)
+            note = " (a process image: it runs this machine's programs, and is not isolated)"
+            config = replace(config, image_note=note)
         config = image_volumes.protected(config, facts)
         if not self._can_mount and not self._has_user_namespaces:
             config = volumes.without_mounts(config)
