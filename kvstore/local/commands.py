@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from kvstore.client.contexts import Contexts
 from kvstore.local import companion
@@ -100,9 +101,10 @@ def local() -> None:
 @click.option(
     "--network",
     type=click.Choice(["loopback", "namespaces"]),
+    default="loopback",
+    show_default=True,
     help="With --nodes: pods share the host's ports (loopback), or each gets a network "
-    "namespace (namespaces; requires root or slirp4netns). Default: loopback, or that of the "
-    "existing cluster.",
+    "namespace (namespaces; requires root or slirp4netns). An existing cluster keeps its own.",
 )
 @click.option(
     "--cors",
@@ -137,7 +139,7 @@ def up(  # noqa: PLR0913  # one per option
     kube_version: str | None,
     nodes: int,
     process_pods: bool | None,
-    network: str | None,
+    network: str,
     origins: tuple[str, ...],
     hosts: tuple[str, ...],
     detach: bool,
@@ -156,7 +158,9 @@ def up(  # noqa: PLR0913  # one per option
     if kube_version and not (kube or companions):
         raise click.UsageError("--kube-version requires --kube")
     options = {"kube-version": kube_version} if kube_version else {}
-    network = _network(companions, network, directory)
+    if companions:
+        is_given = context.get_parameter_source("network") is not ParameterSource.DEFAULT
+        network = _kept_network(companions[0], network if is_given else None, directory)
     if kube:
         suffix = "" if network == "loopback" else f":{network}"
         companions = (f"kube{suffix}", *([f"kube-nodes:{nodes}{suffix}"] if nodes else []))
@@ -334,11 +338,9 @@ def _wanted(
     return there
 
 
-def _network(companions: tuple[str, ...], wanted: str | None, directory: Path) -> str:
-    """Return the pods' network. An existing cluster keeps its own, since addresses depend on it."""
-    if not companions:
-        return wanted or "loopback"
-    there = companions[0].partition(":")[2] or "loopback"
+def _kept_network(add_on: str, wanted: str | None, directory: Path) -> str:
+    """Return the network of an existing cluster, on which its stored addresses depend."""
+    there = add_on.partition(":")[2] or "loopback"
     if wanted not in (None, there):
         raise click.ClickException(
             f"the cluster in {directory} uses a different --network ({there}); omit the flag, "
