@@ -1,5 +1,6 @@
 """The `kvstore bench` command. Imports are deferred, because `kvstore --help` loads this module."""
 
+import os
 import signal
 import sys
 import tempfile
@@ -29,9 +30,20 @@ _directory = click.option(
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="Directory for the members' data (default: the temporary directory).",
 )
+
+
+def _usable_for_results(_context: click.Context, _option: click.Parameter, out: Path) -> Path:
+    """Refuse a directory that cannot be written, before looking for etcd or building anything."""
+    existing = next(path for path in (out, *out.parents) if os.path.lexists(path))
+    if not (existing.is_dir() and os.access(existing, os.W_OK)):
+        raise click.BadParameter(f"cannot create {out}: {existing} is not a writable directory")
+    return out
+
+
 _out = partial(
     click.option,
     "--out",
+    callback=_usable_for_results,
     type=click.Path(file_okay=False, path_type=Path),
     show_default=True,
     help="Directory for result files.",
