@@ -12,12 +12,14 @@ import pytest
 from hypothesis import settings
 
 from tests.support.cluster_process import KVSTORED, Program
-from tests.support.etcd_process import NO_ETCD, etcd_program
+from tests.support.etcd_process import etcd_program, needed_etcd
 from tests.support.isolation import isolate_environment
+from tests.support.programs import TIER, need
 from tests.support.readme import ROOT
 
-settings.register_profile("any machine", deadline=None)
-settings.load_profile("any machine")  # timing is meaningless on a shared machine
+# Timing is meaningless on a shared machine. `make test` tries the same examples in every run.
+settings.register_profile("any machine", deadline=None, derandomize=TIER == "quick")
+settings.load_profile("any machine")
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # A shell starts background jobs with SIGINT ignored, which the tests' subprocesses would
@@ -42,15 +44,29 @@ def pytest_configure(config: pytest.Config) -> None:
         patch.setenv("KVSTORE_ETCD", str(Path(program.command[0]).parent))
 
 
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave out of `make test` what is slow, or needs root or a program."""
+    if TIER == "quick":
+        config.hook.pytest_deselected(items=[item for item in items if not _is_quick(item)])
+        items[:] = filter(_is_quick, items)
+
+
+def _is_quick(item: pytest.Item) -> bool:
+    is_marked = any(mark.name in {"slow", "etcd", "needs"} for mark in item.iter_markers())
+    return not is_marked and "reference_etcd" not in getattr(item, "fixturenames", ())
+
+
 def pytest_collection_finish() -> None:
     """Keep the collected tests, and all that they have imported, out of garbage collections."""
     gc.freeze()
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip tests marked `etcd` if the reference etcd is not installed."""
-    if item.get_closest_marker("etcd") and etcd_program() is None:
-        pytest.skip(NO_ETCD)
+    """Check for what the marks `etcd` and `needs` ask for."""
+    if item.get_closest_marker("etcd"):
+        needed_etcd()
+    for mark in item.iter_markers("needs"):
+        need(*mark.args)
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -66,11 +82,8 @@ def own_working_directory() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def reference_etcd() -> Program:
-    """The real etcd 3.7; skips the test if it is not installed."""
-    program = etcd_program()
-    if program is None:
-        pytest.skip(NO_ETCD)
-    return program
+    """The real etcd 3.7."""
+    return needed_etcd()
 
 
 @pytest.fixture(scope="session")

@@ -12,11 +12,11 @@ import pytest
 
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
-from kvstore_kube.kube_proxy import nftables
 from kvstore_kube.kube_proxy.nftables import NfTables
 from kvstore_kube.kube_proxy.proxy import DataPlane
 from kvstore_kube.kube_proxy.relay import Relay
 from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule
+from tests.support.pod_networks import need_nftables
 
 _numbers = count(1)
 TIMEOUT_S = 10.0
@@ -28,13 +28,11 @@ def address() -> str:
     return f"127.{200 + pid % 50}.{pid // 50 % 250}.{next(_numbers)}"
 
 
-@pytest.fixture(params=["relay", "nftables"])
+@pytest.fixture(params=["relay", pytest.param("nftables", marks=pytest.mark.needs("root"))])
 async def plane(request: pytest.FixtureRequest) -> AsyncIterator[DataPlane]:
     data_plane: DataPlane = Relay(SystemClock(), SystemEntropy())
     if request.param == "nftables":
-        reason = await nftables.why_not()
-        if reason:
-            pytest.skip(f"nftables cannot be used here: {reason}")
+        await need_nftables()
         data_plane = NfTables(f"kvstore-test-{os.getpid()}")
     yield data_plane
     await data_plane.close()
@@ -190,10 +188,9 @@ async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -
         assert {await query_once(one) for one in frontends} == addresses(backends)
 
 
+@pytest.mark.needs("root")
 async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> None:
-    reason = await nftables.why_not()
-    if reason:
-        pytest.skip(f"nftables cannot be used here: {reason}")
+    await need_nftables()
     frontend, name = Frontend(address(), 80, "TCP"), f"kvstore-test-{os.getpid()}-again"
     async with servers("TCP", 4) as backends:
         rules = {frontend: Rule("web", backends, affinity_s=600)}

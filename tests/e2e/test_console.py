@@ -18,7 +18,7 @@ from tests.support.console import visit_by_kvstore_ui
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(browsers.PROGRAM is None, reason=browsers.MISSING),
+    browsers.needs_chromium,
 ]
 
 SCRIPT = "<img src=x onerror=alert(1)><script>alert(2)</script>"

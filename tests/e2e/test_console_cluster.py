@@ -71,7 +71,7 @@ def test_kvstore_ui_finds_the_members_that_it_was_not_given(cluster: ClusterProc
         sees(url.removesuffix("/ui/"), {"m0", "m1", "m2"})
 
 
-@pytest.mark.skipif(browsers.PROGRAM is None, reason=browsers.MISSING)
+@browsers.needs_chromium
 def test_a_frozen_member_is_shown_as_such_and_the_page_stays(cluster: ClusterProcess) -> None:
     with (
         shown_by_kvstore_ui(",".join(cluster.endpoints)) as relayed,

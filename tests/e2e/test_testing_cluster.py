@@ -25,6 +25,7 @@ from kvstore.testing import (
 from kvstore.testing.member_clock import libfaketime
 from kvstore.testing.plugin import _healed
 from tests.support.commands import ctl
+from tests.support.programs import missing
 
 pytestmark = [pytest.mark.slow]
 
@@ -159,7 +160,7 @@ def test_a_full_disk_refuses_writes_and_is_emptied_again() -> None:
 
 def test_a_skewed_clock_shows_in_the_log_and_leases_survive() -> None:
     if libfaketime() is None:
-        pytest.skip("libfaketime is not installed (Debian: apt-get install libfaketime)")
+        missing("libfaketime is not installed (Debian: apt-get install libfaketime)")
     with Cluster(1, own_clocks=True) as cluster, cluster.client() as client:
         (member,) = cluster.members
         lease = client.grant(60).lease_id

@@ -12,7 +12,7 @@ from tests.support.console import visit_by_kvstore_ui
 pytestmark = [
     pytest.mark.etcd,
     pytest.mark.slow,
-    pytest.mark.skipif(browsers.PROGRAM is None, reason=browsers.MISSING),
+    browsers.needs_chromium,
 ]
 
 

@@ -1,15 +1,15 @@
 """Drives the Chromium on PATH with Playwright."""
 
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
 from playwright.sync_api import Browser, BrowserContext, sync_playwright
 
-PROGRAM = (
-    shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
-)
-MISSING = "there is no Chromium on PATH (Debian: apt-get install chromium)"
+from tests.support.programs import chromium
+
+PROGRAM = chromium()
+needs_chromium = pytest.mark.needs(PROGRAM or "chromium")
 _FLAGS = [
     "--disable-gpu",
     "--disable-quic",

@@ -13,10 +13,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-import pytest
-
 from kvstore.testing.program import built_etcds
 from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.programs import TIER, missing
 
 RELEASE = "3.7"
 NO_ETCD = (
@@ -27,11 +26,13 @@ NO_ETCD = (
 
 @functools.cache
 def etcd_program() -> Program | None:
-    """Return the reference etcd, or None if it is not installed.
+    """Return the reference etcd, or None if it is not installed or this is `make test`.
 
     Raises:
-        FileNotFoundError: `KVSTORE_ETCD` is set but wrong. CI sets it, so it cannot skip tests.
+        FileNotFoundError: `KVSTORE_ETCD` is set but wrong.
     """
+    if TIER == "quick":
+        return None
     if override := os.environ.get("KVSTORE_REFERENCE_ETCD"):
         return Program("etcd", (override,))
     directory = os.environ.get("KVSTORE_ETCD")
@@ -44,21 +45,23 @@ def etcd_program() -> Program | None:
     return None
 
 
+def needed_etcd() -> Program:
+    """Return the reference etcd, or end the test as `missing` does."""
+    return etcd_program() or missing(NO_ETCD)
+
+
 def _is_reference_release(path: str | Path) -> bool:
     result = subprocess.run([path, "--version"], check=False, capture_output=True, text=True)
     return result.stdout.startswith(f"etcd Version: {RELEASE}.")
 
 
 def etcd_tool(name: str) -> str:
-    """Return the path of `etcdctl` or `etcdutl` of the reference etcd, or skip the test."""
+    """Return the path of `etcdctl` or `etcdutl` of the reference etcd, or end the test."""
     if name == "etcdctl" and (override := os.environ.get("KVSTORE_ETCDCTL")):
         return override
-    program = etcd_program()
-    if program is None:
-        pytest.skip(NO_ETCD)
-    path = Path(program.command[0]).with_name(name)
+    path = Path(needed_etcd().command[0]).with_name(name)
     if not path.exists():
-        pytest.skip(f"{path} not found: `make etcd` builds it")
+        missing(f"{path} not found: `make etcd` builds it")
     return str(path)
 
 
@@ -73,6 +76,4 @@ def search_path() -> str:
 
 def real_etcd(member_count: int = 1, *, flags: Sequence[str] = ()) -> ClusterProcess:
     """Return a cluster of real etcd members, not started yet."""
-    program = etcd_program()
-    assert program is not None, NO_ETCD
-    return ClusterProcess(program, member_count, flags=flags)
+    return ClusterProcess(needed_etcd(), member_count, flags=flags)

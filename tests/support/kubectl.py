@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-import pytest
 import yaml
+
+from tests.support.programs import missing
 
 
 class CommandFailed(Exception):
@@ -86,5 +87,5 @@ def kubectl_or_skip(config: Path, *, environment: Mapping[str, str] | None = Non
     """Return kubectl, or skip the test if it is not installed."""
     program = kubectl_program()
     if program is None:
-        pytest.skip("no kubectl on PATH; KVSTORE_KUBECTL may name one")
+        missing("no kubectl on PATH; KVSTORE_KUBECTL may name one")
     return Kubectl(program, config, environment=environment)

@@ -14,23 +14,17 @@ from pathlib import Path
 from typing import Any
 
 import bcrypt
-import pytest
 
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.oci.sources import libraries_of
 from tests.support.kube_nodes import until
 from tests.support.ports import free_ports
+from tests.support.programs import need
 
 Layer = Mapping[str, bytes | Path | tuple[bytes, str]]
 """By path: a file's content, a file or directory to copy, or a tar type with a link's target."""
 DIRECTORY = (tarfile.DIRTYPE, "")
 USER, PASSWORD = "me", "sesame"
-
-
-def need(*names: str) -> None:
-    """Skip the test unless these programs are installed."""
-    if missing := [one for one in names if shutil.which(one) is None]:
-        pytest.skip(f"not installed: {', '.join(missing)}")
 
 
 def program(name: str, place: str = "") -> Layer:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.programs import need
+
 _UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 _SET_UP = r"""
 set -eu
@@ -32,10 +34,11 @@ def run_in_own_network(directory: Path, script: str, *, hosts: str) -> None:
 
     The script can call `member FLAGS...` to run kvstored, and `healthy URL` to wait for a member.
     """
+    need("unshare", "ip")
     try:
         subprocess.run([*_UNSHARE, "ip", "link"], check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError) as problem:
-        pytest.skip(f"networks of its own need util-linux, iproute2 and root: {problem}")
+    except subprocess.CalledProcessError as problem:
+        pytest.skip(f"networks of its own need root: {problem}")
     directory.joinpath("hosts").write_text(hosts)
     done = subprocess.run(
         [*_UNSHARE, "bash", "-c", _SET_UP + script],

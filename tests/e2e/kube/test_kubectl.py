@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.kubectl import kubectl_program
 from tests.support.kubectl_story import NAMES, STORIES, VERSION, run_story, steps
+from tests.support.programs import missing
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -27,13 +28,13 @@ def program() -> str:
     """A kubectl of the recorded version; other versions print different output."""
     found = kubectl_program()
     if found is None:
-        pytest.skip("no kubectl on PATH; KVSTORE_KUBECTL may name one")
+        missing("no kubectl on PATH; KVSTORE_KUBECTL may name one")
     result = subprocess.run(
         [found, "version", "--client", "-o", "json"], capture_output=True, text=True, check=True
     )
     version = json.loads(result.stdout)["clientVersion"]["gitVersion"]
     if not version.startswith(VERSION):
-        pytest.skip(f"kubectl is {version}, the stories are of {VERSION}")
+        missing(f"kubectl is {version}, the stories are of {VERSION}")
     return found
 
 

@@ -43,7 +43,7 @@ def test_the_documented_test_passes(page: Page, pytester: pytest.Pytester) -> No
     pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=240).assert_outcomes(passed=1)
 
 
-@pytest.mark.skipif(kubectl_program() is None, reason="there is no kubectl")
+@pytest.mark.needs(kubectl_program() or "kubectl")
 def test_the_documented_commands_run(tmp_path: Path) -> None:
     """Commands that start upstream Kubernetes components are covered by `make interop`."""
     start, use, *_, looking_back = (

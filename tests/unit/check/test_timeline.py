@@ -1,7 +1,6 @@
 """The HTML timeline is complete, self-contained, small enough, and renders in a browser."""
 
 import re
-import shutil
 import struct
 import subprocess
 import zlib
@@ -23,10 +22,11 @@ from kvstore.check import (
     check,
     timeline,
 )
+from tests.support.programs import chromium
 from tests.unit.check import anomalies
 from tests.unit.check.worlds import Shape, history, ok, register_history, store_history
 
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
+CHROMIUM = chromium()
 
 
 def failing_report() -> Report:
@@ -198,7 +198,7 @@ def unfiltered(kind: int, line: bytearray, above: bytearray, size: int) -> bytea
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(CHROMIUM is None, reason="neither chromium nor google-chrome is on PATH")
+@pytest.mark.needs(CHROMIUM or "chromium")
 def test_a_browser_shows_bars_bands_and_the_failing_part(tmp_path: Path) -> None:
     assert CHROMIUM is not None
     page, shot = tmp_path / "page.html", tmp_path / "page.png"

@@ -16,6 +16,7 @@ import pytest
 from kvstore.cli.umbrella import main
 from kvstore.ctl.commands import root
 from tests.support.click_commands import commands as walk
+from tests.support.programs import missing
 from tests.support.readme import ROOT, blocks
 
 PAGES = {
@@ -98,14 +99,17 @@ def test_an_unknown_flag_or_command_is_detected(usage_error: Callable[..., str])
     assert usage_error("kvstorectl", "endpoint", "stats") == "no such command"
 
 
+@pytest.mark.needs
 @pytest.mark.parametrize("command", NOT_RUN)
 def test_third_party_tools_have_the_documented_flags(command: str) -> None:
     name, *words = command.split()
     program = shutil.which(
         name, path=f"{os.environ['PATH']}:{os.environ.get('KVSTORE_KUBERNETES')}"
     )
+    if program is None and name.startswith("kube-"):
+        pytest.skip("KVSTORE_KUBERNETES does not name the output of tools/build_kubernetes.sh")
     if program is None:
-        pytest.skip(f"there is no {name}")
+        missing(f"not installed: {name}")
     shown = [
         found
         for page in PAGES

@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -32,7 +31,7 @@ def test_the_members_command_line_is_a_valid_configuration(tmp_path: Path) -> No
     assert config.notes == ()
 
 
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="there is no systemd")
+@pytest.mark.needs("systemd-analyze")
 def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
     file = tmp_path / "kvstore.service"
     file.write_text(unit().replace("/usr/local/bin/kvstored", sys.executable))

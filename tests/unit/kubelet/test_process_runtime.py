@@ -307,7 +307,7 @@ async def test_sigterm_goes_only_to_the_main_process(running: Container) -> None
     assert _missing(f"/proc/{pid}")
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
+@pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_missing_mount_points_are_created_without_modifying_the_host(
     running: Container, tmp_path: Path
 ) -> None:
@@ -337,7 +337,7 @@ async def test_missing_mount_points_are_created_without_modifying_the_host(
     assert _missing(name, f"{name}.file", str(tmp_path / "new"))
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
+@pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_a_missing_working_directory_is_created_for_the_container(
     running: Container, tmp_path: Path
 ) -> None:
@@ -351,7 +351,7 @@ async def test_a_missing_working_directory_is_created_for_the_container(
     assert _missing(f"/kvstore-{os.getpid()}")
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
+@pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_a_host_path_volume_shows_the_host_file_that_another_mount_hides(
     running: Container, tmp_path: Path
 ) -> None:
@@ -367,7 +367,7 @@ async def test_a_host_path_volume_shows_the_host_file_that_another_mount_hides(
     assert captured == [b"the pod's, the machine's"]
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
+@pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_image_volumes_are_private_directories(running: Container, tmp_path: Path) -> None:
     shared, mounted = tmp_path / "shared", tmp_path / "mounted"
     for one in (shared, mounted):
@@ -388,7 +388,7 @@ async def test_image_volumes_are_private_directories(running: Container, tmp_pat
     assert [one.name for one in shared.iterdir()] == ["of-the-machine"]
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
+@pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_the_termination_message_comes_from_its_file(running: Container) -> None:
     path = "/dev/termination-log"
     await running.start("sh", "-c", f"printf DONE > {path}", termination_log=path)
@@ -433,7 +433,7 @@ async def test_only_the_last_two_runs_of_a_container_are_kept(
     assert [running.runtime.log_path(one).exists() for one in logs] == [False, False, True, True]
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
+@pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_a_read_only_root_filesystem_leaves_only_volumes_writable(
     running: Container, tmp_path: Path
 ) -> None:
@@ -455,7 +455,7 @@ async def test_a_read_only_root_filesystem_leaves_only_volumes_writable(
     assert (volume / "file").exists()
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet changes rights")
+@pytest.mark.needs("root")  # only a privileged kubelet changes rights
 async def test_a_container_and_its_exec_commands_share_capabilities_and_sysctls(
     running: Container,
 ) -> None:

@@ -26,16 +26,18 @@ from kvstore_kube.kubelet.sandbox.container_config import PodFacts
 from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config
 from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
 from tests.support.kube_nodes import processes
-from tests.support.oci_images import archive, base, need
+from tests.support.oci_images import archive, base
+from tests.support.programs import need
 from tests.unit.kubelet.test_process_runtime import Output, _until, whole
 
 pytestmark = pytest.mark.slow
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+needs_root = pytest.mark.needs("root")
 ROOT = {"runAsUser": 0}
 
 
 @pytest.fixture(scope="module")
 def image(tmp_path_factory: pytest.TempPathFactory) -> StoredImage:
+    need("runc", "skopeo", "umoci")
     if why := why_unavailable():
         pytest.skip(why)
     directory = tmp_path_factory.mktemp("images")

@@ -121,7 +121,7 @@ def test_a_sub_path_inherits_the_mode_of_its_volume(tmp_path: Path) -> None:
         make_sub_path(f"{volume}/out/x", [str(volume)])
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet gives files to groups")
+@pytest.mark.needs("root")  # only a privileged kubelet gives files to groups
 def test_fs_group_can_access_the_volumes(tmp_path: Path) -> None:
     pod: JsonObject = {"spec": {"securityContext": {"fsGroup": 4321}}}
     found = prepared({"emptyDir": {}}, tmp_path / "1", pod=pod)
@@ -134,7 +134,7 @@ def test_fs_group_can_access_the_volumes(tmp_path: Path) -> None:
     assert len([one for one in found.iterdir() if one.name.startswith("..generation")]) == 1
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet gives files to groups")
+@pytest.mark.needs("root")  # only a privileged kubelet gives files to groups
 def test_fs_group_is_applied_to_a_local_volume_once(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     (disk / "deep").mkdir(parents=True)
@@ -155,7 +155,7 @@ def test_fs_group_is_applied_to_a_local_volume_once(tmp_path: Path) -> None:
     assert file.stat().st_mode & 0o777 == 0o600
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet mounts anything")
+@pytest.mark.needs("root")  # only a privileged kubelet mounts anything
 def test_a_memory_volume_has_its_size_limit_and_can_be_unmounted(tmp_path: Path) -> None:
     volume = {"emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}
     found = prepared(volume, tmp_path)
@@ -214,7 +214,7 @@ def test_credentials_are_private_if_all_containers_can_still_read_them(
     assert found == {"token": wanted, "key": wanted}
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+@pytest.mark.needs("root")  # only root can give files away
 def test_a_file_of_another_user_is_written_once(tmp_path: Path) -> None:
     files = {"key": File(b"k", 0o600, 7)}
     write_all(tmp_path, files)
@@ -229,7 +229,7 @@ def test_a_refresh_keeps_the_mode_of_an_empty_dir(tmp_path: Path) -> None:
     assert prepared({"emptyDir": {}}, tmp_path).stat().st_mode & 0o777 == 0o700
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet gives files to groups")
+@pytest.mark.needs("root")  # only a privileged kubelet gives files to groups
 def test_on_root_mismatch_applies_fs_group_only_for_the_first_pod(tmp_path: Path) -> None:
     (data := tmp_path / "disk/data").mkdir(parents=True)
     pod = {"spec": {"securityContext": {"fsGroup": 7, "fsGroupChangePolicy": "OnRootMismatch"}}}

@@ -20,6 +20,7 @@ def test_process_pods_are_announced_as_not_isolated(tmp_path: Path) -> None:
     assert "are not isolated" in notes(tmp_path)
 
 
+@pytest.mark.needs("runc", "skopeo", "umoci")
 def test_without_process_pods_the_shared_network_is_still_announced(tmp_path: Path) -> None:
     if why := why_unavailable():
         pytest.skip(why)

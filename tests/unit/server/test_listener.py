@@ -287,13 +287,11 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
         f"-subj /CN=localhost -addext subjectAltName=DNS:localhost,IP:127.0.0.1 "
         f"-keyout {key} -out {cert}"
     )
-    try:
-        subprocess.run(command.split(), check=True, capture_output=True)
-    except FileNotFoundError:
-        pytest.skip("needs openssl")
+    subprocess.run(command.split(), check=True, capture_output=True)
     return cert, key
 
 
+@pytest.mark.needs("openssl")
 async def test_tls_chooses_the_protocol_by_alpn(certificate: tuple[Path, Path]) -> None:
     cert, key = certificate
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -316,6 +314,7 @@ async def test_tls_chooses_the_protocol_by_alpn(certificate: tuple[Path, Path]) 
     await world.listener.close(grace_s=0)
 
 
+@pytest.mark.needs("openssl")
 async def test_one_port_serves_clients_with_tls_and_without(
     certificate: tuple[Path, Path],
 ) -> None:
