@@ -1,6 +1,6 @@
 # Every target sets up what it needs. The prerequisites are Python 3.11+ with venv, make and a
-# package index; uv speeds up the setup if it is installed. The virtual environment uses the fastest
-# Python that is found, or PYTHON=...
+# package index; uv speeds up the setup if it is installed. A new virtual environment uses the first
+# such Python on PATH, or PYTHON=...
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -10,8 +10,11 @@ export PYTHONDONTWRITEBYTECODE :=
 
 VENV := .venv
 BIN := $(VENV)/bin
-# Stamp files: the environment can run a cluster (RUNS), or the tests and checks too (READY).
+# Stamp files: what the environment has, named as in tools/make_environment.py. READY has it all.
 RUNS := $(VENV)/.runs
+EXTRAS := $(VENV)/.extras
+COMPILER := $(VENV)/.compiler
+TESTS := $(VENV)/.tests
 READY := $(VENV)/.ready
 SEEDS ?= 100
 CUTS ?= 1000
@@ -29,38 +32,59 @@ SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.
 # If there is a C compiler, the hot modules are compiled with mypyc, as in an installed package.
 # PLAIN=1 runs them uncompiled.
 COMPILED_TREE := build/compiled
-COMPILE := $(BIN)/python tools/compile_modules.py $(COMPILED_TREE)
-WITH_COMPILED := PYTHONSAFEPATH=1 PYTHONPATH=$(CURDIR)/$(COMPILED_TREE):$(CURDIR)
+COMPILE := $(BIN)/python -m tools.compile_modules $(COMPILED_TREE)
+IS_COMPILED := $(BIN)/python -m tools.compile_modules --usable $(COMPILED_TREE)
+WITH_COMPILED := PYTHONSAFEPATH=1 PYTHONPATH="$$PWD/$(COMPILED_TREE):$$PWD"
 ifdef PLAIN
 COMPILE := true
+IS_COMPILED := false
 WITH_COMPILED :=
 endif
 
 # A command prefix that finds or builds etcd 3.7, with the tool $(1) if possible.
 ifndef KVSTORE_REFERENCE_ETCD
-WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
+WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
 
+# `###` describes an everyday target, and `##` any other.
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@list() { awk -F ":[^#]* $$1 " '/^[a-z-]+:/ && NF > 1 { printf "  make %-16s %s\n", $$1, $$2 }' Makefile; }; \
+	echo "Everyday:"; list '###'; echo; echo "Longer checks, benchmarks and maintenance:"; list '##'
 
 # The environment is refreshed whenever pyproject.toml is newer than the stamp.
-$(RUNS) $(READY): pyproject.toml tools/make_environment.py
-	@python=; for candidate in python3 python3.14 python3.13 python3.12 python3.11; do \
-	  if $$candidate -c 'import sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then \
+$(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY): $(VENV)/.%: pyproject.toml tools/make_environment.py
+	@python=; needs="$$(command -v uv >/dev/null && echo venv || echo ensurepip)"; \
+	for candidate in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
+	  if "$$candidate" -c "import sys, $$needs; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then \
 	    python=$$candidate; break; fi; done; \
-	if [ -z "$$python" ] && command -v uv >/dev/null; then python="uv run --no-project --python >=3.11 python"; fi; \
-	if [ -z "$$python" ]; then echo "make: no Python 3.11 or newer with venv found" >&2; exit 1; fi; \
-	$$python tools/make_environment.py $(VENV) $(if $(filter $@,$(RUNS)),compiler,dev) $(PYTHON)
-	@touch $(RUNS) $@
+	if [ -n "$$python" ]; then "$$python" -m tools.make_environment $(VENV) $*; \
+	elif command -v uv >/dev/null; then \
+	  uv run --no-project --python '$(or $(PYTHON),>=3.11)' python -m tools.make_environment $(VENV) $*; \
+	else echo "make: no Python 3.11 or newer with venv found (Debian: python3-venv); PYTHON= names one" >&2; exit 1; fi
+	@touch $(if $(filter $@,$(READY)),$(EXTRAS) $(COMPILER) $(TESTS)) $(RUNS) $@
 
-cluster: $(RUNS) ## Run a local cluster in the foreground (N=3 members)
+cluster: $(RUNS) ### Run a local cluster in the foreground (N=3 members; ARGS=...)
+	@if $(IS_COMPILED); then with=($(WITH_COMPILED)); fi; \
+	exec env $${with+"$${with[@]}"} $(BIN)/kvstore local up -n $(N) $(ARGS)
+
+test: $(TESTS) ### Run the quick tests, which need no other program (3 minutes)
+	@KVSTORE_TIER=quick PYTHONHASHSEED=0 $(BIN)/python -m pytest -q -n $(JOBS) --dist loadfile
+
+# Three workers that wait for servers leave two cores half idle, so the CPU-bound tests run beside
+# them. The slowest tests are adjacent, so idle workers steal work.
+PYTEST := $(BIN)/python -m pytest --dist worksteal
+test-all: $(READY) ### Run all tests, compiled and beside etcd; needs the programs in tests/README.md
+	@$(BIN)/python -m tests.support.programs
 	@$(COMPILE)
-	@$(WITH_COMPILED) $(BIN)/kvstore local up -n $(N)
+	@etcd=$$(tools/build_etcd.sh); KVSTORE_ETCD="$$etcd" KVSTORE_TIER=all $(WITH_COMPILED) tools/side_by_side.sh \
+	  '$(PYTEST) -n 3 --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
+	  '$(PYTEST) -n 2 --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
 
-compiled: $(RUNS) ## Compile the hot modules with mypyc (other targets do this as needed)
+extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, and test (pytest, Hypothesis)
+
+compiled: $(COMPILER) ### Compile the hot modules with mypyc; `make cluster` then uses them
 	@$(COMPILE)
 
 etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
@@ -69,33 +93,25 @@ etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
 wheel: $(READY) ## Build dist/*.whl for this Python, and test it in a fresh environment
 	@$(BIN)/python tools/try_wheel.py
 
-# Three workers that wait for servers leave two cores half idle, so the CPU-bound tests run beside
-# them. The slowest tests are adjacent, so idle workers steal work.
-PYTEST := $(BIN)/python -m pytest --dist worksteal
-test: $(READY) ## Run the tests, and a subset again with the fast paths disabled
-	@$(COMPILE)
-	@$(WITH_COMPILED) tools/side_by_side.sh \
-	  '$(PYTEST) -n 3 --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
-	  '$(PYTEST) -n 2 --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
-
-check: $(READY) ## Check formatting, lint, types, layers, generated code and mypyc
+check: $(READY) ### Check formatting, lint, types, layers, generated code and mypyc
 	@$(BIN)/ruff format --check
 	@$(BIN)/ruff check
 	@$(BIN)/mypy
+	@$(BIN)/mypy examples/*.py
 	@$(BIN)/python tools/check_example_types.py
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_proto.py --check
 	@$(BIN)/python tools/generate_sync_client.py --check
-	@$(BIN)/python tools/compile_modules.py --check $(COMPILED_TREE)
+	@$(BIN)/python -m tools.compile_modules --check $(COMPILED_TREE)
 
-fix: $(READY) ## Format the code and apply the linter's fixes
+fix: $(READY) ### Format the code and apply the linter's fixes
 	@$(BIN)/ruff check --fix --exit-zero
 	@$(BIN)/ruff format
 
 generate: proto ## Regenerate all generated code: protobuf and the blocking client
 	@$(BIN)/python tools/generate_sync_client.py
 
-proto: $(READY) ## Generate kvstore/wire/pb from the .proto files
+proto: $(READY) ## Generate kvstore/wire/pb and kvstore/wire/proto from the .proto files
 	@$(BIN)/python tools/generate_proto.py
 
 interop: $(READY) ## Test against third-party clients and suites (needs Go, kubectl, h2spec)
@@ -105,7 +121,7 @@ conformance: $(READY) ## Run the Kubernetes conformance tests against our cluste
 	@$(COMPILE)
 	@$(WITH_COMPILED) bash tests/interop/scripts/conformance.sh
 
-bench: bench-needs-go $(READY) ## Benchmark against etcd 3.7 under a production-like load (needs Go; ARGS=...)
+bench: bench-needs-go $(READY) ### Benchmark against etcd 3.7 under a production-like load (needs Go; ARGS=...)
 	@$(COMPILE)
 	@$(call WITH_ETCD,etcdctl) $(WITH_COMPILED) $(BIN)/python -m bench production $(ARGS)
 
@@ -186,5 +202,5 @@ upgrade: $(READY) ## Test a rolling upgrade from the last release, and the rollb
 	@$(BIN)/python -m tests.compatibility.repairs
 	@$(BIN)/python -m tests.compatibility.kube.upgrade
 
-clean: ## Remove the environment and the caches
+clean: ### Remove the environment and the caches
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -7,6 +7,8 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
+from tools.build_backend import why_not_compiled
+
 
 class CompiledModules(BuildHookInterface):
     """Makes the wheel specific to this Python and platform."""
@@ -19,9 +21,12 @@ class CompiledModules(BuildHookInterface):
         # next to this file, which Python 3.15 would warn about at every start.
         search_path = Path(self.root, "cluster", "former_name.pth")
         build_data["force_include"][str(search_path)] = "kvstore_former_name.pth"
-        tree = Path(self.directory, "compiled")
-        tool = Path(self.root, "tools", "compile_modules.py")
-        done = subprocess.run([sys.executable, tool, tree], check=False)
+        if reason := why_not_compiled():
+            self.app.display_warning(f"{reason}: kvstore will run as pure Python")
+            return
+        tree = Path(self.directory, "compiled").absolute()
+        command = [sys.executable, "-m", "tools.compile_modules", tree]
+        done = subprocess.run(command, cwd=self.root, check=False)
         extensions = {
             str(path): str(path.relative_to(tree)) for path in tree.glob("kvstore/**/*.so")
         }

@@ -1,14 +1,13 @@
-"""Compile the modules on the request path with mypyc: `compile_modules.py DIRECTORY`.
+"""Keep a compiled tree of kvstore up to date: `python -m tools.compile_modules DIRECTORY`.
 
 `DIRECTORY` becomes a second root of `kvstore`. It has symlinks to the sources and, next to some of
-them, the compiled extensions, which Python prefers. With this directory first on `PYTHONPATH`,
-kvstore behaves the same but is 10 to 30% faster.
+them, the extensions that mypyc compiled, which Python prefers. With this directory first on
+`PYTHONPATH`, kvstore behaves the same but is 10 to 30% faster.
 
-The first build takes a minute. When a source changes, only the C files that differ are recompiled.
-`compile_modules.py --check [DIRECTORY]` only verifies that mypyc accepts the sources.
+`--check DIRECTORY` only verifies that mypyc accepts the sources. `--usable DIRECTORY` needs no
+mypyc: it exits with 0 if the tree is up to date, and otherwise says how to get it.
 """
 
-import fcntl
 import hashlib
 import os
 import shutil
@@ -16,18 +15,13 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-from collections.abc import Callable
 from importlib import metadata
 from pathlib import Path
 
-import setuptools
-from mypyc.build import mypycify
-from pybind11.setup_helpers import ParallelCompile
+from tools.requirements import ROOT
+from tools.waiting import exclusively, say
 
-ROOT = Path(__file__).resolve().parent.parent
 STAMP = "made-of"
-C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
-"""The generated C and object files, which are specific to one Python and one mypy."""
 MODULES = {
     "apply": "alarms command deferred demand meta operations reply requests slicing"
     " state_machine txn",
@@ -59,25 +53,31 @@ MODULES = {
 }
 """The modules that account for 95% of the time spent in our own bytecode."""
 
-OPTIMIZATION = "1"
-"""The C optimization level. Higher levels take twice as long, for no measurable gain."""
-
-DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
-"""Without these flags, every call between C functions goes through the PLT."""
-
 ABOVE = ("check", "cli", "client", "console", "ctl", "local", "testing", "torchrun")
 """The packages that no compiled module imports."""
+
+BUILDER = ROOT / "tools" / "build_extensions.py"
+SETTINGS = ROOT / "tools" / "mypyc.toml"
+
+
+def sources() -> list[str]:
+    """Return the paths of the compiled modules, relative to the root."""
+    return [f"kvstore/{where}/{name}.py" for where in MODULES for name in MODULES[where].split()]
+
+
+def c_folder() -> str:
+    """Name the generated C and object files, which are specific to one Python and one mypy."""
+    return f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
 
 
 def state_of_sources() -> str:
     """Hash a build's inputs, including uncompiled modules, whose constants are inlined."""
-    digest = hashlib.sha256(f"{sys.version} mypy {metadata.version('mypy')}".encode())
+    digest = hashlib.sha256(f"{sys.version} {c_folder()}".encode())
     package = ROOT / "kvstore"
-    sources = [path.relative_to(package) for path in package.rglob("*.py")]
-    for path in sorted(sources):
+    for path in sorted(path.relative_to(package) for path in package.rglob("*.py")):
         if path.parts[0] not in ABOVE:
             digest.update((package / path).read_bytes())
-    digest.update(Path(__file__).read_bytes())
+    digest.update(Path(__file__).read_bytes() + BUILDER.read_bytes() + SETTINGS.read_bytes())
     return digest.hexdigest()
 
 
@@ -85,7 +85,7 @@ def missing_toolchain() -> str | None:
     """Return what this machine lacks to compile, if anything."""
     compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
     if shutil.which(compiler) is None:
-        return f"no C compiler ({compiler})"
+        return f"no C compiler ({compiler}; Debian: gcc)"
     if not Path(sysconfig.get_path("include"), "Python.h").exists():
         return "no Python headers (Debian: python3-dev)"
     return None
@@ -93,18 +93,12 @@ def missing_toolchain() -> str | None:
 
 def clear(directory: Path) -> None:
     """Remove the output of a previous build, except the C and object files."""
+    (directory / STAMP).unlink(missing_ok=True)  # first, in case this is interrupted
     for path in directory.iterdir() if directory.exists() else ():
         if path.is_symlink() or path.is_file():
             path.unlink()
-        elif path.name != C_FOLDER:
+        elif path.name != c_folder():
             shutil.rmtree(path)
-
-
-def is_out_of_date(target: str, source: str) -> bool:
-    """Whether an object file is older than its C source or any generated header."""
-    then = Path(target).stat().st_mtime
-    headers = Path(C_FOLDER).glob("*.h")
-    return any(path.stat().st_mtime > then for path in (Path(source), *headers))
 
 
 def link_sources(directory: Path) -> None:
@@ -121,96 +115,59 @@ def link_sources(directory: Path) -> None:
         link.symlink_to(os.path.relpath(path, link.parent))
 
 
-def translate(directory: str) -> list[setuptools.Extension]:
-    """Generate C into `directory`, from the modules under the working directory.
-
-    Raises:
-        SystemExit: mypyc rejected the sources, and has printed why.
-    """
-    modules = [f"kvstore/{where}/{name}.py" for where in MODULES for name in MODULES[where].split()]
-    extensions = mypycify(
-        [f"--config-file={ROOT / 'pyproject.toml'}", f"--cache-dir={directory}/mypy", *modules],
-        opt_level=OPTIMIZATION,
-        debug_level="0",
-        multi_file=True,  # allows parallel compilation
-        group_name="kvstore",
-        target_dir=directory,
-    )
-    for extension in extensions:
-        extension.extra_compile_args = [*extension.extra_compile_args, *DIRECT_CALLS]
-    return extensions
+def is_current(directory: Path) -> bool:
+    """Whether `directory` has a complete build of today's sources."""
+    try:
+        return (directory / STAMP).read_text() == state_of_sources()
+    except (FileNotFoundError, metadata.PackageNotFoundError):  # never built, or not in this venv
+        return False
 
 
-def build() -> None:
-    """Compile into the working directory, which `link_sources` has filled."""
-    ParallelCompile(default=0, needs_recompile=is_out_of_date).install()
-    setuptools.setup(
-        name="kvstore-compiled",
-        packages=[],
-        ext_modules=translate(C_FOLDER),
-        script_args=[
-            "--quiet",
-            "build_ext",
-            "--inplace",
-            f"--build-temp={C_FOLDER}",
-            f"--build-lib={C_FOLDER}/lib",
-        ],
-    )
-
-
-def is_current(directory: Path, state: str) -> bool:
-    """Whether `directory` has a complete build of the sources with this hash."""
-    stamp = directory / STAMP
-    return stamp.exists() and stamp.read_text() == state
+def _run_builder(action: str, directory: Path, cwd: Path) -> None:
+    command = [sys.executable, "-m", "tools.build_extensions", action, str(cwd), str(directory)]
+    if status := subprocess.run(command, cwd=ROOT, check=False).returncode:
+        sys.exit(status)
 
 
 def check(directory: Path) -> None:
     """Verify that mypyc accepts the sources. A current build in `directory` is proof enough."""
-    if not is_current(directory, state_of_sources()):
-        os.chdir(ROOT)
+    if not is_current(directory):
         with tempfile.TemporaryDirectory() as scratch:
-            translate(scratch)
+            _run_builder("translate", Path(scratch), ROOT)
 
 
 def rebuild(directory: Path) -> None:
     """Rebuild `directory` unless it is up to date."""
-    state = state_of_sources()
-    if is_current(directory, state):
+    if is_current(directory):
         return
+    state = state_of_sources()
     clear(directory)
     if (missing := missing_toolchain()) is not None:
-        print(f"{missing}: kvstore runs as pure Python", file=sys.stderr)
+        say(f"{missing}: kvstore runs as pure Python")
         return
-    print("compiling kvstore, which takes a minute the first time", file=sys.stderr)
     link_sources(directory)
-    log = directory / "log"
-    with log.open("w") as output:
-        done = subprocess.run(
-            [sys.executable, __file__, "--build"],
-            cwd=directory,
-            stdout=output,
-            stderr=subprocess.STDOUT,
-            check=False,
-        )
-    if done.returncode:
-        sys.exit(f"{log.read_text()[-4000:]}\nkvstore could not be compiled; full log: {log}")
+    _run_builder("build", Path(c_folder()), directory.absolute())
     (directory / STAMP).write_text(state)
 
 
-def main(action: Callable[[Path], None], directory: str = "build/compiled") -> None:
-    """Run `action` after any other build: `make test` may start while `make cluster` compiles."""
-    with Path(__file__).open() as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        action(Path(directory))
+def why_unusable(directory: Path) -> str | None:
+    """Return the line that tells a cluster's user about the compiled modules, if they lack them."""
+    if is_current(directory):
+        return None
+    why = "the sources have changed; " if (directory / STAMP).exists() else ""
+    lacking = f", but found {missing}" if (missing := missing_toolchain()) else ""
+    return f"running uncompiled: {why}`make compiled` gains 10 to 30% of throughput{lacking}"
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case ["--build"]:
-            build()
-        case ["--check", *directories]:
-            main(check, *directories)
-        case [directory]:
-            main(rebuild, directory)
+        case ["--usable", tree]:
+            sys.exit(why_unusable(Path(tree)))
+        case ["--check", tree]:
+            with exclusively(__file__):
+                check(Path(tree))
+        case [tree]:
+            with exclusively(__file__):
+                rebuild(Path(tree))
         case _:
             sys.exit(__doc__)

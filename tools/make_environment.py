@@ -1,135 +1,141 @@
-"""Create or refresh the virtual environment: `make_environment.py .venv GROUP [PYTHON]`.
+"""Create or extend a virtual environment that has this checkout installed in editable mode.
 
-`GROUP` is a dependency group of pyproject.toml: `compiler` for running clusters, `dev` for
-everything else. The package's extras are optional, and are installed only if they have wheels.
+    python -m tools.make_environment .venv PURPOSE [PYTHON]
 
-This script runs on a bare Python 3.11. It uses uv if that is installed, otherwise venv and pip. It
-parses the group itself, because pip supports dependency groups only since version 25.1.
+`PURPOSE` is a key of `PURPOSES`, or one of the package's extras. This script runs on a bare Python
+3.11. It uses uv if that is installed, otherwise venv and pip.
 """
 
-import fcntl
-import operator
 import os
-import shlex
 import shutil
-import statistics
 import subprocess
 import sys
-import tomllib
+import tempfile
+from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parent.parent
-NAMES = ("python3", "python3.14", "python3.13", "python3.12", "python3.11")
-TIME_RATIO_MAX = 0.9
-"""Another interpreter is chosen only if it needs at most this fraction of the time."""
-ROUNDS = 15
-"""Interpreters are timed alternately and compared round by round, because a machine's speed
-varies by more than they differ."""
-
-# Prints the time for a short loop and the interpreter's path, if the interpreter is usable.
-PROBE = """
-import os, sys, sysconfig, time, venv, ensurepip
-if hasattr(os, "sched_setaffinity"):  # cores of a shared machine differ in speed
-    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
-def loop():
-    started, found = time.perf_counter(), {}
-    for number in range(20_000):
-        found[number & 15] = (number, len(found))
-    return time.perf_counter() - started
-if sys.version_info >= (3, 11) and not sysconfig.get_config_var("Py_GIL_DISABLED"):
-    print(min(loop() for _ in range(12)), sys.executable)
-"""
+from tools.requirements import PYPROJECT, ROOT, dependency_group, extras
+from tools.waiting import exclusively, progress, say
 
 
-def dependency_group(name: str) -> list[str]:
-    """Return the requirements of a dependency group (PEP 735), with the groups it includes."""
-    groups = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]
-    requirements: list[str] = []
-    for item in groups[name]:
-        if isinstance(item, str):
-            requirements.append(item)
-        else:
-            requirements += dependency_group(item["include-group"])
-    return requirements
+class Purpose(NamedTuple):
+    """What to install besides the runtime dependencies."""
+
+    title: str
+    pip_s: int
+    """How long pip takes on two cores with a fast network, if nothing is installed yet."""
+    group: str | None = None
+    extras: Sequence[str] = ()
 
 
-def extras() -> dict[str, list[str]]:
-    """Return the requirements of each of the package's extras."""
-    return tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+PURPOSES = {
+    "runs": Purpose("the runtime dependencies", 20),
+    "compiler": Purpose("mypyc", 25, "compiler"),
+    "tests": Purpose("what the tests need", 35, "tests", tuple(extras())),
+    "ready": Purpose("the development tools", 60, "dev", tuple(extras())),
+}
+EXTRA_S = 10
+"""How long pip takes for the largest extra."""
+INSTALLED_PROJECT = ".project"
+"""The file in an environment that says from which pyproject.toml the project was installed."""
 
 
-def quickest_python() -> str:
-    """Return the interpreter to use: this one, unless another is clearly faster.
-
-    Builds of the same version can differ by 25%, since many lack optimizations.
-    """
-    folders = dict.fromkeys(map(os.path.realpath, os.get_exec_path()))
-    named = [f"{folder}/{name}" for folder in folders for name in NAMES]
-    paths = [sys.executable, *(path for path in named if os.access(path, os.X_OK))]
-    usable: dict[str, str] = {}  # one path per binary
-    for executable, _ in filter(None, map(_probe, paths)):
-        usable.setdefault(os.path.realpath(executable), executable)
-    times: dict[str, list[float]] = {executable: [] for executable in usable.values()}
-    for _ in range(ROUNDS if len(times) > 1 else 1):
-        for executable, took in filter(None, map(_probe, times)):
-            times[executable].append(took)
-    first = next(iter(times.values()), [])  # this interpreter's times, if it is usable
-    shares = {
-        executable: statistics.median(map(operator.truediv, some, first))
-        for executable, some in times.items()
-    }
-    best = min(shares, key=shares.__getitem__, default=sys.executable)
-    return sys.executable if sys.executable in shares and shares[best] > TIME_RATIO_MAX else best
+class StepFailed(Exception):
+    """A command of the set-up failed. The message has the end of its output."""
 
 
-def _probe(path: str) -> tuple[str, float] | None:
-    """Return an interpreter's path and its time for the loop, or None if it is unusable."""
-    probe = subprocess.run([path, "-c", PROBE], capture_output=True, text=True, check=False)
-    if probe.returncode or not probe.stdout:
-        return None
-    took, executable = probe.stdout.rstrip().split(" ", 1)
-    return executable, float(took)
+def main(directory: Path, name: str, interpreter: str = sys.executable) -> None:
+    """Install what the purpose or extra `name` needs. A new environment uses `interpreter`."""
+    if name == "extras":
+        install_extras(directory, interpreter)
+    elif name in PURPOSES:
+        install(directory, PURPOSES[name], interpreter)
+    else:
+        install(directory, _extra(name), interpreter)
 
 
-def main(directory: Path, group: str, interpreter: str | None = None) -> None:
-    """Install this project in editable mode, with a dependency group, into `directory`.
-
-    A new environment uses `interpreter`, or the fastest one found.
-    """
-    install = _installer(directory, interpreter)
-    _run(*install, "--editable", str(ROOT), *dependency_group(group))
-    print("+ the extras:", ", ".join(extras()), flush=True)
-    for name, requirements in extras().items():
-        if not _runs(*install, "--only-binary", ":all:", *requirements):
-            print(
-                f"The extra `{name}` could not be installed from wheels, and is left out. "
-                f"To build it: {shlex.join([*install, *requirements])}"
-            )
+def install_extras(directory: Path, interpreter: str) -> None:
+    """Install each extra that can be: on some platforms, one of them has no wheels."""
+    install(directory, PURPOSES["runs"], interpreter)
+    failures = []
+    for name in extras():
+        try:
+            install(directory, _extra(name), interpreter)
+        except StepFailed as failure:
+            failures.append(f"The extra `{name}` could not be installed.\n{failure}")
+    if failures:
+        raise StepFailed("\n".join(failures))
 
 
-def _installer(directory: Path, interpreter: str | None) -> list[str]:
-    """Create the environment if it is missing; return the command that installs into it."""
-    python = directory / "bin" / "python"
+def _extra(name: str) -> Purpose:
+    return Purpose(f"the extra `{name}`", EXTRA_S, extras=[name])
+
+
+def install(directory: Path, purpose: Purpose, interpreter: str) -> None:
+    """Install the project unless it is current, and the requirements of `purpose`."""
+    uv, python = _usable_uv(), str(directory / "bin" / "python")
+    # uv creates environments without pip.
+    is_usable = _succeeds(python, "-c", "") if uv else _succeeds(python, "-m", "pip", "--version")
+    if uv:
+        create = [uv, "venv", "--clear", "--python", interpreter, str(directory)]
+        add = [uv, "pip", "install", "--python", python]
+    else:
+        create = [interpreter, "-m", "venv", "--clear", str(directory)]
+        add = [python, "-m", "pip", "install", "--disable-pip-version-check", "--no-compile"]
+    requirements = [line for extra in purpose.extras for line in extras()[extra]]
+    requirements += dependency_group(purpose.group) if purpose.group else []
+    record, project = directory / INSTALLED_PROJECT, f"{ROOT}\n{PYPROJECT.read_text()}"
+    if not (is_usable and record.exists() and record.read_text() == project):
+        requirements += ["--editable", str(ROOT)]
+    if not requirements:
+        return
+    _forget_partial_installs(directory)
+    estimate = "a few seconds" if uv else f"up to about {purpose.pip_s} s on two cores"
+    commands = [*([] if is_usable else [create]), [*add, *requirements]]
+    _run(f"installing {purpose.title} into {directory} ({estimate})", commands)
+    record.write_text(project)
+
+
+def _usable_uv() -> str | None:
+    """Return the path of uv, unless it cannot write its cache, as in a read-only home."""
     uv = shutil.which("uv")
-    if uv is not None:
-        if not _runs(str(python), "-c", ""):
-            interpreter = interpreter or quickest_python()
-            _run(uv, "venv", "--quiet", "--clear", "--python", interpreter, str(directory))
-        return [uv, "pip", "install", "--quiet", "--python", str(python)]
-    if not _runs(str(python), "-m", "pip", "--version"):  # uv creates environments without pip
-        _run(interpreter or quickest_python(), "-m", "venv", "--clear", str(directory))
-    return [
-        str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-        "--root-user-action", "ignore", "--no-compile",
-    ]  # fmt: skip
+    if uv is None:
+        return None
+    named = subprocess.run([uv, "cache", "dir"], capture_output=True, text=True, check=False)
+    cache = Path(named.stdout.strip()).absolute()
+    existing = next(path for path in (cache, *cache.parents) if os.access(path, os.F_OK))
+    return uv if os.access(existing, os.W_OK) else None
 
 
-def _run(*command: str) -> None:
-    print("+", " ".join(command[:6]), "..." if len(command) > 6 else "", flush=True)
-    subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
+def _forget_partial_installs(directory: Path) -> None:
+    """Have packages installed again whose installation was interrupted.
+
+    Installers take any `.dist-info` for a whole package, but write `INSTALLER` after its files.
+    """
+    for metadata in directory.glob("lib/*/site-packages/*.dist-info"):
+        if not (metadata / "INSTALLER").exists():
+            shutil.rmtree(metadata)
 
 
-def _runs(*command: str) -> bool:
+def _run(title: str, commands: list[list[str]]) -> None:
+    """Run the commands in order, and report their latest line of output as progress."""
+    with tempfile.NamedTemporaryFile(prefix="kvstore-install-") as log:
+
+        def lines() -> list[str]:
+            return Path(log.name).read_text(errors="replace").strip().splitlines()
+
+        with progress(title, lambda: (lines() or ["creating the environment"])[-1].strip()[:90]):
+            for command in commands:
+                try:
+                    subprocess.run(
+                        command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True
+                    )
+                except (OSError, subprocess.CalledProcessError) as error:
+                    raise StepFailed("\n".join(lines()[-25:]) or str(error)) from error
+
+
+def _succeeds(*command: str) -> bool:
     try:
         done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True)
     except OSError:
@@ -138,7 +144,12 @@ def _runs(*command: str) -> bool:
 
 
 if __name__ == "__main__":
-    # `make test` may start while `make cluster` is still installing.
-    with Path(__file__).open() as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        main(Path(sys.argv[1]), *sys.argv[2:4])
+    with exclusively(__file__):
+        try:
+            main(Path(sys.argv[1]), *sys.argv[2:4])
+        except StepFailed as failure:
+            say(str(failure))
+            sys.exit(
+                "\nThe set-up failed for the reason above. It needs a writable clone and a package "
+                "index that pip can reach (PIP_INDEX_URL). Then run the same command again."
+            )

@@ -125,7 +125,7 @@ def smoke_test(programs: Path, folder: Path) -> None:
     run(programs / "python", "-c", BENCH, cwd=folder)
     protos = Path(run(programs / "kvstore", "proto", cwd=folder).strip())
     assert protos.is_relative_to(programs.parent.resolve())
-    assert (protos / "rpc.proto").read_text() == (ROOT / "proto/etcd/rpc.proto").read_text()
+    assert (protos / "rpc.proto").read_text() == (ROOT / "kvstore/wire/proto/rpc.proto").read_text()
     for flags in ((), ("--tls",), ("--kube",)):
         up = ("local", "up", "-n", "1", "-d", "--base-port", str(free_port()), *flags)
         run(programs / "kvstore", *up, cwd=folder)

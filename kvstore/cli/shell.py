@@ -19,6 +19,7 @@ from kvstore.ctl.hints import hint_for
 from kvstore.ctl.output.terminal import print_status, unescaped, visible
 from kvstore.ctl.paths import Child, as_folder, children, resolved
 from kvstore.ctl.session import text_of
+from kvstore.local import extras
 
 if TYPE_CHECKING:
     from prompt_toolkit.completion import Completion
@@ -321,6 +322,7 @@ def _last_word(text: str) -> tuple[int, str]:
 @click.command(epilog="Example: `kvstore shell --endpoints 127.0.0.1:2379`")
 def shell(**flags: str | None) -> None:
     """Browse keys as folders in an interactive shell, with tab completion."""
+    extras.require("shell")
     try:
         from prompt_toolkit import PromptSession
         from prompt_toolkit.completion import Completer, Completion

@@ -57,7 +57,7 @@ class _Commands(click.Group):
             command = getattr(import_module(module), name)
         except ModuleNotFoundError:
             extras.require("kube")
-            raise
+            command = getattr(import_module(module), name)
         assert isinstance(command, click.Command)
         return command
 

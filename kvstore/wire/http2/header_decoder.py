@@ -28,7 +28,7 @@ Field = tuple[int, str, str, int]
 TABLE_BYTES_MAX = HeaderTable.DEFAULT_SIZE
 """The maximum size of our dynamic table: the protocol's default."""
 
-_FIRST_DYNAMIC = HeaderTable.STATIC_TABLE_LENGTH + 1
+_FIRST_DYNAMIC: int = HeaderTable.STATIC_TABLE_LENGTH + 1
 _ENTRY_OVERHEAD = 32
 _INDEXED = 0x80
 _INDEXED_MASK = 0x7F

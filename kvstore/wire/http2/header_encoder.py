@@ -12,13 +12,10 @@ from hpack.table import HeaderTable
 RawField = tuple[bytes, bytes]
 Fields = tuple[RawField, ...]
 
-_STATIC_PAIRS = {
-    pair: index for index, pair in reversed(list(enumerate(HeaderTable.STATIC_TABLE, 1)))
-}
-_STATIC_NAMES = {
-    name: index for index, (name, _) in reversed(list(enumerate(HeaderTable.STATIC_TABLE, 1)))
-}
-_FIRST_DYNAMIC = HeaderTable.STATIC_TABLE_LENGTH + 1
+_STATIC: list[tuple[int, RawField]] = list(enumerate(HeaderTable.STATIC_TABLE, 1))
+_STATIC_PAIRS = {pair: index for index, pair in reversed(_STATIC)}
+_STATIC_NAMES = {name: index for index, (name, _) in reversed(_STATIC)}
+_FIRST_DYNAMIC: int = HeaderTable.STATIC_TABLE_LENGTH + 1
 _ENTRY_OVERHEAD = 32
 
 

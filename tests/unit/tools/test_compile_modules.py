@@ -1,11 +1,10 @@
 """Compiled modules behave like their sources."""
 
 import ast
-from pathlib import Path
 
 import pytest
 
-from tools.compile_modules import MODULES, ROOT
+from tools.compile_modules import ROOT, sources
 
 EAGER = frozenset(
     {"all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set"}
@@ -28,10 +27,9 @@ def lazy_generator_lines(source: str) -> list[int]:
 
 
 def test_no_compiled_module_relies_on_a_lazy_generator_expression() -> None:
-    paths = [Path("kvstore", at, f"{name}.py") for at in MODULES for name in MODULES[at].split()]
     found = [
         f"{path}:{line}"
-        for path in paths
+        for path in sources()
         for line in lazy_generator_lines((ROOT / path).read_text())
     ]
     assert not found, "mypyc builds a list of all items here: write a function with `yield`"

@@ -1,39 +1,83 @@
-"""A new environment gets the fastest interpreter, even on a machine whose speed varies."""
+"""The set-up installs what a target needs and no more, and continues after an interruption."""
 
 import sys
-from itertools import chain, repeat
 from pathlib import Path
 
 import pytest
 
 from tools import make_environment
 
+_UV = """#!/bin/sh
+here=${0%/*}
+case "$*" in
+  "cache dir") echo "$here/cache"; exit;;
+  venv*) printf '#!/bin/sh\\n' > "$here/venv/bin/python";;
+  *prompt-t*) echo no wheel for this platform; exit 1;;
+esac
+echo "$*" >> "$here/commands"
+"""
 
-@pytest.mark.parametrize("odd_s", [1.2, 4.0, 0.2])
-@pytest.mark.parametrize(("usual_s", "is_taken"), [(0.75, True), (0.85, True), (0.95, False)])
-def test_a_brief_change_of_speed_does_not_affect_the_choice_of_interpreter(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, odd_s: float, usual_s: float, *, is_taken: bool
-) -> None:
-    other = tmp_path.resolve() / "python3"
-    other.touch(mode=0o700)
-    times = {sys.executable: repeat(1.0), str(other): chain([odd_s] * 3, repeat(usual_s))}
+
+class Machine:
+    """A machine with a fake uv, on a platform without a wheel of prompt-toolkit."""
+
+    def __init__(self, directory: Path) -> None:
+        self.venv = directory / "venv"
+        self._commands = directory / "commands"
+        (self.venv / "bin").mkdir(parents=True)
+        (self.venv / "bin/python").touch(mode=0o700)
+        (directory / "uv").write_text(_UV)
+        (directory / "uv").chmod(0o700)
+
+    def set_up(self, purpose: str) -> str:
+        self._commands.write_text("")
+        make_environment.main(self.venv, purpose, sys.executable)
+        return self.commands()
+
+    def commands(self) -> str:
+        return self._commands.read_text()
+
+
+@pytest.fixture
+def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(make_environment, "_probe", lambda path: (path, next(times[path])))
-
-    assert make_environment.quickest_python() == (str(other) if is_taken else sys.executable)
+    return Machine(tmp_path)
 
 
-def test_an_environment_for_clusters_gets_the_extras_that_have_wheels(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+def test_a_cluster_gets_the_project_and_nothing_else(machine: Machine) -> None:
+    create, install = machine.set_up("runs").splitlines()
+    assert create.startswith("venv ")
+    assert install.endswith(f"/bin/python --editable {make_environment.ROOT}")
+
+
+def test_the_project_is_installed_once(machine: Machine) -> None:
+    machine.set_up("runs")
+    assert machine.set_up("runs") == ""
+    (install,) = machine.set_up("kube").splitlines()
+    assert "aiohttp" in install
+    assert "--editable" not in install
+
+
+def test_an_extra_that_cannot_be_installed_does_not_keep_out_the_others(machine: Machine) -> None:
+    failure = "The extra `shell` could not be installed.\nno wheel for this platform"
+    with pytest.raises(make_environment.StepFailed, match=failure):
+        machine.set_up("extras")
+    assert "aiohttp" in machine.commands()
+    assert "pytest" in machine.commands()
+
+
+def test_a_failed_set_up_installs_the_project_again(machine: Machine) -> None:
+    with pytest.raises(make_environment.StepFailed):
+        machine.set_up("shell")
+    assert "--editable" in machine.set_up("runs")
+
+
+def test_a_package_whose_installation_was_interrupted_does_not_count_as_installed(
+    machine: Machine,
 ) -> None:
-    installed = tmp_path / "installed"
-    uv = tmp_path / "uv"  # an installer for a platform without a wheel of prompt-toolkit
-    uv.write_text(f'#!/bin/sh\ncase "$*" in *prompt-t*) exit 1;; esac\necho "$*" >> {installed}\n')
-    uv.chmod(0o700)
-    monkeypatch.setenv("PATH", str(tmp_path))
-
-    make_environment.main(tmp_path / "venv", "compiler", sys.executable)
-
-    assert "aiohttp" in installed.read_text()
-    assert "pytest" in installed.read_text()
-    assert "The extra `shell` could not be installed" in capsys.readouterr().out
+    packages = machine.venv / "lib/python3.11/site-packages"
+    for name in ("whole-1.dist-info", "partial-1.dist-info"):
+        (packages / name).mkdir(parents=True)
+    (packages / "whole-1.dist-info/INSTALLER").touch()
+    machine.set_up("runs")
+    assert [path.name for path in packages.iterdir()] == ["whole-1.dist-info"]
