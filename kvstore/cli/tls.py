@@ -10,6 +10,8 @@ from kvstore.local.tls_directory import TlsDirectory
 HOSTS_DEFAULT = ("localhost", "127.0.0.1", "::1")
 DAYS_DEFAULT = 365
 _CA_DAYS = 3650
+_RESERVED_NAMES = ("ca", "ca-key", "member", "member-key", "client-key", "crl")
+"""Refused even while the file is absent, as an offline CA key is."""
 
 _directory_option = click.option(
     "--dir",
@@ -86,8 +88,9 @@ def client(name: str, directory: TlsDirectory, days: int, *, no_common_name: boo
 
     With --client-cert-auth, members use its common name as the user name.
     """
-    if not name or "/" in name or name in ("ca", "member"):
+    if not name or "/" in name or name in _RESERVED_NAMES:
         raise click.BadParameter(f"{name!r} is not a valid client name")
+    directory.check_client_files(name)
     directory.issue(name, "" if no_common_name else name, [], now=datetime.now(UTC), days=days)
     certificate, key = directory.pair(name)
     click.echo(f"created {certificate} and {key}")

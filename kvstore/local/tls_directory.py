@@ -1,5 +1,6 @@
 """A directory of certificates, stored as `NAME.pem` and `NAME-key.pem`. The CA's name is `ca`."""
 
+import os
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
@@ -71,6 +72,26 @@ class TlsDirectory:
             ) from problem
         signed(by, name, list(dict.fromkeys(hosts)), now=now, days=days).write(
             *self.pair(file_name)
+        )
+
+    def check_client_files(self, name: str) -> None:
+        """Check that issuing a certificate to the client `name` replaces only its own files.
+
+        Raises:
+            click.ClickException: one of the two paths holds something else.
+        """
+        from kvstore.server.tls.certificates import is_client_certificate, is_key_of
+
+        certificate, key = self.pair(name)
+        if os.path.lexists(certificate) and not is_client_certificate(certificate, name):
+            taken = certificate
+        elif os.path.lexists(key) and not is_key_of(key, certificate):
+            taken = key
+        else:
+            return
+        raise click.ClickException(
+            f"{taken} exists, and does not belong to a client named {name!r}; choose another "
+            "name, or move the file away"
         )
 
     def names(self, file_name: str) -> Names | None:

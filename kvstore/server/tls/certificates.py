@@ -124,6 +124,29 @@ def revocations(
     return builder.sign(by.key, hashes.SHA256())
 
 
+def is_client_certificate(file: Path, name: str) -> bool:
+    """Whether `file` is readable, and holds a client's certificate for `name` or for no name."""
+    try:
+        certificate = x509.load_pem_x509_certificate(file.read_bytes())
+        usage = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    except (OSError, ValueError, x509.ExtensionNotFound):
+        return False
+    is_named = certificate.subject == _name("") or any(
+        attribute.value == name
+        for attribute in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    )
+    return is_named and list(usage) == [ExtendedKeyUsageOID.CLIENT_AUTH]
+
+
+def is_key_of(key_file: Path, certificate_file: Path) -> bool:
+    """Whether both files are readable, and the first holds the private key of the second."""
+    try:
+        pair = KeyPair.read(certificate_file, key_file)
+    except (OSError, ValueError, TypeError):
+        return False
+    return pair.key.public_key() == pair.certificate.public_key()
+
+
 def _leaf(  # noqa: PLR0913  # the fields of a certificate
     name: x509.Name,
     key: Key,
