@@ -1,7 +1,12 @@
-"""Generate kvstore/wire/pb from kvstore/wire/proto (the client API) and proto/ (all others).
+"""Generate kvstore/wire/pb and kvstore/wire/proto from the .proto files.
 
     python tools/generate_proto.py           write the generated files
     python tools/generate_proto.py --check   exit 1, with a diff, if they are out of date
+
+The sources are proto/etcd (the client API) and kvstore/wire/server_proto (all others).
+kvstore/wire/proto is the copy of the client API that is installed with the package. Its files
+import each other by their bare names, on which users' commands and module names depend. The
+modules in kvstore/wire/pb are compiled from that copy, so reflection reports the same names.
 
 The compiler has its own environment (`.venv-proto`, created on first use), so that its pinned
 versions do not constrain kvstore's protobuf runtime.
@@ -13,6 +18,7 @@ relative. Each `*_pb2.py` is therefore generated here from its descriptor, while
 
 import argparse
 import difflib
+import os
 import re
 import subprocess
 import sys
@@ -24,8 +30,9 @@ from pathlib import Path
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 
 ROOT = Path(__file__).resolve().parent.parent
-PROTO = ROOT / "proto"
-CLIENT_API = ROOT / "kvstore" / "wire" / "proto"
+CLIENT_API = ROOT / "proto" / "etcd"
+SERVER_PROTO = ROOT / "kvstore" / "wire" / "server_proto"
+INSTALLED_API = ROOT / "kvstore" / "wire" / "proto"
 GENERATED = ROOT / "kvstore" / "wire" / "pb"
 ENVIRONMENT = ROOT / ".venv-proto"
 REQUIREMENTS = ("grpcio-tools==1.81.1", "mypy-protobuf==5.1.0")
@@ -35,20 +42,28 @@ SERVER_ONLY = ("reflection.proto", "reflection_v1alpha.proto")
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Generate kvstore/wire/pb from the .proto files.")
+    parser = argparse.ArgumentParser(description="Generate code from the .proto files.")
     parser.add_argument("--check", action="store_true", help="only compare; exit 1 on a difference")
     check: bool = parser.parse_args().check
-    wanted = generated_files(compiler())
-    present = {path.name: path.read_text() for path in GENERATED.glob("*_pb2*")}
+    python = compiler()
+    check_client_api(python)
+    flat = {path.name: flattened(path) for path in CLIENT_API.glob("*.proto")}
+    wanted = {
+        INSTALLED_API / name: f"// {notice(CLIENT_API / name)}\n\n{text}"
+        for name, text in flat.items()
+    }
+    wanted |= {GENERATED / name: text for name, text in generated_files(python, flat).items()}
+    paths = (*INSTALLED_API.glob("*.proto"), *GENERATED.glob("*_pb2*"))
+    present = {path: path.read_text() for path in paths}
     if check:
         difference = "".join(differences(present, wanted))
         sys.stdout.write(difference)
         return 1 if difference else 0
-    for name in present.keys() - wanted.keys():
-        (GENERATED / name).unlink()
-    for name, text in wanted.items():
-        if present.get(name) != text:
-            (GENERATED / name).write_text(text)
+    for path in present.keys() - wanted.keys():
+        path.unlink()
+    for path, text in wanted.items():
+        if present.get(path) != text:
+            path.write_text(text)
     return 0
 
 
@@ -63,34 +78,52 @@ def compiler() -> Path:
     return python
 
 
-def generated_files(python: Path) -> dict[str, str]:
-    """Return the text of every generated file by its name."""
-    # proto/ also has symlinks to the files of the client API.
-    paths = (*CLIENT_API.glob("*.proto"), *PROTO.glob("*/*.proto"))
-    sources = sorted({path.resolve() for path in paths})
+def check_client_api(python: Path) -> None:
+    """Fail unless the client API compiles as users compile it: with `-I proto`."""
+    options = (f"--proto_path={CLIENT_API.parent}", f"--descriptor_set_out={os.devnull}")
+    run(python, "-m", "grpc_tools.protoc", *options, *sorted(CLIENT_API.glob("*.proto")))
+
+
+def flattened(source: Path) -> str:
+    """Return a file of the client API with bare imports; `kvstore proto --export` reverses this."""
+    return re.sub(r'^import "etcd/', 'import "', source.read_text(), flags=re.MULTILINE)
+
+
+def notice(source: Path) -> str:
+    origin = source.relative_to(ROOT).as_posix()
+    return f"Generated from {origin} by tools/generate_proto.py; do not edit."
+
+
+def generated_files(python: Path, flat: dict[str, str]) -> dict[str, str]:
+    """Return the text of every generated module by its name, given that of the flattened API."""
+    sources = {
+        path.name: path for folder in (CLIENT_API, SERVER_PROTO) for path in folder.glob("*.proto")
+    }
     with tempfile.TemporaryDirectory() as directory:
         output = Path(directory)
+        for name, text in flat.items():
+            (output / name).write_text(text)
         descriptors = output / "descriptors"
         run(
             python,
             "-m",
             "grpc_tools.protoc",
-            *(f"--proto_path={folder}" for folder in sorted({path.parent for path in sources})),
+            f"--proto_path={output}",
+            f"--proto_path={SERVER_PROTO}",
             f"--plugin=protoc-gen-mypy={python.parent / 'protoc-gen-mypy'}",
             f"--descriptor_set_out={descriptors}",
             f"--grpc_python_out={output}",
             f"--mypy_out=quiet:{output}",
             f"--plugin=protoc-gen-mypy_grpc={python.parent / 'protoc-gen-mypy_grpc'}",
             f"--mypy_grpc_out=quiet:{output}",
-            *(path.name for path in sources),
+            *sorted(sources),
         )
         files = FileDescriptorSet.FromString(descriptors.read_bytes()).file
         stubs = {path.name: path.read_text() for path in output.glob("*_pb2*")}
-    origin = {path.name: path.relative_to(ROOT) for path in sources}
     generated: dict[str, str] = {}
     for file in files:
         module = module_name(file.name)
-        generated[f"{module}.py"] = message_module(file, origin[file.name])
+        generated[f"{module}.py"] = message_module(file, sources[file.name])
         generated[f"{module}.pyi"] = relative_imports(stubs[f"{module}.pyi"])
         if file.service and file.name not in SERVER_ONLY:
             generated[f"{module}_grpc.py"] = stub_module(stubs[f"{module}_grpc.py"])
@@ -102,7 +135,7 @@ def module_name(proto: str) -> str:
     return proto.removesuffix(".proto") + "_pb2"
 
 
-def message_module(file: FileDescriptorProto, origin: Path) -> str:
+def message_module(file: FileDescriptorProto, source: Path) -> str:
     """Return the module that defines the messages of `file` in our pool."""
     imports = "".join(
         f"from . import {module_name(name)} as _{module_name(name)}  # must be defined first\n"
@@ -110,7 +143,7 @@ def message_module(file: FileDescriptorProto, origin: Path) -> str:
     )
     literal = "\n".join(f"    {line}" for line in bytes_literals(file.SerializeToString()))
     return (
-        f"# Generated from {origin.as_posix()} by tools/generate_proto.py; do not edit.\n"
+        f"# {notice(source)}\n"
         f"{imports}from .pool import define as _define\n\n"
         f"DESCRIPTOR = _define(\n{literal},\n    globals(),\n)\n"
     )
@@ -146,12 +179,13 @@ def stub_module(text: str) -> str:
     return relative_imports(text.replace("import warnings\n", ""))
 
 
-def differences(present: dict[str, str], wanted: dict[str, str]) -> Iterator[str]:
+def differences(present: dict[Path, str], wanted: dict[Path, str]) -> Iterator[str]:
     """Yield a unified diff from the committed files to the generated ones."""
-    for name in sorted(present.keys() | wanted.keys()):
+    for path in sorted(present.keys() | wanted.keys()):
+        name = path.relative_to(ROOT)
         yield from difflib.unified_diff(
-            present.get(name, "").splitlines(keepends=True),
-            wanted.get(name, "").splitlines(keepends=True),
+            present.get(path, "").splitlines(keepends=True),
+            wanted.get(path, "").splitlines(keepends=True),
             f"{name} (committed)",
             f"{name} (generated)",
         )

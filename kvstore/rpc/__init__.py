@@ -10,7 +10,7 @@ authenticates and authorizes the caller. In the handler, a write goes through th
 (`AccessControl.propose` or `Member.propose`); a read waits in `Member.read` and then opens a view
 of `member.keyspace`. `header.py` encodes the response header.
 
-**Adding an RPC.** Define its messages in `wire/proto/` and run `make proto`. Add a handler to its
+**Adding an RPC.** Define its messages in `proto/etcd/` and run `make proto`. Add a handler to its
 service, list it in `methods()` with the permission that it requires (`needs`), and add its path to
 `gateway/routes.py`. A new service must also be listed in `server/services.py`.
 

@@ -9,7 +9,8 @@ tested with function calls.
 - `http`: request and response types for everything that is not gRPC, in either HTTP version.
 - `http1`: HTTP/1.1 on the same port. `websocket`: an HTTP/1.1 connection after an upgrade.
 - `protobuf`: varints and fields for hand-encoded messages. `pb/`: generated messages.
-- `proto/`: the .proto files of the client API, which are installed with the package.
+- `proto/`: a generated copy of the client API's .proto files, installed with the package.
+- `server_proto/`: the other .proto files: Raft's messages, and gRPC's health and reflection.
 
 grpcio's server is not used because it costs many times more CPU per call, and because it owns its
 socket, so HTTP could not share the port.

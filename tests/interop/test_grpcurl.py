@@ -57,8 +57,11 @@ def test_internal_messages_are_not_described(address: str) -> None:
         grpcurl(address, "describe", "kvstorepb.MemberAttributes")
 
 
-def test_the_import_path_of_the_repository(address: str) -> None:
-    files = ("-import-path", "proto/etcd", "-proto", "rpc.proto")
+@pytest.mark.parametrize(
+    ("directory", "file"), [("proto", "etcd/rpc.proto"), ("kvstore/wire/proto", "rpc.proto")]
+)
+def test_the_import_paths_of_the_repository(directory: str, file: str, address: str) -> None:
+    files = ("-import-path", directory, "-proto", file)
     assert VALUE in grpcurl(*files, "-d", KEY, address, "etcdserverpb.KV/Range")
 
 

@@ -15,6 +15,8 @@ from tests.support.readme import ROOT, blocks
 TOOLS = os.environ.get("KVSTORE_PROTOC")
 """A directory with protoc, its Go plugins, and a Python that has grpcio-tools."""
 pytestmark = pytest.mark.skipif(not TOOLS, reason="run by tests/interop/scripts/stubs.sh")
+GUIDE = "docs/guides/gateway.md"
+PROTO_README = "proto/README.md"
 
 
 @pytest.fixture(scope="module")
@@ -23,9 +25,8 @@ def address() -> Iterator[str]:
         yield cluster.endpoints[0]
 
 
-def example(start: str) -> str:
-    page = blocks(ROOT / "docs/guides/gateway.md")
-    (text,) = (block.text for block in page if block.text.startswith(start))
+def example(start: str, page: str = GUIDE) -> str:
+    (text,) = (block.text for block in blocks(ROOT / page) if block.text.startswith(start))
     return text
 
 
@@ -46,10 +47,35 @@ def test_python_stubs(address: str, tmp_path: Path) -> None:
     assert run(sys.executable, "-c", program, cwd=tmp_path) == 2 * "b'Python'\n"
 
 
-def test_go_stubs(address: str, tmp_path: Path) -> None:
+def test_python_stubs_from_a_copy_of_proto_share_a_process(address: str, tmp_path: Path) -> None:
+    run("cp", "-r", str(ROOT / "proto"), ".", cwd=tmp_path)
+    run("bash", "-euc", example("python -m grpc_tools.protoc", PROTO_README), cwd=tmp_path)
+    for name in ("rpc", "kv", "auth"):
+        (tmp_path / f"{name}.proto").write_text(f'syntax = "proto3"; message Other_{name} {{}}')
+        run("protoc", "-I.", "--python_out=.", f"{name}.proto", cwd=tmp_path)
+    modules = ", ".join(f"{path.stem}_pb2_grpc" for path in ROOT.glob("proto/etcd/*.proto"))
+    program = f"""
+import rpc_pb2 as other_rpc, kv_pb2 as other_kv, auth_pb2 as other_auth
+import grpc
+from etcd import rpc_pb2, {modules}
+from kvstore.client import Client
+
+with grpc.insecure_channel("{address}") as channel, Client("{address}") as client:
+    rpc_pb2_grpc.KVStub(channel).Put(rpc_pb2.PutRequest(key=b"layout", value=b"nested"))
+    print(client.get("layout").value, other_rpc.DESCRIPTOR.name, rpc_pb2.DESCRIPTOR.name)
+"""
+    printed = run(sys.executable, "-c", program, cwd=tmp_path)
+    assert printed == "b'nested' rpc.proto etcd/rpc.proto\n"
+
+
+@pytest.mark.parametrize("page", [GUIDE, PROTO_README])
+def test_go_stubs(page: str, tmp_path: Path) -> None:
+    run("cp", "-r", str(ROOT / "proto"), ".", cwd=tmp_path)
     shutil.copytree(ROOT / "tests/interop/peers/stubs", tmp_path, dirs_exist_ok=True)
-    run("bash", "-euc", example("protoc"), cwd=tmp_path)
-    assert run("go", "run", ".", address, cwd=tmp_path).splitlines() == [
+    run("bash", "-euc", example("protoc", page), cwd=tmp_path)
+    with Cluster(1) as cluster:  # not shared: the program grants a lease with a fixed ID
+        printed = run("go", "run", ".", cluster.endpoints[0], cwd=tmp_path)
+    assert printed.splitlines() == [
         "watched: Go",
         "locked: lock/ff",
         "elected: election/ff",

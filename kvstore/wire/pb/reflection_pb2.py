@@ -1,4 +1,4 @@
-# Generated from proto/grpc/reflection.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/server_proto/reflection.proto by tools/generate_proto.py; do not edit.
 from .pool import define as _define
 
 DESCRIPTOR = _define(

@@ -1,4 +1,4 @@
-# Generated from proto/grpc/reflection_v1alpha.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/server_proto/reflection_v1alpha.proto by tools/generate_proto.py; do not edit.
 from . import reflection_pb2 as _reflection_pb2  # must be defined first
 from .pool import define as _define
 
