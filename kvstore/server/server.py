@@ -529,7 +529,7 @@ class Server:
         try:
             self._node.tick()
             self._services.tick()
-            self._tls.tick()
+            self._tls.tick(self._listeners, self._transport)
             self._peers_file.tick()
             if now >= self._memory_release_due:
                 self._memory_release_due = now + _MEMORY_RELEASE_INTERVAL_S

@@ -26,6 +26,7 @@ from kvstore.server.tls.contexts import (
     is_allowed,
     own_certificate_problem,
 )
+from kvstore.server.tls.verification import revocation_of
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.sockets import PeerTls
 
@@ -57,6 +58,14 @@ class ListenSettings(Protocol):
     def self_signed_years(self) -> int: ...
 
 
+class OpenConnections(Protocol):
+    """The connections of a client port, or those between this member and its peers."""
+
+    def close_revoked(self, revocation: Callable[[ssl.SSLObject], str]) -> None:
+        """Abort each TLS connection for which `revocation` returns a reason."""
+        ...
+
+
 @dataclass(slots=True)
 class MemberTls:
     """The TLS state of a member's client and peer ports; None for a port without TLS."""
@@ -85,15 +94,20 @@ class MemberTls:
         """Whether a client with this certificate may connect."""
         return is_allowed(self._client_files, certificate)
 
-    def tick(self) -> None:
-        """Periodically reload the certificates if their files have changed."""
+    def tick(self, clients: Sequence[OpenConnections], peers: OpenConnections) -> None:
+        """Periodically reload changed files, and close the connections of revoked certificates."""
         now = self._clock.monotonic()
         if now < self._reload_due:
             return
         self._reload_due = now + _RELOAD_INTERVAL_S
-        for reloader in (self._clients, self._peers):
-            if reloader is not None:
-                reloader.reload()
+        for reloader, ports in ((self._clients, clients), (self._peers, [peers])):
+            if reloader is None:
+                continue
+            reloader.reload()
+            # Even if nothing has changed: a slow handshake may have ended with an earlier CRL.
+            if revoked := reloader.revoked:
+                for port in ports:
+                    port.close_revoked(partial(revocation_of, revoked=revoked))
 
 
 async def make_tls(listening: ListenSettings, data_dir: Path, clock: Clock) -> MemberTls:

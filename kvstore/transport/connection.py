@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import ssl
 from typing import Final, Protocol, cast
 
 from kvstore.base.clock import Clock
@@ -225,6 +226,13 @@ class Connection(asyncio.Protocol):
             self._fail(problem)
         else:
             self.flush()
+
+    @property
+    def tls(self) -> ssl.SSLObject | None:
+        """The TLS state of an open connection; None without TLS."""
+        if self._transport is None or self.is_closed:
+            return None
+        return cast("ssl.SSLObject | None", self._transport.get_extra_info("ssl_object"))
 
     @property
     def is_authenticated(self) -> bool:

@@ -211,6 +211,15 @@ class PeerTransport:
         if self._tasks is not None and self._tls is not None:
             self._tasks.create_task(self._verify(connection, self._tls, certificate, ip))
 
+    def close_revoked(self, revocation: Callable[[ssl.SSLObject], str]) -> None:
+        """Abort each TLS connection, dialed or accepted, for which `revocation` gives a reason."""
+        for connection in list(self._connections):
+            if (tls := connection.tls) is not None and (why := revocation(tls)):
+                peer = connection.session.peer or connection.dialed
+                fields = {"peer": peer and f"{peer:x}", "reason": why}
+                logger.warning("closing peer connection", extra=fields)
+                connection.abort(why)
+
     # --- called by connections ------------------------------------------------------------------
 
     def opened(self, connection: Connection) -> None:

@@ -172,6 +172,11 @@ class Listener:
         for connection in list(self._connections):
             connection.finish_shutdown()
 
+    def close_revoked(self, revocation: Callable[[ssl.SSLObject], str]) -> None:
+        """Abort each TLS connection for which `revocation` returns a reason, with its streams."""
+        for connection in list(self._connections):
+            connection.close_if_revoked(revocation)
+
     @property
     def connections_count(self) -> int:
         """The number of connected clients."""
@@ -268,7 +273,7 @@ class Connection(asyncio.Protocol):
         """The reasons why reading is paused."""
         self._client_name = ""
         """The common name of the client's verified certificate."""
-        self._is_secure = False
+        self._tls: ssl.SSLObject | None = None
         self._speaks_grpc = False
 
     # --- asyncio.Protocol
@@ -336,6 +341,7 @@ class Connection(asyncio.Protocol):
         # Break the reference cycles through this object. Otherwise thousands of closed connections
         # would wait for the garbage collector, which would then stall the event loop.
         self._transport = None
+        self._tls = None
         self._http2 = None
         self._http1 = None
 
@@ -402,6 +408,15 @@ class Connection(asyncio.Protocol):
         if self._http2 is not None:
             self._http2.finish_shutdown()
 
+    def close_if_revoked(self, revocation: Callable[[ssl.SSLObject], str]) -> None:
+        """Abort the connection if `revocation` returns a reason."""
+        transport = self._transport
+        if transport is None or self._tls is None:
+            return
+        if why := revocation(self._tls):
+            log_rejected("client", _address(transport), why)
+            self.abort()
+
     def fail(self, cause: Exception) -> None:
         """Log an internal error, and abort the connection."""
         logger.error("internal error on a client connection", exc_info=cause)
@@ -419,7 +434,7 @@ class Connection(asyncio.Protocol):
 
     def _secured(self, tls: ssl.SSLObject) -> None:
         """After a handshake, check the client's certificate and choose the protocol."""
-        self._is_secure = True
+        self._tls = tls
         certificate = tls.getpeercert()
         if not self._listener.admits(certificate):
             assert self._transport is not None
@@ -459,7 +474,7 @@ class Connection(asyncio.Protocol):
                 header_bytes_max=self._limits.header_list_bytes_max,
                 wake=self._wake,
                 client_name=self._client_name,
-                is_secure=self._is_secure,
+                is_secure=self._tls is not None,
             )
         self._first_bytes = b""
         self.data_received(data)
@@ -475,7 +490,7 @@ class Connection(asyncio.Protocol):
             now=self._clock.monotonic(),
         )
         self._http2.sender.client_name = self._client_name
-        self._http2.sender.is_secure = self._is_secure
+        self._http2.sender.is_secure = self._tls is not None
         assert self._transport is not None
         self._http2.sender.client_address = _address(self._transport)
 

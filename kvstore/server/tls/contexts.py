@@ -278,9 +278,14 @@ class ContextReloader:
         """Load the files, which must be valid; raises as `server_context` and `revocations` do."""
         self._files = files
         self._rules = rules
+        self._seen = _stamps(files)  # first, so that a change during the loading is noticed
         self._newest = server_context(files, rules, revocations(files))
-        self._seen = _stamps(files)
         self._listening = self._new_listening()
+
+    @property
+    def revoked(self) -> "Revoked | None":
+        """The latest CRL; None if none is configured."""
+        return self._newest.revoked
 
     def context(self) -> ssl.SSLContext:
         """Return the context for the next connection."""
@@ -291,13 +296,21 @@ class ContextReloader:
         return self._listening
 
     def reload(self) -> None:
-        """Reload the files if one has changed; if they are invalid, keep the previous ones."""
+        """Reload the files if one has changed; if they are invalid, keep the previous ones.
+
+        New entries of a valid CRL take effect even then.
+        """
         stamps = _stamps(self._files)
         if stamps == self._seen:
             return
         self._seen = stamps
         try:
-            newest = server_context(self._files, self._rules, revocations(self._files))
+            revoked = revocations(self._files)
+            if revoked is not None and self.revoked is not None:
+                # The previous context serves the handshakes in progress, and stays if the next
+                # step fails. It may trust CAs that the new CRL no longer covers.
+                self._newest.revoked = self.revoked.joined(revoked)
+            newest = server_context(self._files, self._rules, revoked)
         except (OSError, ValueError) as problem:
             logger.exception(
                 "failed to reload certificates; keeping the previous ones",
@@ -305,11 +318,12 @@ class ContextReloader:
             )
             return
         self._newest = newest
-        logger.info("reloaded certificates", extra={"file": self._files.certificate})
+        counts = {} if revoked is None else {"revoked": len(revoked)}
+        logger.info("reloaded certificates", extra={"file": self._files.certificate, **counts})
 
     def dialing_context(self) -> ssl.SSLContext:
         """Return a context for outgoing connections, from the current files and the latest CRL."""
-        return client_context(self._files, self._rules, self._newest.revoked)
+        return client_context(self._files, self._rules, self.revoked)
 
     def _new_listening(self) -> ssl.SSLContext:
         """Return a context without certificates that switches each handshake to the latest one."""
@@ -351,13 +365,14 @@ def _matches(patterns: Sequence[str], host: str) -> bool:
     )
 
 
-def _stamps(files: TlsFiles) -> tuple[tuple[int, int] | None, ...]:
+def _stamps(files: TlsFiles) -> tuple[tuple[int, int, int] | None, ...]:
     return tuple(_stamp(Path(path)) for path in files.paths)
 
 
-def _stamp(path: Path) -> tuple[int, int] | None:
+def _stamp(path: Path) -> tuple[int, int, int] | None:
     try:
         status = path.stat()
     except OSError:
         return None
-    return status.st_mtime_ns, status.st_ino
+    # The change time covers a file that was unreadable until a chmod or chown.
+    return status.st_mtime_ns, status.st_ctime_ns, status.st_ino

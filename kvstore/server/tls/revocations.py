@@ -32,7 +32,16 @@ class Revoked(frozenset[int]):
     @classmethod
     def of(cls, lists: Iterable[x509.CertificateRevocationList]) -> Self:
         """Collect the entries of these CRLs."""
-        entries = frozenset((crl.issuer, one.serial_number) for crl in lists for one in crl)
+        return cls._of_entries(
+            frozenset((crl.issuer, entry.serial_number) for crl in lists for entry in crl)
+        )
+
+    def joined(self, other: Self) -> Self:
+        """Return the entries of both."""
+        return self._of_entries(self._with_issuer | other._with_issuer)
+
+    @classmethod
+    def _of_entries(cls, entries: frozenset[tuple[x509.Name, int]]) -> Self:
         revoked = cls(serial for _, serial in entries)
         revoked._with_issuer = entries
         return revoked
@@ -51,8 +60,18 @@ class Revoked(frozenset[int]):
         return is_listed and not _is_root(ca)
 
 
+def lists_in(content: bytes) -> list[x509.CertificateRevocationList]:
+    """Parse several CRLs in PEM or, as etcd expects, one in DER.
+
+    Raises:
+        ValueError: `content` is neither.
+    """
+    lists = [x509.load_pem_x509_crl(block) for block in _PEM.findall(content)]
+    return lists or [x509.load_der_x509_crl(content)]
+
+
 def revoked_serials(file: str, ca_file: str, *, now: datetime.datetime) -> Revoked:
-    """Load a file that holds several CRLs in PEM or, as etcd expects, one in DER.
+    """Load the CRLs in a file that a trusted CA has signed.
 
     Raises:
         OSError: a file is unreadable.
@@ -60,8 +79,7 @@ def revoked_serials(file: str, ca_file: str, *, now: datetime.datetime) -> Revok
     """
     content = Path(file).read_bytes()
     try:
-        lists = [x509.load_pem_x509_crl(block) for block in _PEM.findall(content)]
-        lists = lists or [x509.load_der_x509_crl(content)]
+        lists = lists_in(content)
         trusted = x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
         signed = [found for found in lists if any(_has_signed(each, found) for each in trusted)]
         if not signed:

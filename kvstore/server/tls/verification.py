@@ -4,6 +4,7 @@ OpenSSL verifies the chain. By default it also requires a key usage and a Netsca
 that Go ignores, and rejects the extended key usage "any", so certificates that work with etcd would
 fail. Where this Python allows it (see `openssl`), Go's purpose check replaces OpenSSL's. Revocation
 is checked at the same point. A connection that fails either check never completes its handshake.
+`revocation_of` checks an open connection against a newer CRL.
 """
 
 import _ssl
@@ -39,6 +40,12 @@ _SERVER_PURPOSE = (
 
 
 class _Connection(ssl.SSLObject):
+    _serials: frozenset[int] = frozenset()
+    """Those of the remote chain, if there is a CRL. Parsing the chains of thousands of connections
+    again for each new CRL would stall the event loop."""
+    _accepted_by: "Revoked | None" = None
+    """The latest CRL that lists one of `_serials`, but for another issuer's certificate."""
+
     def do_handshake(self) -> None:
         try:
             super().do_handshake()
@@ -70,16 +77,31 @@ class _Connection(ssl.SSLObject):
                 usage = openssl.extended_key_usage(certificate.public_bytes(_ssl.ENCODING_DER))
                 if not usage & (wanted | openssl.ANY_USAGE):
                     return f"{_described(certificate.get_info())} lacks extendedKeyUsage {name}"
-        if context.revoked:
-            # The verified chain includes CAs that were not sent, but ends at a trust anchor.
-            for certificate in (*chain, *native.get_unverified_chain()):
-                info, der = certificate.get_info(), certificate.public_bytes(_ssl.ENCODING_DER)
-                serial = int(info["serialNumber"], 16)
-                if serial in context.revoked and (
-                    certificate == chain[0] or context.revoked.includes_ca(der)
-                ):
-                    return f"{_described(info)} is revoked"
+        if context.revoked is None:
+            return ""
+        self._serials = frozenset(_serial(certificate) for certificate in self._certificates())
+        return self.revocation(context.revoked)
+
+    def revocation(self, revoked: "Revoked") -> str:
+        """Return which certificate of the remote chain is revoked, or "" if none is."""
+        if revoked is self._accepted_by or revoked.isdisjoint(self._serials):
+            return ""
+        certificates = self._certificates()
+        for certificate in certificates:
+            if _serial(certificate) in revoked and (
+                certificate == certificates[0]
+                or revoked.includes_ca(certificate.public_bytes(_ssl.ENCODING_DER))
+            ):
+                return f"{_described(certificate.get_info())} is revoked"
+        self._accepted_by = revoked
         return ""
+
+    def _certificates(self) -> list[Any]:
+        """Return the remote certificates, the leaf first."""
+        native: Any = self._sslobj  # type: ignore[attr-defined]
+        # The verified chain includes CAs that were not sent, but ends at a trust anchor.
+        chain = native.get_verified_chain()
+        return [*chain, *(sent for sent in native.get_unverified_chain() if sent not in chain)]
 
 
 class VerifyingContext(ssl.SSLContext):
@@ -101,6 +123,16 @@ class VerifyingContext(ssl.SSLContext):
     def wrap_socket(self, *_: object, **__: object) -> NoReturn:
         """Raise TypeError: the handshake of a blocking socket would bypass the checks."""
         raise TypeError("this context is for asyncio and wrap_bio only")
+
+
+def revocation_of(connection: ssl.SSLObject, revoked: "Revoked") -> str:
+    """Return which remote certificate of an open connection is revoked, or "" if none is."""
+    assert isinstance(connection, _Connection)
+    return connection.revocation(revoked)
+
+
+def _serial(certificate: Any) -> int:  # `_ssl.Certificate` has no public name
+    return int(certificate.get_info()["serialNumber"], 16)
 
 
 def _described(certificate: Mapping[str, Any]) -> str:

@@ -11,9 +11,11 @@ from types import SimpleNamespace
 import pytest
 from cryptography import x509
 
+from kvstore.base.atomic_file import write_atomically
 from kvstore.base.clock import SystemClock
 from kvstore.server.tls import openssl
 from kvstore.server.tls.contexts import ContextReloader, TlsFiles, TlsRules, client_context
+from kvstore.server.tls.verification import revocation_of
 from kvstore.server.tls_setup import make_tls
 from tests.support.certificate_chains import (
     ANY_USAGE,
@@ -25,7 +27,7 @@ from tests.support.certificate_chains import (
     Issued,
     issue,
 )
-from tests.support.handshake import handshake
+from tests.support.handshake import handshake, open_connection
 
 ROOT = issue("root", None, CA, serial=1)
 MIDDLE = issue("middle", ROOT, CA, serial=2)
@@ -167,6 +169,40 @@ def test_a_revoked_leaf_with_the_serial_of_a_ca_does_not_revoke_that_ca(tmp_path
     assert not refusal(tmp_path, issue("other", MIDDLE), "client", trusted, crl)
     assert "is revoked" in refusal(tmp_path, like_root, "client", trusted, crl)
     assert "is revoked" in refusal(tmp_path, like_middle, "client", trusted, crl)
+
+
+@ROLES
+def test_an_open_connection_is_checked_against_each_new_crl(tmp_path: Path, role: str) -> None:
+    other, like_middle = issue("other", MIDDLE), issue("like", MIDDLE, serial=2)
+    files = issue("own", ROOT).files(tmp_path / "own", [ROOT, MIDDLE], ROOT.revoking())
+    own = ContextReloader(files, TlsRules())
+    theirs = ContextReloader(other.files(tmp_path / "other", [ROOT]), TlsRules())
+    if role == "client":
+        _, connection = open_connection(own.context(), theirs.dialing_context())
+    else:
+        connection, _ = open_connection(theirs.context(), own.dialing_context())
+
+    def after(crl: bytes) -> str:
+        write_atomically(Path(files.crl), crl)
+        own.reload()
+        assert own.revoked is not None
+        return revocation_of(connection, own.revoked)
+
+    assert not after(MIDDLE.revoking(like_middle))
+    assert "other (serial" in after(MIDDLE.revoking(other))
+    assert "middle (serial 02) is revoked" in after(ROOT.revoking(MIDDLE))
+
+
+def test_a_revocation_applies_even_if_another_file_is_broken(tmp_path: Path) -> None:
+    earlier, later = issue("earlier", ROOT, serial=7), issue("later", ROOT, serial=8)
+    files = issue("own", ROOT).files(tmp_path, [ROOT], ROOT.revoking(earlier))
+    own = ContextReloader(files, TlsRules())
+    Path(files.key).write_text("half copied")
+    write_atomically(Path(files.crl), ROOT.revoking(later))
+
+    own.reload()
+
+    assert own.revoked == {7, 8}
 
 
 def test_a_session_that_is_resumed_on_a_connection_accepted_earlier_is_refused(
