@@ -7,6 +7,7 @@
   packages. `supervision` restarts and stops processes for both.
 - `removal` finds out whether a member exited because it was removed from the cluster.
 - `tls_directory` manages certificates, for local clusters and for `kvstore tls`.
+- `tls_index` records which certificates were issued and revoked.
 - `ports` finds the process that holds a port; `extras` finds missing optional dependencies.
 - `view` prints the members' states.
 """

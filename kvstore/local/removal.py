@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.errors import DamagedDataDirectory
 from kvstore.base.trust import client_context
-from kvstore.local.tls_directory import TlsDirectory
+from kvstore.local.tls_directory import MEMBER_NAME, TlsDirectory
 from kvstore.local.topology import MemberPlan
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ def move_aside(member: MemberPlan) -> Path:
 def _context(member: MemberPlan, address: "PeerAddress") -> ssl.SSLContext | None:
     if member.tls_directory is None or not address.is_tls:
         return None
-    files = TlsDirectory(member.tls_directory).client()
-    context = client_context(file=files["cacert"])
-    load_key_pair_files(context, files["cert"], files["key"])
+    directory = TlsDirectory(member.tls_directory)
+    context = client_context(file=directory.ca)
+    load_key_pair_files(context, *directory.pair(MEMBER_NAME))  # peer ports refuse clients
     return context

@@ -29,7 +29,7 @@ from kvstore.local.members import (
     write_state,
 )
 from kvstore.local.ports import free_base_port, owner, ports_of, taken_ports
-from kvstore.local.tls_directory import CA_NAME, UI_NAME, TlsDirectory
+from kvstore.local.tls_directory import MEMBER_NAME, PEER_HOST, UI_NAME, TlsDirectory
 from kvstore.local.topology import LocalState, MemberPlan, Topology
 from kvstore.local.view import LinesView, MemberStatus, TableView, View, page_line, try_this
 
@@ -37,7 +37,7 @@ READY_TIMEOUT_S = 60.0
 EXIT_MEMBERS_ENDED = 1
 LOG_FILE = "launcher.log"
 """The log of a detached launcher, which records process exits and restarts."""
-TLS_HOSTS = ("localhost", "127.0.0.1", "::1")
+TLS_HOSTS = (PEER_HOST, "127.0.0.1", "::1")
 _CA_DAYS = 3650
 _CERTIFICATE_DAYS = 3650
 _DETACHED = b"\0"
@@ -152,12 +152,16 @@ def _make_certificates(topology: Topology) -> None:
     """Create the CA and the certificates, unless an earlier `up` has done so."""
     directory = TlsDirectory(topology.tls_directory)
     now = datetime.now(UTC)
-    if directory.create_ca(now=now, days=_CA_DAYS):
-        directory.issue("member", "member", TLS_HOSTS, now=now, days=_CERTIFICATE_DAYS)
+    if is_new := directory.create_ca(now=now, days=_CA_DAYS):
+        directory.issue(MEMBER_NAME, "member", TLS_HOSTS, now=now, days=_CERTIFICATE_DAYS)
         directory.issue("client", "client", [], now=now, days=_CERTIFICATE_DAYS)
-    # A cluster from an older release lacks this one. It must start even if its CA's key is gone.
-    if not directory.pair(UI_NAME)[0].exists() and directory.pair(CA_NAME)[1].exists():
+    # A cluster from an older release lacks these. It must start even if its CA's key is gone.
+    if not directory.can_sign:
+        return
+    if not directory.pair(UI_NAME)[0].exists():
         directory.issue(UI_NAME, "", [], now=now, days=_CERTIFICATE_DAYS)
+    if is_new or not directory.crl.exists():
+        directory.renew_crl(now=now)
 
 
 def _place(cluster: LocalCluster, options: Mapping[str, str]) -> companion.Place:

@@ -15,6 +15,8 @@ import pytest
 
 from kvstore.base.trust import client_context
 from kvstore.client import AsyncClient, Timing, Tls, Unavailable
+from kvstore.local.removal import query_membership
+from kvstore.local.topology import Topology
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.auth_world import build, enable, token
 from tests.support.any_rpc import AnyRpc
@@ -271,5 +273,10 @@ def test_a_cluster_with_tls_everywhere_takes_one_command(tmp_path: Path) -> None
         assert ran(*ctl, "put", "greeting", "hello") == "OK\n"
         assert ran(*ctl, "get", "greeting") == "greeting\nhello\n"
         assert ran(*kvstore, "ls", *where).count("healthy") == 3
+        # The launcher asks the peer ports whether a member was removed, and they refuse clients.
+        first, *others = Topology(
+            directory=directory, base_port=int(base), size=3, is_tls=True
+        ).members
+        wait_until(lambda: query_membership(first, others) is not None, "no peer responds")
     finally:
         subprocess.run([*kvstore, "stop", *where], capture_output=True, check=False, timeout=60)

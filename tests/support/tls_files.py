@@ -32,6 +32,17 @@ def vouched_for(pair: KeyPair, *, by: KeyPair) -> KeyPair:
     return KeyPair(new.sign(by.key, hashes.SHA256()), pair.key)
 
 
+def released_directory(directory: Path, *clients: str) -> None:
+    """Write what `kvstore tls init` and `tls client` once did: no CRL, and no index."""
+    now = datetime.datetime.now(datetime.UTC)
+    ca = authority("kvstore CA", now=now, days=3650)
+    pairs = {"ca": ca, MEMBER: signed(ca, MEMBER, [*HOSTS, "::1"], now=now, days=365)}
+    pairs |= {name: signed(ca, name, [], now=now, days=365) for name in ("client", *clients)}
+    directory.mkdir(parents=True, exist_ok=True)
+    for name, pair in pairs.items():
+        pair.write(directory / f"{name}.pem", directory / f"{name}-key.pem")
+
+
 class TlsFiles:
     """`<name>.pem` and `<name>-key.pem` in a directory; `ca` signs all but `foreign`.
 

@@ -23,6 +23,14 @@ _ORGANIZATION = "kvstore"
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
+class Names(NamedTuple):
+    """A certificate's common name and subject alternative names."""
+
+    common_name: str
+    """Empty if the certificate has none."""
+    hosts: list[str]
+
+
 class KeyPair(NamedTuple):
     """A certificate and its key."""
 
@@ -124,6 +132,26 @@ def revocations(
     return builder.sign(by.key, hashes.SHA256())
 
 
+def names_in(certificate: x509.Certificate) -> Names:
+    """Return the names in a certificate; of several common names, the last."""
+    common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    try:
+        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    except x509.ExtensionNotFound:
+        hosts = []
+    else:
+        hosts = [str(name.value) for name in found.value]
+    return Names(str(common[-1].value) if common else "", hosts)
+
+
+def is_ca(certificate: x509.Certificate) -> bool:
+    """Whether a certificate may sign others."""
+    try:
+        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except x509.ExtensionNotFound:
+        return False
+
+
 def is_client_certificate(file: Path, name: str) -> bool:
     """Whether `file` is readable, and holds a client's certificate for `name` or for no name."""
     try:
@@ -131,10 +159,7 @@ def is_client_certificate(file: Path, name: str) -> bool:
         usage = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except (OSError, ValueError, x509.ExtensionNotFound):
         return False
-    is_named = certificate.subject == _name("") or any(
-        attribute.value == name
-        for attribute in certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    )
+    is_named = names_in(certificate).common_name in (name, "")
     return is_named and list(usage) == [ExtendedKeyUsageOID.CLIENT_AUTH]
 
 

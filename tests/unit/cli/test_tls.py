@@ -1,6 +1,9 @@
-"""Creating and renewing certificates."""
+"""Creating, renewing and revoking certificates."""
 
+import os
 import shutil
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -8,7 +11,13 @@ from click.testing import CliRunner
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from kvstore.base.trust import client_context
 from kvstore.cli.tls import tls
+from kvstore.local.tls_directory import TlsDirectory
+from kvstore.server.config.settings import load
+from kvstore.server.tls.contexts import ContextReloader, TlsRules, is_allowed
+from tests.support.handshake import open_connection
+from tests.support.tls_files import released_directory
 
 
 @pytest.mark.parametrize(("flags", "names"), [([], ["alice"]), (["--no-common-name"], [])])
@@ -91,3 +100,166 @@ def test_renewal_preserves_the_permissions_of_keys(tmp_path: Path) -> None:
             key.chmod(0o640)
     assert key.stat().st_mode & 0o777 == 0o640
     assert (tmp_path / "ca-key.pem").stat().st_mode & 0o777 == 0o600
+
+
+def serial(directory: Path, name: str) -> int:
+    return x509.load_pem_x509_certificate((directory / f"{name}.pem").read_bytes()).serial_number
+
+
+def listed(directory: Path) -> set[int]:
+    crl = x509.load_pem_x509_crl((directory / "crl.pem").read_bytes())
+    return {entry.serial_number for entry in crl}
+
+
+def renewed(directory: Path, name: str, *flags: str) -> int:
+    run(directory, "client", name, *flags)
+    return serial(directory, name)
+
+
+@pytest.mark.parametrize("common_name", ["member", "app", "client", "a,b", ""])
+def test_with_the_printed_flags_only_members_are_peers_whatever_their_name(
+    common_name: str, tmp_path: Path
+) -> None:
+    printed = run(tmp_path, "init", "--name", common_name).splitlines()
+    listen = load(next(line for line in printed if "--peer-" in line).split(), {}).listen
+    assert listen.client_tls.crl == listen.peer_tls.crl == str(tmp_path / "crl.pem")
+    run(tmp_path, "client", "app")
+    run(tmp_path, "client", "localhost")
+    run(tmp_path, "client", "nameless", "--no-common-name")
+
+    def is_peer(name: str) -> bool:
+        dialing = client_context(file=tmp_path / "ca.pem")
+        dialing.load_cert_chain(*TlsDirectory(tmp_path).pair(name))
+        port = ContextReloader(listen.peer_tls, TlsRules())
+        _, accepted = open_connection(port.context(), dialing)
+        return is_allowed(listen.peer_tls, accepted.getpeercert())
+
+    names = ["member", "client", "app", "localhost", "nameless"]
+    assert [name for name in names if is_peer(name)] == ["member"]
+
+
+def test_a_revocation_covers_every_certificate_of_that_name_and_no_other(tmp_path: Path) -> None:
+    run(tmp_path, "init", "--name", "app")
+    serials = {renewed(tmp_path, "app", *flags) for flags in ([], ["--no-common-name"], [])}
+    renewed(tmp_path, "other")
+    for file in TlsDirectory(tmp_path).pair("app"):
+        file.unlink()  # handed to the application
+
+    output = run(tmp_path, "revoke", "app")
+
+    assert listed(tmp_path) == serials
+    assert "revoked 3 certificates of app" in output
+    assert "Warning" not in output
+    renewed(tmp_path, "app")
+    rows = [line.split() for line in run(tmp_path, "list").splitlines()]
+    assert [row[3] for row in rows if row[0] == "app"] == [*3 * ["revoked"], "valid"]
+
+
+def test_the_current_certificate_can_be_kept(tmp_path: Path) -> None:
+    run(tmp_path, "init")
+    earlier = serial(tmp_path, "member")
+    run(tmp_path, "init")
+    assert "Warning" not in run(tmp_path, "revoke", "member", "--keep-current")
+    assert listed(tmp_path) == {earlier}
+    assert "refuse each other" in run(tmp_path, "revoke", "member")
+    assert listed(tmp_path) == {earlier, serial(tmp_path, "member")}
+
+
+@pytest.mark.parametrize("lost", [[], ["crl.pem"], ["issued.json"], ["ca.pem", "ca-key.pem"]])
+def test_revocations_survive_a_renewal_and_the_loss_of_a_file(
+    lost: list[str], tmp_path: Path
+) -> None:
+    run(tmp_path, "init")
+    serials = {renewed(tmp_path, "app"), renewed(tmp_path, "app")}
+    run(tmp_path, "revoke", "app")
+    for name in lost:
+        (tmp_path / name).unlink()
+    run(tmp_path, "init")
+    assert listed(tmp_path) == serials
+    load(TlsDirectory(tmp_path).member_flags(), {})  # the current CA has signed the CRL
+
+
+def test_the_certificates_of_a_released_directory_are_recorded_before_a_renewal(
+    tmp_path: Path,
+) -> None:
+    released_directory(tmp_path, "app")
+    serials = {serial(tmp_path, "app"), renewed(tmp_path, "app")}
+    assert "earlier certificates remain valid" in run(tmp_path, "revoke", "app")
+    assert listed(tmp_path) == serials
+
+
+def test_a_copy_of_an_unrecorded_certificate_is_revoked_with_its_user(tmp_path: Path) -> None:
+    released_directory(tmp_path, "app")
+    (tmp_path / "app.pem").rename(tmp_path / "old.pem")
+    run(tmp_path, "revoke", "app")
+    assert listed(tmp_path) == {serial(tmp_path, "old")}
+
+
+def test_concurrent_commands_lose_no_record(tmp_path: Path) -> None:
+    run(tmp_path, "init")
+    directory, now = TlsDirectory(tmp_path), datetime.now(UTC)
+
+    def issue_and_revoke(name: str) -> None:
+        directory.issue(name, name, [], now=now, days=1)
+        directory.revoke(name, now=now)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(issue_and_revoke, "abcdef"))
+    assert listed(tmp_path) == {serial(tmp_path, name) for name in "abcdef"}
+
+
+def test_members_can_read_the_crl_whatever_the_umask(tmp_path: Path) -> None:
+    run(tmp_path, "init")
+    before = os.umask(0o077)
+    try:
+        run(tmp_path, "revoke", "client")
+    finally:
+        os.umask(before)
+    assert (tmp_path / "crl.pem").stat().st_mode & 0o777 == 0o644
+
+
+@pytest.mark.parametrize("words", [["init"], ["client", "app"], ["revoke", "client"]])
+@pytest.mark.parametrize(
+    ("file", "content", "advice"),
+    [
+        ("ca-key.pem", None, "needs the CA's private key"),
+        ("ca-key.pem", "client-key.pem", "is not the key of"),
+        ("issued.json", "ca.pem", "restore it from a copy"),
+        ("crl.pem", "ca.pem", "is not a CRL"),
+    ],
+)
+def test_a_missing_or_wrong_file_is_named_and_nothing_changes(
+    words: list[str], file: str, content: str | None, advice: str, tmp_path: Path
+) -> None:
+    run(tmp_path, "init")
+    (tmp_path / file).unlink()
+    if content is not None:
+        shutil.copy(tmp_path / content, tmp_path / file)
+    before = contents(tmp_path)
+    output = run(tmp_path, *words, status=1)
+    assert advice in output
+    assert file in output
+    assert contents(tmp_path) == before
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        *((["revoke", name], "kvstore tls list") for name in ("nobody", "ca", "ca-key", "crl", "")),
+        (["client", 65 * "x"], "cannot issue"),
+        (["client", "app", "--days", "99999999"], "cannot issue"),
+    ],
+)
+def test_an_impossible_request_changes_nothing(
+    words: list[str], advice: str, tmp_path: Path
+) -> None:
+    run(tmp_path, "init")
+    before = contents(tmp_path)
+    assert advice in run(tmp_path, *words, status=1)
+    assert contents(tmp_path) == before
+
+
+def test_a_new_ca_never_replaces_the_key_of_another(tmp_path: Path) -> None:
+    (tmp_path / "ca-key.pem").write_text("the only copy")
+    assert "copy the CA's certificate back" in run(tmp_path, "init", status=1)
+    assert contents(tmp_path) == {"ca-key.pem": b"the only copy"}

@@ -5,11 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.local.tls_directory import Names, TlsDirectory
+from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import LocalState, Topology, UnknownState
 from kvstore.local.up import _make_certificates
 from kvstore.local.view import page_line
 from kvstore.server.config.settings import load
+from kvstore.server.tls.certificates import Names
+from tests.support.tls_files import released_directory
 
 TOPOLOGY = Topology(directory=Path("/d"), base_port=2379, size=3)
 
@@ -60,6 +62,20 @@ def test_the_certificate_for_kvstore_ui_has_no_common_name(tmp_path: Path) -> No
         _make_certificates(topology)
         assert directory.names("ui") == Names("", [])
         directory.pair("ui")[0].unlink()
+
+
+@pytest.mark.parametrize("has_ca_key", [True, False])
+def test_the_tls_directory_of_a_release_keeps_working(tmp_path: Path, *, has_ca_key: bool) -> None:
+    topology = replace(TOPOLOGY, directory=tmp_path, is_tls=True)
+    released_directory(topology.tls_directory)
+    if not has_ca_key:
+        (topology.tls_directory / "ca-key.pem").unlink()
+
+    _make_certificates(topology)
+
+    listen = load(topology.flags(topology.members[0]), {}).listen
+    assert listen.peer_tls.allowed_hosts == ("localhost",)
+    assert bool(listen.client_tls.crl) == bool(listen.peer_tls.crl) == has_ca_key
 
 
 def test_the_state_is_read_back_as_it_was_written() -> None:
