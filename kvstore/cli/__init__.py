@@ -5,7 +5,7 @@
   `lazy_imports` shortens its start.
 - `umbrella`: `kvstore`, which imports its subcommands on demand. `chaos`, `check`, `proto`,
   `tls`, `ui`, `shell` (with `shell_keys`), `top` (with `top_view`) and `doctor` (with
-  `doctor_findings`) are here; `kvstore local` is in `kvstore.local`.
+  `doctor_findings` and `doctor_peers`) are here; `kvstore local` is in `kvstore.local`.
 
 Heavy imports (grpc, rich, the server) are deferred until a command needs them, so that help and
 usage errors are fast. A test enforces this.

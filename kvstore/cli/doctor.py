@@ -24,6 +24,7 @@ import click
 from kvstore.base import system_calls
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
+from kvstore.cli.doctor_peers import of_peer_ports
 from kvstore.client.settings import Settings
 from kvstore.ctl.connecting import connection_options
 from kvstore.ctl.failure import Stop
@@ -91,7 +92,10 @@ def doctor(
         except Stop as stop:
             raise click.ClickException(stop.message) from stop
         found += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
-        found += findings.members([_probe(Session(settings), name) for name in settings.endpoints])
+        reports = [_probe(Session(settings), name) for name in settings.endpoints]
+        found += findings.members(reports)
+        if responding := [report.endpoint for report in reports if not report.problem]:
+            found += of_peer_ports(Session(settings), responding[0])
     if as_json:
         shown = [{**asdict(one), "grade": one.grade.value} for one in found]
         click.echo(json.dumps(shown, indent=2))

@@ -192,6 +192,22 @@ def acceptance(name: str, role: str, refusal: str) -> Finding:
     return Finding("certificates", Grade.BAD, text, fix)
 
 
+def peer_port(url: str, certificate: str, *, is_accepted: bool, has_hosts: bool) -> Finding:
+    """Grade a request to a peer port with the certificate that doctor uses as a client."""
+    if not is_accepted:
+        return Finding("peers", Grade.OK, f"{url} refuses the client certificate {certificate}")
+    if has_hosts:
+        text = f"{url} accepts {certificate} as a peer's, which is right only if it is a member's"
+        return Finding("peers", Grade.NOTE, text, "Run doctor with a client's certificate")
+    text = f"{url} accepts the client certificate {certificate}, so clients can act as members"
+    fix = (
+        "Restart the members one at a time with the flags that `kvstore tls init` prints, which "
+        "also enable revocation. With other certificates, use --peer-cert-allowed-cn, or a "
+        "--peer-trusted-ca-file that signs no clients"
+    )
+    return Finding("peers", Grade.BAD, text, fix)
+
+
 def repairs_in(metrics: str) -> tuple[tuple[str, str], ...]:
     """Return the ID and the state of each member under repair, from the text of `/metrics`."""
     return tuple(_REPAIR_SAMPLE.findall(metrics))

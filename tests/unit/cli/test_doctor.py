@@ -3,6 +3,7 @@
 import errno
 import json
 import os
+import socket
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -17,10 +18,14 @@ from kvstore.cli import doctor as command
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor import doctor
 from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
+from kvstore.cli.doctor_peers import of_peer_ports
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.session import Session
 from kvstore.ctl.settings import settings_from
+from kvstore.local.tls_directory import TlsDirectory
+from kvstore.wire.pb import rpc_pb2
 from tests.support.certificate_chains import CA, SERVER_ONLY, issue
+from tests.support.tls_files import released_directory
 
 FAST, SLOW = [0.001] * 200, [0.001] * 190 + [0.05] * 10
 GOOD = MemberReport(endpoint="a:1", raft_index=9, used_bytes=1, quota_bytes=10)
@@ -49,6 +54,9 @@ def bad(found: Sequence[Finding]) -> list[str]:
         (findings.files(1024), Grade.BAD),
         (findings.port(2379, None, is_free=True), Grade.OK),
         (findings.port(2379, "pid 1 (etcd)", is_free=False), Grade.BAD),
+        (findings.peer_port("u", "c.pem", is_accepted=False, has_hosts=False), Grade.OK),
+        (findings.peer_port("u", "c.pem", is_accepted=True, has_hosts=False), Grade.BAD),
+        (findings.peer_port("u", "c.pem", is_accepted=True, has_hosts=True), Grade.NOTE),
         (findings.certificate("c.pem", 100), Grade.OK),
         (findings.certificate("c.pem", 3), Grade.BAD),
         (findings.certificate("c.pem", -3), Grade.BAD),
@@ -207,6 +215,21 @@ def test_a_member_without_a_leader_is_diagnosed_though_the_login_fails(
         "a:1 has no leader",
         "member a1 has lost its data, and waits to be replaced",
     ]
+
+
+def test_a_peer_port_that_cannot_be_reached_is_not_taken_for_secure(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    released_directory(tmp_path)
+    settings = settings_from({"endpoints": "a:1", **TlsDirectory(tmp_path).client()})
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        urls = [f"https://127.0.0.1:{closed.getsockname()[1]}"]
+        listed = rpc_pb2.MemberListResponse(members=[rpc_pb2.Member(peerURLs=urls)])
+        monkeypatch.setattr(Session, "exchange", lambda *_: listed)
+        (found,) = of_peer_ports(Session(settings), "a:1")
+    assert found.grade is Grade.NOTE
+    assert f"cannot reach {urls[0]}" in found.text
 
 
 def test_members_of_different_clusters_are_bad() -> None:

@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from kvstore.cli.tls import tls
+from kvstore.local.tls_directory import TlsDirectory
 from kvstore.server.config.settings import load
 from tests.support.readme import ROOT, blocks
 
@@ -29,6 +30,9 @@ def test_the_members_command_line_is_a_valid_configuration(tmp_path: Path) -> No
     config = load(shlex.split(command)[1:], {})
     assert config.name == "db1"
     assert config.notes == ()
+    printed = load(TlsDirectory(tmp_path).member_flags(), {}).listen
+    assert config.listen.client_tls == printed.client_tls
+    assert config.listen.peer_tls == printed.peer_tls
 
 
 @pytest.mark.needs("systemd-analyze")
