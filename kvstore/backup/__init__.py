@@ -3,7 +3,7 @@
 * **Format:** `names` lays out the pieces in a target, `contents` encodes them, and `envelope`
   compresses, checksums and encrypts them. `archive` combines these to read and write pieces.
 * **Targets:** `target` is the interface; `directory_target` and `s3_target` implement it, and
-  `location` chooses one.
+  `location` chooses one. `retrying_target` carries a command through an outage.
 * **Writing:** `agent` runs on a member's event loop, with `marks` for the times of entries, `full`
   for a full backup in progress, and `lane` for its workers; `policy` configures it. `resuming`
   decides which chain a new leader continues, and `retention` what is deleted.

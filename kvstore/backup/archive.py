@@ -47,10 +47,13 @@ class Archive:
     def read_each(self, names: Iterable[str]) -> Iterator["Future[bytes]"]:
         """Yield the outcome of `read` for each name in order, reading a few pieces ahead."""
         pending: deque[Future[bytes]] = deque()
-        with ThreadPoolExecutor(_READS_AHEAD_MAX, "backup-read") as threads:
+        threads = ThreadPoolExecutor(_READS_AHEAD_MAX, "backup-read")
+        try:
             for name in names:
                 pending.append(threads.submit(self.read, name))
                 if len(pending) >= _READS_AHEAD_MAX:
                     yield pending.popleft()
             while pending:
                 yield pending.popleft()
+        finally:
+            threads.shutdown(wait=False)  # an error or Ctrl-C must not wait for others' retries

@@ -11,6 +11,10 @@ class TargetFailed(BackupError):
     """The target is unreachable or full, or denies access. A retry may succeed."""
 
 
+class TargetUnavailable(TargetFailed):
+    """The target is throttling, has an internal error, or did not respond. That often passes."""
+
+
 class BadPiece(BackupError):
     """A piece is missing, damaged, or belongs elsewhere."""
 

@@ -5,7 +5,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import datetime
+from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import TYPE_CHECKING
 
 import click
@@ -236,6 +238,8 @@ def _archive(words: tuple[str, ...], key_file: str) -> Iterator["Archive"]:
     """Open the target that the command line names, and translate the errors of its use."""
     from kvstore.backup.archive import Archive
     from kvstore.backup.location import open_target, parse_location, read_key
+    from kvstore.backup.retrying_target import RetryingTarget
+    from kvstore.base.clock import SystemClock
     from kvstore.base.entropy import SystemEntropy
     from kvstore.base.errors import KvstoreError
 
@@ -247,10 +251,14 @@ def _archive(words: tuple[str, ...], key_file: str) -> Iterator["Archive"]:
         raise Stop(Exit.BAD_ARGS, str(problem)) from problem
     if isinstance(location, Path):
         _require_target(location)
+    stopped, report = Event(), partial(click.echo, err=True)
     try:
-        yield Archive(open_target(location), key, SystemEntropy())
+        target = RetryingTarget(open_target(location), SystemClock(), report, stopped)
+        yield Archive(target, key, SystemEntropy())
     except KvstoreError as problem:
         raise Stop(Exit.ERROR, str(problem)) from problem
+    finally:
+        stopped.set()
 
 
 def _require_target(directory: Path) -> None:

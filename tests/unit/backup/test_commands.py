@@ -15,6 +15,7 @@ from kvstore.backup.archive import Archive
 from kvstore.backup.catalog import list_chains
 from kvstore.backup.contents import LogSlice
 from kvstore.backup.directory_target import DirectoryTarget
+from kvstore.backup.errors import TargetUnavailable
 from kvstore.backup.names import Changes
 from kvstore.base.errors import StorageFull
 from kvstore.base.limits import GIB
@@ -151,6 +152,20 @@ def test_a_restore_onto_a_full_disk_says_so_and_leaves_nothing(
     code, said = backup("restore")
     assert (code, f"the disk of {root.parent / 'restored'} is full" in said) == (1, True), said
     assert not (root.parent / "restored").exists()
+
+
+def test_a_restore_outlasts_throttling(backup: Backup, monkeypatch: pytest.MonkeyPatch) -> None:
+    get, throttled = DirectoryTarget.get, set[str]()
+
+    def get_at_second_attempt(target: DirectoryTarget, name: str) -> bytes | None:
+        if "/changes/" in name and name not in throttled:
+            throttled.add(name)
+            raise TargetUnavailable("SlowDown")
+        return get(target, name)
+
+    monkeypatch.setattr(DirectoryTarget, "get", get_at_second_attempt)
+    code, said = backup("restore")
+    assert (code, said.count("SlowDown"), "restored revision 9 " in said) == (0, 1, True), said
 
 
 def next_format(file: bytes) -> bytes:

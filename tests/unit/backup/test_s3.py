@@ -5,16 +5,17 @@
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 import pytest
 
-from kvstore.backup.errors import TargetFailed
+from kvstore.backup.errors import TargetFailed, TargetUnavailable
 from kvstore.backup.location import Bucket, open_target, parse_location
 from kvstore.backup.s3_target import S3Target
+from kvstore.backup.target import Target
 
 TOKEN = "session/token+" * 10
 KEYS = {"AWS_ACCESS_KEY_ID": "dummy", "AWS_SECRET_ACCESS_KEY": "dummy-secret"}
@@ -28,6 +29,9 @@ class Fake(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.status, self.body = 200, ""
         self.requests: list[str] = []
+        self.methods: list[str] = []
+        self.override: Callable[[Handler], int | None] = lambda _: None
+        """Gives another status for some requests; 0 closes the connection instead."""
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -39,7 +43,10 @@ class Handler(BaseHTTPRequestHandler):
         body = self.server.body.encode()
         if self.path.endswith(("/token", "/security-credentials/")):
             body = b"name"
-        self.send_response(self.server.status)
+        self.server.methods.append(self.command)
+        if (status := self.server.override(self)) == 0:
+            return
+        self.send_response(status or self.server.status)
         self.send_header("ETag", '"1"')
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -47,6 +54,16 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_PUT(self) -> None:
         self.do_GET()
+
+    def do_POST(self) -> None:
+        self.do_GET()
+
+    def do_DELETE(self) -> None:
+        self.do_GET()
+
+    @property
+    def has_checksum(self) -> bool:
+        return "x-amz-checksum-sha256" in self.headers
 
 
 @contextmanager
@@ -158,3 +175,65 @@ def test_an_error_names_file_and_cause_but_no_credentials(
     with pytest.raises(TargetFailed, match=f"^s3://bucket/piece: .*{cause}") as raised:
         open_target(parse_location(f"s3://bucket?endpoint={s3.url}")).put("piece", b"")
     assert TOKEN[:14] not in str(raised.value)
+
+
+@pytest.fixture
+def bucket(monkeypatch: pytest.MonkeyPatch, s3: Fake) -> Target:
+    set_all(monkeypatch, KEYS)
+    return open_target(parse_location(f"s3://bucket?endpoint={s3.url}"))
+
+
+def test_uploads_have_a_checksum_unless_the_provider_rejects_it(s3: Fake, bucket: Target) -> None:
+    def requests_for_two_uploads(*, wants_checksum: bool) -> int:
+        s3.override = lambda request: None if request.has_checksum == wants_checksum else 400
+        s3.methods.clear()
+        bucket.put("first", b"content")
+        bucket.put("second", b"content")
+        return len(s3.methods)
+
+    assert requests_for_two_uploads(wants_checksum=True) == 2
+    assert requests_for_two_uploads(wants_checksum=False) == 3
+    assert requests_for_two_uploads(wants_checksum=True) == 3
+
+
+@pytest.mark.parametrize("status", [400, 404, 405, pytest.param(501, marks=pytest.mark.slow)])
+def test_objects_are_deleted_singly_if_the_provider_has_no_bulk_delete(
+    s3: Fake, bucket: Target, status: int
+) -> None:
+    s3.override = lambda request: status if request.command == "POST" else None
+    bucket.delete(["a", "b"])
+    assert (s3.methods[0], s3.methods.count("DELETE")) == ("POST", 2)
+    s3.methods.clear()
+    bucket.delete(["c"])
+    assert s3.methods == ["DELETE"]
+
+
+def test_a_missing_object_does_not_end_the_single_deletes(s3: Fake, bucket: Target) -> None:
+    names, deleted = [f"{number:02}" for number in range(30)], set[str]()
+
+    def respond(request: Handler) -> int | None:
+        if request.command == "POST" or request.path.endswith("/00"):
+            return 404
+        deleted.add(request.path[-2:])
+        return None
+
+    s3.override = respond
+    bucket.delete(names)
+    assert sorted(deleted) == names[1:]
+
+
+def test_a_delete_that_is_denied_in_both_forms_fails(s3: Fake, bucket: Target) -> None:
+    s3.status = 403
+    with pytest.raises(TargetFailed, match=r"POST .* 403 .* DELETE .* 403"):
+        bucket.delete(["a"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("status", "passes"), [(503, True), (429, True), (0, True), (403, False)])
+def test_throttling_and_lost_connections_are_told_from_a_denial(
+    s3: Fake, bucket: Target, status: int, *, passes: bool
+) -> None:
+    s3.override = lambda _: status
+    with pytest.raises(TargetFailed) as raised:
+        bucket.get("piece")
+    assert isinstance(raised.value, TargetUnavailable) == passes
