@@ -6,9 +6,12 @@
   `location` chooses one. `retrying_target` carries a command through an outage.
 * **Writing:** `agent` runs on a member's event loop, with `marks` for the times of entries, `full`
   for a full backup in progress, and `lane` for its workers; `policy` configures it. `resuming`
-  decides which chain a new leader continues, and `retention` what is deleted.
-* **Reading:** `catalog` lists a target, `planning` chooses the pieces for a restore, `log_reader`
-  joins them into one log, and `replay` applies it. `verification` checks every piece.
+  decides which chain a new leader continues or descends from, and `retention` what is deleted.
+* **Reading:** `catalog` lists a target, and `ancestry` relates its chains. `verification` checks
+  every piece.
+* **Restoring:** `choosing` finds the chain with a `goal`, and `planning` the pieces in it.
+  `log_reader` joins them into one log, and `replay` applies it. `bumping` keeps revisions unique,
+  and `source` tells the restored member where it came from.
 
-docs/internals/backup.md has the design. Reading order: `names`, `agent`, `planning`, `replay`.
+docs/internals/backup.md has the design. Reading order: `names`, `agent`, `ancestry`, `replay`.
 """

@@ -14,15 +14,17 @@ from functools import partial
 from typing import Final
 
 from kvstore.apply.alarms import CORRUPT
+from kvstore.backup.ancestry import CLOCK_STEP_MS, History
 from kvstore.backup.archive import Archive
 from kvstore.backup.contents import LogSlice, TimedEntry, first_digest
 from kvstore.backup.full import FullBackup
 from kvstore.backup.lane import Lane
 from kvstore.backup.marks import Marks
-from kvstore.backup.names import Chain, Changes, Full, Point, writer_tag
+from kvstore.backup.names import Chain, Changes, Full, Origin, Point, writer_tag
 from kvstore.backup.policy import Policy
-from kvstore.backup.resuming import Head, Tip, continues, read_tips
+from kvstore.backup.resuming import Head, Survey, continuable_tips, origin_of, own_history, survey
 from kvstore.backup.retention import Sweep, sweep
+from kvstore.backup.source import Source
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex
@@ -38,8 +40,6 @@ _FAILOVER_S: Final = 30.0
 """Every member keeps the entries of this period, in case it has to continue the backup."""
 _SWEEP_INTERVAL_S: Final = 300.0
 _FULL_BACKOFF_MIN_S, _FULL_BACKOFF_MAX_S = 10.0, 600.0
-_CLOCK_STEP_MS: Final = 60_000
-"""Times in a chain never decrease. A clock that is further behind than this starts a new one."""
 
 
 @dataclass(slots=True)
@@ -51,6 +51,8 @@ class _Session:
     """When the oldest change that cannot be restored was applied."""
     head: Head | None = None
     """None until a chain is chosen."""
+    unsent_origin: Origin | None = None
+    """Nothing else is written before it, so that no chain is seen without its origin."""
     unsent: tuple[Changes, LogSlice] | None = None
     """The piece after `head`. A retry sends it again, instead of building an ever larger one."""
     last_full: Point | None = None
@@ -76,7 +78,10 @@ class BackupAgent:
         entropy: Entropy,
         changes_worker: Worker,
         bulk_worker: Worker,
+        source: Source | None = None,
     ) -> None:
+        """`source` is the state that this member was restored to."""
+        self._source = source
         self._member = member = node.member
         self._housekeeping = node.housekeeping
         self._journal = member.consensus.journal
@@ -156,7 +161,7 @@ class BackupAgent:
         if session is not None:
             self._check_head(session)
             self._advance_changes(session)
-            if session.head is not None and session.last_index is None:
+            if session.head and session.last_index is None and session.unsent_origin is None:
                 self._advance_bulk(session, session.head)
             self._note_lag(session)
         self._hold_log()
@@ -182,13 +187,13 @@ class BackupAgent:
             return
         if head.at.index < self._journal.first_index:
             why = "the log has dropped entries that the target did not accept in time"
-        elif not self._is_timely(head):
+        elif not self._is_timely(head, session.last_full):
             why = "the clock was set back"
         else:
             return
         logger.warning("the backup chain ends", extra={"chain": head.chain.id, "why": why})
         self._drop_full()
-        session.head = session.unsent = session.last_full = None
+        session.head = session.unsent_origin = session.unsent = session.last_full = None
         if session.unsaved_since_ms is None:
             session.unsaved_since_ms = self._now_ms()
 
@@ -216,12 +221,14 @@ class BackupAgent:
 
     # --- choosing a chain
 
-    def _choose_chain(self, session: _Session, tips: list[Tip]) -> None:
+    def _choose_chain(self, session: _Session, found: Survey) -> None:
         if session is not self._session or session.last_index is not None:
             return
-        members = self._members()
-        for tip in tips:
-            if self._is_timely(tip.head) and continues(tip, self._journal, self._marks, members):
+        evidence = (self._journal, self._marks, self._members())
+        own = own_history(found, *evidence)
+        # Only the preferred one: to fall back to an earlier chain would interleave the two.
+        for tip in continuable_tips(found, own, *evidence)[:1] if own else ():
+            if self._is_timely(tip.head, tip.last_full):
                 session.head, session.last_full = tip.head, tip.last_full
                 extra = {"chain": tip.head.chain.id, "revision": tip.head.at.revision}
                 logger.info("continuing the backup", extra=extra)
@@ -229,9 +236,11 @@ class BackupAgent:
                 return
         # A deposed leader finds its successor's entries, and must not take them for foreign.
         session.is_confirming = True
-        self._member.read(partial(self._confirmed, session))
+        self._member.read(partial(self._confirmed, session, found, own))
 
-    def _confirmed(self, session: _Session, error: RpcError | None) -> None:
+    def _confirmed(
+        self, session: _Session, found: Survey, own: History | None, error: RpcError | None
+    ) -> None:
         session.is_confirming = False
         if error is not None or session is not self._session or not self._member.is_leader:
             return
@@ -239,9 +248,20 @@ class BackupAgent:
         chain_id = f"{self._entropy.bits(32):08x}"
         chain = Chain(at.unix_ms, self._member.config.cluster_id, at.revision, chain_id)
         session.head = Head(chain, at, first_digest(chain))
+        origin = origin_of(
+            Origin(chain, at.index, self._writer, chain_id), found, own, self._source
+        )
+        session.unsent_origin = origin
         session.next_full_at = session.next_sweep_at = 0.0
-        logger.info("starting a backup chain", extra={"chain": chain_id, "revision": at.revision})
+        extra = {"chain": chain_id, "revision": at.revision, "parent": origin.parent}
+        logger.info("starting a backup chain", extra=extra)
         self._member.scheduler.soon(self._step)
+
+    def _origin_sent(self, session: _Session, origin: Origin, size: int) -> None:
+        self.written_bytes += size
+        if session is self._session and session.unsent_origin is origin:
+            session.unsent_origin = None
+            self._step()
 
     # --- changes
 
@@ -251,8 +271,12 @@ class BackupAgent:
             return
         if head is None:
             if session.last_index is None and not session.is_confirming:
-                read = partial(read_tips, self._archive, self._member.config.cluster_id)
+                read = partial(survey, self._archive, self._member.config.cluster_id, self._source)
                 self._changes.run(read, partial(self._choose_chain, session))
+            return
+        if (origin := session.unsent_origin) is not None:
+            write = partial(self._archive.write, str(origin), b"")
+            self._changes.run(write, partial(self._origin_sent, session, origin))
             return
         upto = session.last_index or self._marks.newest.index
         is_due = now >= session.next_changes_at or session.last_index is not None
@@ -383,8 +407,10 @@ class BackupAgent:
     def _now_ms(self) -> int:
         return int(1000 * self._member.clock.unix())
 
-    def _is_timely(self, head: Head) -> bool:
-        return head.at.unix_ms <= self._now_ms() + _CLOCK_STEP_MS
+    def _is_timely(self, head: Head, last_full: Point | None) -> bool:
+        """Times in a chain never decrease, so a clock that is far behind them needs a new one."""
+        newest_ms = max(head.at.unix_ms, last_full.unix_ms if last_full else 0)
+        return newest_ms <= self._now_ms() + CLOCK_STEP_MS
 
     def _is_corrupt(self) -> bool:
         """Whether this keyspace may be wrong, so that it must not replace older backups."""

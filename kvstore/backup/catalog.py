@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kvstore.backup.names import UNFINISHED, Chain, Changes, Full, Point
+from kvstore.backup.names import UNFINISHED, Chain, Changes, Full, Origin, Point
 from kvstore.backup.target import Target
 
 
@@ -46,6 +46,8 @@ class ChainListing:
         self._target = target
         self.strays: set[str] = set()
         """The files that were listed so far, and are no pieces."""
+        self.origin = self._list_origin()
+        """None for the chains of earlier releases."""
         self.fulls = self._list_fulls()
         """Oldest first, with those that are incomplete."""
         self.complete = [stored for stored in self.fulls if stored.is_complete]
@@ -61,14 +63,20 @@ class ChainListing:
 
     @property
     def writers(self) -> set[str]:
-        """The `writer_tag`s of the full backups and of the last changes."""
-        last = [self.last_changes.writer] if self.last_changes else []
-        return {*last, *(stored.full.writer for stored in self.fulls)}
+        """The `writer_tag`s of the origin, the full backups and the last changes."""
+        pieces = (self.origin, self.last_changes, *(stored.full for stored in self.fulls))
+        return {piece.writer for piece in pieces if piece is not None}
 
     @property
     def last_written(self) -> Point:
         """`end`, or else where the chain began."""
-        return self.end or Point(0, self.chain.revision, self.chain.unix_ms)
+        index = self.origin.index if self.origin else 0
+        return self.end or Point(index, self.chain.revision, self.chain.unix_ms)
+
+    @property
+    def reach(self) -> Point:
+        """The newest state that a name mentions, even that of an unfinished full backup."""
+        return max([self.last_written, *(stored.full.at for stored in self.fulls)])
 
     def forget_expired(self) -> int:
         """Drop the oldest full backups if they have been deleted since the listing.
@@ -97,6 +105,16 @@ class ChainListing:
         """List all hours."""
         return {piece: size for hour in self.hours for piece, size in self.changes_in(hour).items()}
 
+    def _list_origin(self) -> Origin | None:
+        names = self._target.files(f"{self.chain}/origin")
+        parsed = {
+            name: Origin.parse(self.chain, name) for name in names if not name.endswith(UNFINISHED)
+        }
+        origins = [origin for origin in parsed.values() if origin is not None]
+        origin = origins[0] if len(origins) == 1 else None
+        self.strays |= parsed.keys() - {str(origin)}
+        return origin
+
     def _list_fulls(self) -> list[StoredFull]:
         found: dict[Full, StoredFull] = {}
         for name, size in self._target.files(f"{self.chain}/full").items():
@@ -113,7 +131,7 @@ class ChainListing:
 
 
 def list_chains(target: Target) -> list[Chain]:
-    """Return the chains in a target, oldest first."""
+    """Return the chains in a target, by the clocks of their first leaders."""
     return sorted(filter(None, map(Chain.parse, target.folders(""))))
 
 

@@ -22,6 +22,11 @@ _END: Final = rf"{_NUMBER}-r{_NUMBER}-{_STAMP}-t{_NUMBER}-{_TAG}"
 _CHAIN: Final = re.compile(rf"{_STAMP}-([0-9a-f]{{16}})-r{_NUMBER}-{_TAG}", re.ASCII)
 _CHANGES: Final = re.compile(rf"[^/]+/changes/\d{{8}}T\d\d/{_NUMBER}-{_END}", re.ASCII)
 _FULL: Final = re.compile(rf"[^/]+/full/{_END}/(\d{{6}})\.(part|end)", re.ASCII)
+_ORIGIN: Final = re.compile(
+    rf"[^/]+/origin/{_NUMBER}-{_TAG}-h{_TAG}-n{_NUMBER}(?:-p{_TAG})?"
+    rf"(?:-f{_TAG}-{_NUMBER}-r{_NUMBER}-e{_NUMBER})?",
+    re.ASCII,
+)
 
 
 def time_text(unix_ms: int) -> str:
@@ -83,6 +88,55 @@ class Point:
 
     def __str__(self) -> str:
         return f"revision {self.revision} ({time_text(self.unix_ms)})"
+
+
+@dataclass(frozen=True, slots=True)
+class Fork:
+    """Where a restored cluster left the history of its source."""
+
+    history: str
+    index: int
+    revision: int
+    """The restored revision, before the bump."""
+    last_index: int
+    """How far the source's history reached when the restored cluster began its first chain."""
+
+    def __str__(self) -> str:
+        return f"f{self.history}-{self.index:012}-r{self.revision}-e{self.last_index:012}"
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The first piece of a chain. Its name says what the chain continues, and it has no content."""
+
+    chain: Chain
+    index: int
+    """The log index at which the chain began."""
+    writer: str
+    """The `writer_tag` of the leader that began it."""
+    history: str
+    """The ID of an earlier chain with the same log, usually the first; or else this chain's."""
+    number: int = 0
+    """One more than that of any earlier chain of the history."""
+    parent: str = ""
+    """The ID of the chain that it continues, or was restored from."""
+    fork: Fork | None = None
+    """Every chain of a restored history repeats it, because the first one expires."""
+
+    def __str__(self) -> str:
+        name = f"{self.chain}/origin/{self.index:012}-{self.writer}-h{self.history}-n{self.number}"
+        name += f"-p{self.parent}" if self.parent else ""
+        return f"{name}-{self.fork}" if self.fork else name
+
+    @classmethod
+    def parse(cls, chain: Chain, name: str) -> Self | None:
+        """Parse the name of a file in `chain`; None if it is no origin."""
+        found = _ORIGIN.fullmatch(name)
+        if found is None:
+            return None
+        fork = Fork(found[6], *map(int, found.group(7, 8, 9))) if found[6] else None
+        origin = cls(chain, int(found[1]), found[2], found[3], int(found[4]), found[5] or "", fork)
+        return origin if str(origin) == name else None
 
 
 def _end_text(end: Point, term: int, writer: str) -> str:

@@ -35,6 +35,7 @@ class Replayed(NamedTuple):
     fingerprint: bytes
     """Equal for two replays only if they have applied the same requests."""
     has_alarms: bool
+    revision: int
 
 
 def replay(
@@ -63,6 +64,7 @@ def replay(
         replayer.unix_ms,
         replayer.digest,
         replayer.machine.alarms.any_raised,
+        replayer.machine.store.revision,
     )
 
 

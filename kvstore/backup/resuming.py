@@ -1,4 +1,4 @@
-"""Finds the chain that a new leader may continue.
+"""Finds the chain that a new leader may continue, or else the origin of a new one.
 
 Cluster ID, index and term do not identify a history: a cluster that was restored, emptied or forced
 anew can repeat all three with other entries. So a leader must prove that a chain is its own.
@@ -6,14 +6,17 @@ anew can repeat all three with other entries. So a leader must prove that a chai
 
 import logging
 from collections.abc import Container
+from dataclasses import replace
 from typing import Final, NamedTuple
 
+from kvstore.backup.ancestry import Ancestry, History, history_id
 from kvstore.backup.archive import Archive
 from kvstore.backup.catalog import ChainListing, list_chains
 from kvstore.backup.contents import LogSlice, Manifest
 from kvstore.backup.errors import BadPiece, WrongKey
 from kvstore.backup.marks import Marks
-from kvstore.backup.names import Chain, Point
+from kvstore.backup.names import Chain, Fork, Origin, Point
+from kvstore.backup.source import Source
 from kvstore.base.ids import LogIndex
 from kvstore.raft.consensus import Entry, EntryKind
 from kvstore.raft.journal import Journal
@@ -21,6 +24,7 @@ from kvstore.raft.journal import Journal
 logger = logging.getLogger(__name__)
 
 _CANDIDATES_MAX: Final = 4
+"""How many chains of a history may be continued."""
 
 
 class Head(NamedTuple):
@@ -42,23 +46,40 @@ class Tip(NamedTuple):
     last_full: Point | None
 
 
-def read_tips(archive: Archive, cluster_id: int) -> list[Tip]:
-    """Return the ends of a cluster's newest chains, the preferred one first. Blocks.
+class Survey(NamedTuple):
+    """What a leader finds in the target."""
+
+    histories: list[History]
+    """Those with the cluster's ID."""
+    tips: list[Tip]
+    """The ends of their last chains, the preferred one first."""
+    source: History | None
+    """The one from which the cluster was restored."""
+
+
+def survey(archive: Archive, cluster_id: int, source: Source | None) -> Survey:
+    """Read what the target has of a cluster, and of its source. Blocks.
 
     Raises:
         TargetFailed: the target cannot be read.
     """
-    chains = [chain for chain in list_chains(archive.target) if chain.cluster_id == cluster_id]
+    wanted = {cluster_id, source.chain.cluster_id} if source else {cluster_id}
+    chains = [chain for chain in list_chains(archive.target) if chain.cluster_id in wanted]
+    ancestry = Ancestry(ChainListing(archive.target, chain) for chain in chains)
+    histories = [history for history in ancestry.histories if history.cluster_id == cluster_id]
     tips = []
-    for chain in chains[-_CANDIDATES_MAX:]:
+    for listing in (last for history in histories for last in history.chains[-_CANDIDATES_MAX:]):
         try:
-            tip = _read_tip(archive, ChainListing(archive.target, chain))
+            tip = _read_tip(archive, listing)
         except (BadPiece, WrongKey) as problem:
             logger.warning("a backup chain cannot be continued", extra={"why": str(problem)})
             continue
         if tip is not None:
             tips.append(tip)
-    return sorted(tips, key=lambda tip: (tip.last_full is not None, tip.head.at), reverse=True)
+    # Of two that end at one index, the later one comes first.
+    tips.sort(key=lambda tip: (tip.last_full is not None, tip.head.at.index))
+    restored_from = ancestry.history_of(source.chain) if source and source.chain in chains else None
+    return Survey(histories, tips[::-1], restored_from)
 
 
 def _read_tip(archive: Archive, listing: ChainListing) -> Tip | None:
@@ -81,14 +102,74 @@ def continues(tip: Tip, journal: Journal, marks: Marks, members: Container[str])
 
     `members` are the cluster's `writer_tag`s; a restore gives every member a new one.
     """
-    end = tip.head.at
-    if end.index > marks.newest.index or journal.term_at(LogIndex(end.index)) != tip.term:
-        return False
-    mark = marks.covering(end.index)
-    if mark.index == end.index and mark.revision != end.revision:
+    if journal.term_at(LogIndex(tip.head.at.index)) is None or _contradicts(tip, journal, marks):
         return False
     shared = [entry for entry in tip.entries if entry.index > journal.first_index]
-    if any(journal.batch(entry.index, 0, upto=entry.index) != [entry] for entry in shared):
-        return False
     # A command holds its proposer's random incarnation, so no other history has the same one.
     return tip.writer in members or any(entry.kind is EntryKind.COMMAND for entry in shared)
+
+
+def _contradicts(tip: Tip, journal: Journal, marks: Marks) -> bool:
+    """Whether the applied log, as far back as it reaches, shows that `tip` is not part of it."""
+    end = tip.head.at
+    if end.index > marks.newest.index:
+        return True
+    term = journal.term_at(LogIndex(end.index))
+    if term is None:
+        return False
+    mark = marks.covering(end.index)
+    if term != tip.term or (mark.index == end.index and mark.revision != end.revision):
+        return True
+    shared = [entry for entry in tip.entries if entry.index > journal.first_index]
+    return any(journal.batch(entry.index, 0, upto=entry.index) != [entry] for entry in shared)
+
+
+def own_history(
+    found: Survey, journal: Journal, marks: Marks, members: Container[str]
+) -> History | None:
+    """Return the history that the applied log continues, perhaps after a gap.
+
+    None unless there is exactly one, as after the cluster has gone back to an old disk image.
+    """
+    proven, likely = [], []
+    for history in found.histories:
+        tips = _tips_of(history, found)
+        if any(_contradicts(tip, journal, marks) for tip in tips) or _is_ahead(history, marks):
+            continue
+        if any(continues(tip, journal, marks, members) for tip in tips):
+            proven.append(history)
+        elif any(writer in members for listing in history.chains for writer in listing.writers):
+            likely.append(history)
+    if proven:
+        return max(proven, key=lambda history: history.last_index)
+    return likely[0] if len(likely) == 1 else None
+
+
+def continuable_tips(
+    found: Survey, history: History, journal: Journal, marks: Marks, members: Container[str]
+) -> list[Tip]:
+    """Return the ends in `history` that the log continues without a gap, the preferred first."""
+    return [tip for tip in _tips_of(history, found) if continues(tip, journal, marks, members)]
+
+
+def origin_of(begun: Origin, found: Survey, own: History | None, source: Source | None) -> Origin:
+    """Add what a new chain descends from to `begun`, which has no parent."""
+    if own is not None:
+        parent = own.chains[-1]
+        number = max(listing.origin.number if listing.origin else 0 for listing in own.chains) + 1
+        return replace(
+            begun, history=history_id(parent), number=number, parent=parent.chain.id, fork=own.fork
+        )
+    if source is None or found.source is None:
+        return begun
+    history = history_id(found.source.chains[-1])
+    fork = Fork(history, source.log_index, source.revision, found.source.last_index)
+    return replace(begun, parent=source.chain.id, fork=fork)
+
+
+def _tips_of(history: History, found: Survey) -> list[Tip]:
+    return [tip for tip in found.tips if tip.head.chain.id in history.ids]
+
+
+def _is_ahead(history: History, marks: Marks) -> bool:
+    return history.last_index > marks.newest.index or history.last_revision > marks.newest.revision

@@ -7,6 +7,7 @@ empty. The cluster ID alone proves nothing, because it follows from the peer URL
 
 from typing import Final, NamedTuple
 
+from kvstore.backup.ancestry import CLOCK_STEP_MS, Ancestry
 from kvstore.backup.catalog import ChainListing, StoredFull, list_chains
 from kvstore.backup.names import UNFINISHED, Chain, Changes, Point
 from kvstore.backup.target import Target
@@ -38,27 +39,43 @@ def sweep(target: Target, job: Sweep) -> Point | None:
     current = ChainListing(target, job.chain)
     _prune(target, current, job)
     is_covered = _covers(current, job)
-    for chain in reversed(list_chains(target)):
-        if chain == job.chain or chain.cluster_id != job.chain.cluster_id:
-            continue
-        listing = ChainListing(target, chain)
+    for listing, is_ancestor in _other_chains(target, current):
         end = listing.last_written
         if listing.writers.isdisjoint(job.members):
             continue
-        if listing.complete and (chain > job.chain or end.revision > job.chain.revision):
+        is_later = listing.chain > job.chain and not is_ancestor
+        if listing.complete and (is_later or end.revision > job.chain.revision):
             continue  # the cluster has gone back, as to an old disk image
         # However old its last change is, its end is the state until the next chain begins.
         is_needed = (
             not is_covered if listing.complete else end.unix_ms >= job.now_ms - _ABANDONED_MS
         )
         is_covered = is_covered or _covers(listing, job)
-        if is_needed or end.unix_ms >= job.horizon_ms:
+        # A time in the future comes from a clock that was ahead, and may not pass for years.
+        is_ahead = is_ancestor and end.unix_ms > job.now_ms + CLOCK_STEP_MS
+        if is_needed or (end.unix_ms >= job.horizon_ms and not is_ahead):
             _prune(target, listing, job)
             continue
         for stored in listing.fulls:
             _delete_full(target, stored)
         _delete_changes(target, listing, end.index)
+        target.delete(list(target.files(f"{listing.chain}/origin")))
     return current.complete[-1].full.at if current.complete else None
+
+
+def _other_chains(target: Target, current: ChainListing) -> list[tuple[ChainListing, bool]]:
+    """Return the cluster's other chains, newest first, and whether `current` descends from each."""
+    others = [
+        ChainListing(target, chain)
+        for chain in reversed(list_chains(target))
+        if chain != current.chain and chain.cluster_id == current.chain.cluster_id
+    ]
+    history = Ancestry([current, *others]).history_of(current.chain).chains
+    ancestors = history[: history.index(current)][::-1]
+    return [
+        *((listing, True) for listing in ancestors),
+        *((listing, False) for listing in others if listing not in ancestors),
+    ]
 
 
 def _covers(listing: ChainListing, job: Sweep) -> bool:

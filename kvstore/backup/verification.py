@@ -31,9 +31,18 @@ def problems_of(
             texts = _problems_of_full(archive, stored, digests, progress)
             found += [(stored.full.at.index + 1, text) for text in texts]
     if listing.complete:
+        found += _problems_of_origin(archive, listing)
         found += _problems_of_log(archive, listing, changes, digests, progress)
     expired = listing.forget_expired()
     return strays + [text for index, text in found if index > expired]
+
+
+def _problems_of_origin(archive: Archive, listing: ChainListing) -> Iterator[tuple[int, str]]:
+    if listing.origin is not None:
+        try:
+            archive.read(str(listing.origin))
+        except BadPiece as problem:
+            yield listing.last_written.index + 1, str(problem)
 
 
 def _problems_of_full(

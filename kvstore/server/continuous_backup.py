@@ -8,6 +8,7 @@ from kvstore.backup.agent import BackupAgent
 from kvstore.backup.archive import Archive
 from kvstore.backup.errors import TargetFailed
 from kvstore.backup.location import open_target, parse_location, read_key
+from kvstore.backup.source import stored_source
 from kvstore.base.entropy import SystemEntropy
 from kvstore.member.node import Node
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
@@ -40,6 +41,7 @@ class ContinuousBackup:
             entropy=entropy,
             changes_worker=ThreadWorker(loop, "backup-changes"),
             bulk_worker=ThreadWorker(loop, "backup-full"),
+            source=stored_source(config.data_dir),
         )
 
     async def close(self) -> None:

@@ -130,6 +130,7 @@ def lose_all_disks(place: Place, load_s: float, kept_min: int = 0) -> float:
         client.call("Put", rpc_pb2.PutRequest(key=b"after", value=b"the repair"), client.leader())
         wait_for_backup(cluster, revision + 2)
     assert ctl(*place.command("verify")).count("intact from") == 2
+    assert f" from revision {revision}" in ctl("backup", "list", place.target)
     first_lost = next((n for n, at in enumerate(written.values()) if at > revision), None)
     if first_lost is None:
         return 0.0

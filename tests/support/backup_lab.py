@@ -14,6 +14,7 @@ from kvstore.backup.errors import TargetFailed
 from kvstore.backup.planning import Goal, listings, plan_restore
 from kvstore.backup.policy import Policy
 from kvstore.backup.replay import replay
+from kvstore.backup.source import Source
 from kvstore.backup.verification import problems_of
 from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.base.limits import Limits
@@ -83,11 +84,16 @@ def hash_of(store: Store, revision: int = 0) -> HashResult:
 
 
 def restored(
-    archive: Archive, goal: Goal = NEWEST, chain: str = "", backend: Backend | None = None
+    archive: Archive,
+    goal: Goal = NEWEST,
+    chain: str = "",
+    backend: Backend | None = None,
+    now_ms: int | None = None,
 ) -> StateMachine:
     """Restore a state, by default into memory."""
     backend = backend or MemoryBackend()
-    replay(archive, plan_restore(archive.target, goal, chain), backend, lambda _: None)
+    recipe = plan_restore(archive.target, goal, chain, now_ms=now_ms)
+    replay(archive, recipe, backend, lambda _: None)
     return StateMachine(backend)
 
 
@@ -113,8 +119,13 @@ class BackupLab(MemberLab):
         target: MemoryTarget | None = None,
         key: Key | None = KEY,
         version: int = NEWEST_VERSION,
+        source: Source | None = None,
+        birth_seed: int | None = None,
     ) -> None:
-        """Unless `version` is the newest, it rises only on request."""
+        """Unless `version` is the newest, it rises only on request.
+
+        With `birth_seed`, the members are those of the lab with that seed.
+        """
 
         def configure(machine: Machine) -> None:
             machine.founding_version = version if version == NEWEST_VERSION else 0
@@ -129,6 +140,8 @@ class BackupLab(MemberLab):
         """The HashKV of each state so far, by revision and compact revision."""
         self._policy = policy
         self._seed = seed
+        self._source = source
+        self._birth_seed = birth_seed or seed
         self._hashed_revision = 0
         self._workers: dict[Machine, list[SimWorker]] = {}
         for machine in self.machines:
@@ -176,10 +189,11 @@ class BackupLab(MemberLab):
             machine.node,
             self.archive,
             self._policy,
-            birth=machine.id + 1000 * (self._seed - 1),
+            birth=machine.id + 1000 * (self._birth_seed - 1),
             entropy=SeededEntropy(rng),
             changes_worker=workers[0],
             bulk_worker=workers[1],
+            source=self._source,
         )
         member = machine.node.member
         member.register(on_applied=lambda: self._note_hashes(member.machine.store))

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from kvstore.backend.backend import Backend
     from kvstore.backup.archive import Archive
     from kvstore.backup.catalog import Span
+    from kvstore.backup.names import Origin
     from kvstore.backup.planning import Goal
 
 _PROGRESS_INTERVAL_S = 5.0
@@ -55,21 +56,34 @@ def list_(context: click.Context, words: tuple[str, ...]) -> None:
     from kvstore.backup.planning import listings
 
     found: list[Span] = []
+    parents: dict[str, dict[str, str | int]] = {}
     with _archive(words, "") as archive:
         for listing in listings(archive.target):
             found += spans(listing.complete, listing.all_changes())
+            parents[listing.chain.id] = _parent(listing.origin)
             if not listing.complete:
                 click.echo(f"chain {listing.chain.id} has no complete full backup", err=True)
     rows = [_row(span) for span in found]
     match get_session(context).settings.write_out:
         case "json":
-            write(dumped([dict(row) for row in rows]))
+            write(dumped([row | parents[str(row["chain"])] for row in rows]))
         case "simple" | "table":
             cells = [[*map(str, list(row.values())[:-1]), size(int(row["size"]))] for row in rows]
             for line in table_lines(list(rows[0]), cells) if rows else ():
                 write(line)
+            for chain, link in parents.items():
+                if link:
+                    text = f"chain {chain} follows chain {link['parent']}"
+                    click.echo(f"{text} from revision {link['parent_revision']}", err=True)
         case other:
             raise Stop(Exit.BAD_FEATURE, f"{other} not supported as output format")
+
+
+def _parent(origin: "Origin | None") -> dict[str, str | int]:
+    if origin is None or not origin.parent:
+        return {}
+    fork = None if origin.number else origin.fork  # later chains only repeat it
+    return {"parent": origin.parent, "parent_revision": (fork or origin.chain).revision}
 
 
 def _row(span: "Span") -> dict[str, str | int]:
@@ -142,6 +156,11 @@ def verify(words: tuple[str, ...], key_file: str, chain: str) -> None:
 )
 @_key_file
 @_chain
+@click.option(
+    "--exact-bump",
+    is_flag=True,
+    help="Do not raise --bump-revision: for the further members of one restore",
+)
 def restore(  # noqa: PLR0913
     words: tuple[str, ...],
     *,
@@ -149,6 +168,7 @@ def restore(  # noqa: PLR0913
     to_time: str | None,
     key_file: str,
     chain: str,
+    exact_bump: bool,
     data_dir: str,
     wal_dir: str,
     name: str,
@@ -158,18 +178,30 @@ def restore(  # noqa: PLR0913
     bump_revision: int,
     mark_compacted: bool,
 ) -> None:
+    from kvstore.backup.ancestry import Ancestry
+    from kvstore.backup.bumping import sufficient_bump
     from kvstore.backup.names import time_text
-    from kvstore.backup.planning import plan_restore
+    from kvstore.backup.planning import listings, plan_restore
     from kvstore.backup.replay import Replayed, replay
+    from kvstore.backup.source import Source
     from kvstore.server.restore.backup import Loaded, Plan, RestoreRefused, restore_with
 
     goal = _goal(to_revision, to_time)
+    if exact_bump and not bump_revision:
+        raise Stop(Exit.BAD_ARGS, "--exact-bump needs --bump-revision")
     reached: list[Replayed] = []
 
     def load(backend: "Backend") -> Loaded:
         with _progress("restoring", recipe.size_bytes) as progress:
-            reached.append(replay(archive, recipe, backend, progress))
-        return Loaded(reached[0].head, reached[0].fingerprint)
+            reached.append(state := replay(archive, recipe, backend, progress))
+        source, bump = (
+            Source(recipe.base.full.chain, state.head.index, state.revision),
+            bump_revision,
+        )
+        if bump and not exact_bump:
+            ancestry = Ancestry(listings(archive.target))
+            bump = sufficient_bump(ancestry, source.chain, state.revision, bump)
+        return Loaded(state.head, state.fingerprint, bump, source)
 
     with _archive(words, key_file) as archive:
         try:
@@ -184,14 +216,17 @@ def restore(  # noqa: PLR0913
                 revision_bump=bump_revision,
                 marks_compacted=mark_compacted,
             )
-            recipe = plan_restore(archive.target, goal, chain)
+            recipe = plan_restore(archive.target, goal, chain, now_ms=int(1000 * time.time()))
             restored = restore_with(load, plan, recipe.size_bytes)
         except (ValueError, RestoreRefused) as problem:
             raise Stop(Exit.ERROR, str(problem)) from problem
     chain, moment = recipe.base.full.chain.id, time_text(reached[0].unix_ms)
-    bumped = f", bumped to {restored.revision}" if bump_revision else ""
+    bump, has_peers = restored.revision - reached[0].revision, len(plan.initial_members.voters) > 1
+    if bump != bump_revision:
+        _explain_raised_bump(bump, has_peers=has_peers)
+    bumped = f", bumped to {restored.revision}" if bump else ""
     click.echo(
-        f"restored revision {restored.revision - bump_revision}{bumped} (last change at {moment}) "
+        f"restored revision {reached[0].revision}{bumped} (last change at {moment}) "
         f"of chain {chain} to {plan.data_dir}: member {restored.member_id:x} of cluster "
         f"{restored.cluster_id:x}",
         err=True,
@@ -202,13 +237,23 @@ def restore(  # noqa: PLR0913
             "`kvstorectl alarm list` and `kvstorectl alarm disarm`",
             err=True,
         )
-    if len(plan.initial_members.voters) > 1:
+    if has_peers:
         point = f"--to-revision {to_revision}" if to_revision else f"--to-time {moment}"
-        point += f" --bump-revision {bump_revision} --mark-compacted" if bump_revision else ""
+        point += f" --bump-revision {bump} --mark-compacted --exact-bump" if bump else ""
         click.echo(f"restore the other members with: --chain {chain} {point}", err=True)
 
 
 restore.params[3:3] = [one for one in snapshots.restore.params if one.name in _SHARED_FLAGS]
+
+
+def _explain_raised_bump(bump: int, *, has_peers: bool) -> None:
+    text = f"raised --bump-revision to {bump}, to stay above the revisions in the target"
+    if has_peers:
+        text += (
+            ". If this member is to join others that already run, restore it again, with their "
+            "bump and --exact-bump"
+        )
+    click.echo(text, err=True)
 
 
 def _goal(to_revision: int, to_time: str | None) -> "Goal":

@@ -10,7 +10,7 @@ import logging
 import os
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,9 +20,11 @@ from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHeader
 from kvstore.apply.stored_times import holds_times
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.directory_lock import KeyspaceInUse, lock_directory
+from kvstore.backend.disk_space import write_through
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.memory_backend import MemoryBackend, MemoryWriteTxn
 from kvstore.backend.schema import Tree
+from kvstore.backup.source import SOURCE_FILE, Source
 from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import StorageFull
@@ -49,6 +51,8 @@ logger = logging.getLogger(__name__)
 GENERATION = 1
 """The generation of the keyspace in a new directory."""
 _PRIVATE = 0o700
+_REVISIONS_END = (1 << 63) - (1 << 48)
+"""Revisions are signed 64-bit numbers."""
 _DEFAULT_PEER_URL = "http://localhost:2380"
 _LOST_AND_FOUND = "lost+found"
 """Present in the root of a new ext4 filesystem, which still counts as empty."""
@@ -159,6 +163,9 @@ class Loaded(NamedTuple):
     It goes into the cluster ID, so members that were restored to different states reject each other
     instead of diverging.
     """
+    revision_bump: int | None = None
+    """Replaces the plan's, for a source that knows which revisions were used."""
+    source: Source | None = None
 
 
 Load = Callable[[Backend], Loaded]
@@ -284,7 +291,9 @@ def _build(load: Load, plan: Plan, directory: Path, size_bytes: int) -> Restored
     quota_bytes = max(Limits().quota_bytes, size_bytes)
     backend = LmdbBackend(keyspace, quota_bytes=quota_bytes, has_checksums=True)
     try:
-        head, fingerprint = load(backend)
+        head, fingerprint, revision_bump, source = load(backend)
+        if revision_bump is not None:
+            plan = replace(plan, revision_bump=revision_bump)
         revision = _adopt_durably(backend, plan)
     finally:
         backend.close()
@@ -298,6 +307,9 @@ def _build(load: Load, plan: Plan, directory: Path, size_bytes: int) -> Restored
         cluster_id=cluster, member_id=plan.member_id, birth=birth, founding_version=NEWEST_VERSION
     )
     store_identity(directory, identity)
+    if source is not None:
+        with (directory / "member" / SOURCE_FILE).open("wb") as file:
+            write_through(file, [source.encode()])
     # The WAL comes last, because a --wal-dir is outside the staging directory: a crash between here
     # and the rename leaves files there that the operator has to remove.
     wal_dir = _wal_directory(plan, directory)
@@ -362,6 +374,11 @@ def _adopt(txn: WriteTxn, plan: Plan) -> int:
     revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
     if plan.revision_bump:
         revision += plan.revision_bump
+        if revision >= _REVISIONS_END:
+            raise RestoreRefused(
+                f"a bump of {plan.revision_bump} leaves no revisions for writes: use a smaller "
+                "--bump-revision"
+            )
         keyspace_meta.put(txn, keyspace_meta.REVISION, revision)
         compacted = keyspace_meta.get(txn, keyspace_meta.COMPACT_REVISION, NEVER_COMPACTED)
         assert revision > compacted

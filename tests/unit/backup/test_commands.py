@@ -16,7 +16,8 @@ from kvstore.backup.catalog import list_chains
 from kvstore.backup.contents import LogSlice
 from kvstore.backup.directory_target import DirectoryTarget
 from kvstore.backup.errors import TargetUnavailable
-from kvstore.backup.names import Changes
+from kvstore.backup.names import Changes, Origin
+from kvstore.backup.source import stored_source
 from kvstore.base.errors import StorageFull
 from kvstore.base.limits import GIB
 from kvstore.ctl.commands import run
@@ -107,6 +108,44 @@ def test_members_that_are_restored_to_different_states_get_different_cluster_ids
     assert len({first, other, bumped}) == 3
 
 
+def test_a_restore_notes_its_source_for_the_first_leader(backup: Backup, root: Path) -> None:
+    assert backup("restore", "--to-revision=4", "--bump-revision=100", "--mark-compacted")[0] == 0
+    source = stored_source(root.parent / "restored")
+    assert source is not None
+    assert ([source.chain], source.revision) == (list_chains(DirectoryTarget(root)), 4)
+
+
+def test_all_members_of_a_second_restore_begin_above_the_first_ones_revisions(
+    backup: Backup, root: Path
+) -> None:
+    def begin_restored_chain(revision: int) -> None:
+        chain = replace(original, cluster_id=revision, revision=revision, id=f"{revision:08x}")
+        DirectoryTarget(root).put(str(Origin(chain, 9, "0000000a", chain.id)), b"")
+
+    def restore(name: str, *flags: str) -> str:
+        peers = "--initial-cluster=a=http://a:1,b=http://b:1,c=http://c:1"
+        code, said = backup(
+            "restore", peers, f"--name={name}", f"--data-dir={root.parent / name}", *flags
+        )
+        assert code == 0, said
+        return said
+
+    (original,) = list_chains(DirectoryTarget(root))
+    begin_restored_chain(1003)  # clients may have seen more than that
+    flags = [
+        f"--chain={original.id}",
+        "--to-revision=4",
+        "--bump-revision=1000",
+        "--mark-compacted",
+    ]
+    said = [restore("a", *flags), restore("b", *flags)]
+    begin_restored_chain(2004)  # these two have started
+    said.append(restore("c", *said[0].partition("other members with: ")[2].split()))
+    assert "raised --bump-revision to 2000" in said[0]
+    assert all("restored revision 4, bumped to 2004 " in text for text in said)
+    assert len({text.partition("of cluster ")[2].split()[0] for text in said}) == 1
+
+
 @pytest.mark.parametrize(
     ("flags", "cause"),
     [
@@ -119,6 +158,8 @@ def test_members_that_are_restored_to_different_states_get_different_cluster_ids
         (["--to-time=1h ago", "--to-revision=4"], "mutually exclusive"),
         (["--chain=12345678"], 'no chain "12345678"'),
         (["--data-dir=/dev/null/data"], "Error: /dev/null/data: Not a directory"),
+        (["--exact-bump"], "needs --bump-revision"),
+        ([f"--bump-revision={2**63 - 1}", "--mark-compacted"], "use a smaller --bump-revision"),
         (["again"], "expected one target"),
     ],
 )
@@ -206,6 +247,13 @@ def test_the_state_before_a_bad_piece_is_offered_and_restored(
     assert_refused(backup, root, "/changes/")
     assert "--to-revision 4 restores the state before that" in backup("restore")[1]
     assert backup("restore", "--to-revision=4")[1].startswith("restored revision 4 ")
+
+
+def test_a_damaged_origin_is_reported_but_stops_no_restore(backup: Backup, root: Path) -> None:
+    (origin,) = root.glob("*/origin/*")
+    origin.write_bytes(b"")
+    assert f"{origin.name} is truncated" in backup("verify")[1]
+    assert backup("restore")[0] == 0
 
 
 def test_a_missing_part_is_named(backup: Backup, root: Path) -> None:
