@@ -66,7 +66,7 @@ def list_(context: click.Context, words: tuple[str, ...]) -> None:
     rows = [_row(span) for span in found]
     match get_session(context).settings.write_out:
         case "json":
-            write(dumped([row | parents[str(row["chain"])] for row in rows]))
+            write(dumped([{**row, **parents[str(row["chain"])]} for row in rows]))
         case "simple" | "table":
             cells = [[*map(str, list(row.values())[:-1]), size(int(row["size"]))] for row in rows]
             for line in table_lines(list(rows[0]), cells) if rows else ():

@@ -308,8 +308,8 @@ def _build(load: Load, plan: Plan, directory: Path, size_bytes: int) -> Restored
     )
     store_identity(directory, identity)
     if source is not None:
-        with (directory / "member" / SOURCE_FILE).open("wb") as file:
-            write_through(file, [source.encode()])
+        with (directory / "member" / SOURCE_FILE).open("wb") as note:
+            write_through(note, [source.encode()])
     # The WAL comes last, because a --wal-dir is outside the staging directory: a crash between here
     # and the rename leaves files there that the operator has to remove.
     wal_dir = _wal_directory(plan, directory)
