@@ -140,6 +140,9 @@ class Migration:
         elif not await self._users.is_current():
             self._options.report("copying users and roles")
             await self._users.copy()
+        elif not await self._users.is_verified():
+            if equal := await self._users.verify():
+                self._options.report(f"equal permissions: {equal}")
         elif not self._is_verified:
             await self._verify()
         else:
@@ -214,7 +217,7 @@ class Migration:
             await self._follower.step(_POLL_S)
         if not await self._follower.copy_compaction():
             raise MigrationFailed("the source compacted a revision during the takeover: try again")
-        if not (await self._leases.reconcile() and await self._users.is_current()):
+        if not (await self._leases.reconcile() and await self._users.is_verified()):
             raise MigrationFailed("leases or users changed during the takeover: try again")
         if not await freeze.holds() or await self._source_revision() != final:
             raise MigrationFailed("something disarmed the alarm that freezes the source: try again")

@@ -1,15 +1,17 @@
 """`kvstore migrate` from a real etcd. tests/interop/test_migration.py adds faults and load."""
 
+import json
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 from click.testing import CliRunner
 
-from kvstore.base.errors import Corrupt, Standby
+from kvstore.base.errors import AuthRevisionOld, Corrupt, Standby
 from kvstore.cli.migrate import migrate
 from kvstore.client import EVERYTHING, Client, Delete, Put, Txn, from_key, prefix
 from tests.support.etcd_process import real_etcd
-from tests.support.migrating import confirm, line_with, migrating, save
+from tests.support.migrating import confirm, line_with, migrating, save, take_over, with_users
 from tests.support.restored_clusters import QUICK, restored_kvstore
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
@@ -92,3 +94,35 @@ def test_mistakes_leave_the_standby_as_it_is(tmp_path: Path) -> None:
             assert "without a confirmation" in unconfirmed
             with pytest.raises(Standby):
                 new.put("too early", "v")
+
+
+def test_a_takeover_keeps_every_permission_and_revives_no_token(tmp_path: Path) -> None:
+    (tmp_path / "jwt.key").write_text("k" * 64)
+    flags = [*QUICK, f"--auth-token=jwt,sign-method=HS256,priv-key={tmp_path / 'jwt.key'},ttl=1h"]
+    with real_etcd(flags=flags) as etcd, with_users(etcd.endpoints) as old:
+        standby = restored_kvstore(save(old, tmp_path / "seed"), flags=flags, is_standby=True)
+        # After a permission on the first key, etcd keeps both of those on the prefix.
+        old.role_grant_permission("app", "/jobs", "read")
+        old.role_grant_permission("app", prefix("/jobs"), "write")
+        old.role_grant_permission("app", prefix("/jobs"), "read")
+        assert len(old.role_get("app").permissions) == 3
+        for _ in range(20):
+            old.user_add("short-lived", "secret")
+            old.user_delete("short-lived")
+        token = token_of(etcd.endpoints[0], "app")
+        old.user_change_password("app", "changed")
+        with standby:
+            take_over(etcd.endpoints, standby.endpoints)
+            with Client(standby.endpoints, user="app", password="changed") as app:
+                app.put("/jobs/1", "v")
+            with Client(standby.endpoints, token=token) as stale, pytest.raises(AuthRevisionOld):
+                stale.put("/jobs/1", "stale")
+            with Client(standby.endpoints, user="root", password="secret") as new:
+                assert new.auth_status().revision >= old.auth_status().revision
+                assert new.role_list() == old.role_list()
+
+
+def token_of(endpoint: str, user: str) -> str:
+    body = json.dumps({"name": user, "password": "secret"}).encode()
+    with urlopen(f"http://{endpoint}/v3/auth/authenticate", body, timeout=30) as response:
+        return str(json.load(response)["token"])

@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from kvstore.client import Client
@@ -48,6 +48,26 @@ def confirm(process: "subprocess.Popen[str]") -> str:
     line = line_with(process, "took over")
     assert process.wait() == 0
     return line
+
+
+def with_users(endpoints: Sequence[str]) -> Client:
+    """Add the users and roles `root` and `app`, enable authentication, and return root's client."""
+    with Client(endpoints) as client:
+        for name in ("root", "app"):
+            client.user_add(name, "secret")
+            client.role_add(name)
+            client.user_grant_role(name, name)
+        client.auth_enable()
+    return Client(endpoints, user="root", password="secret")
+
+
+def take_over(source: Sequence[str], standby: Sequence[str]) -> None:
+    """Migrate as the root of `with_users`."""
+    flags = ("--endpoints", ",".join(source), "--user=root:secret", "--take-over")
+    with migrating(*flags, ",".join(standby)) as command:
+        line_with(command, "equal permissions")
+        line_with(command, "took over")
+        assert command.wait() == 0
 
 
 class Forwarder:

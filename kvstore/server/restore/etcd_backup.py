@@ -152,7 +152,7 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHeade
         store_lease(txn, lease_id, ttl_s)
     for lease_id, key in held:
         attach(txn, lease_id, key)
-    _adopt_auth(txn, file)
+    adopt_auth(txn, file)
     keyspace_meta.set_format(txn)
     meta.set_applied(txn, meta.Applied(head.index, head.term))
     keyspace_meta.put(txn, keyspace_meta.REVISION, max(revision, compacted))
@@ -245,7 +245,8 @@ def _attached_keys(backend: Backend, leases: dict[LeaseId, int]) -> list[tuple[L
         txn.close()
 
 
-def _adopt_auth(txn: WriteTxn, file: BoltFile) -> None:
+def adopt_auth(txn: WriteTxn, file: BoltFile) -> None:
+    """Store the users, roles and auth state of etcd's snapshot in an empty keyspace."""
     single = dict(file.items(b"auth"))
     AuthStore().adopt(
         txn,
