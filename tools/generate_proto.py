@@ -3,7 +3,7 @@
     python tools/generate_proto.py           write the generated files
     python tools/generate_proto.py --check   exit 1, with a diff, if they are out of date
 
-The sources are proto/etcd (the client API) and kvstore/wire/server_proto (all others).
+The sources are proto/etcd_api (the client API) and kvstore/wire/server_proto (all others).
 kvstore/wire/proto is the copy of the client API that is installed with the package. Its files
 import each other by their bare names, on which users' commands and module names depend. The
 modules in kvstore/wire/pb are compiled from that copy, so reflection reports the same names.
@@ -30,7 +30,7 @@ from pathlib import Path
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 
 ROOT = Path(__file__).resolve().parent.parent
-CLIENT_API = ROOT / "proto" / "etcd"
+CLIENT_API = ROOT / "proto" / "etcd_api"
 SERVER_PROTO = ROOT / "kvstore" / "wire" / "server_proto"
 INSTALLED_API = ROOT / "kvstore" / "wire" / "proto"
 GENERATED = ROOT / "kvstore" / "wire" / "pb"
@@ -86,7 +86,7 @@ def check_client_api(python: Path) -> None:
 
 def flattened(source: Path) -> str:
     """Return a file of the client API with bare imports; `kvstore proto --export` reverses this."""
-    return re.sub(r'^import "etcd/', 'import "', source.read_text(), flags=re.MULTILINE)
+    return re.sub(r'^import "etcd_api/', 'import "', source.read_text(), flags=re.MULTILINE)
 
 
 def notice(source: Path) -> str:

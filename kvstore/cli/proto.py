@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 DIRECTORY = Path(__file__).resolve().parents[1] / "wire" / "proto"
-"""Has the files with bare imports; tools/generate_proto.py derives them from proto/etcd."""
+"""Has the files with bare imports; tools/generate_proto.py derives them from proto/etcd_api."""
 
 
 @click.command(epilog='Example: `protoc -I "$(kvstore proto)" --python_out=. kv.proto`')
@@ -15,14 +15,15 @@ DIRECTORY = Path(__file__).resolve().parents[1] / "wire" / "proto"
     "target",
     metavar="DIR",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Write the files to DIR/etcd, and print DIR. They are then named etcd/rpc.proto and so"
-    " on, and their stubs do not clash with another package's rpc.proto.",
+    help="Write the files to DIR/etcd_api, and print DIR. They are then named"
+    " etcd_api/rpc.proto and so on, and their stubs do not clash with another package's"
+    " rpc.proto.",
 )
 def proto(target: Path | None) -> None:
     """Print the directory of the API's .proto files, for use as protoc's include path."""
     if target is not None:
         try:
-            _export(target / "etcd")
+            _export(target / "etcd_api")
         except OSError as error:
             raise click.ClickException(
                 f"cannot export to {target}: {error}. Choose a directory that you can write to"
@@ -47,6 +48,6 @@ def _export(directory: Path) -> None:
 
 
 def _nested(flat: str) -> str:
-    """Return the file of proto/etcd from which an installed file was derived."""
+    """Return the file of proto/etcd_api from which an installed file was derived."""
     _notice, _, text = flat.partition("\n\n")
-    return re.sub(r'^import "', 'import "etcd/', text, flags=re.MULTILINE)
+    return re.sub(r'^import "', 'import "etcd_api/', text, flags=re.MULTILINE)

@@ -10,9 +10,9 @@ authenticates and authorizes the caller. In the handler, a write goes through th
 (`AccessControl.propose` or `Member.propose`); a read waits in `Member.read` and then opens a view
 of `member.keyspace`. `header.py` encodes the response header.
 
-**Adding an RPC.** Define its messages in `proto/etcd/` and run `make proto`. Add a handler to its
-service, list it in `methods()` with the permission that it requires (`needs`), and add its path to
-`gateway/routes.py`. A new service must also be listed in `server/services.py`.
+**Adding an RPC.** Define its messages in `proto/etcd_api/` and run `make proto`. Add a handler to
+its service, list it in `methods()` with the permission that it requires (`needs`), and add its path
+to `gateway/routes.py`. A new service must also be listed in `server/services.py`.
 
 An RPC that changes stored state needs a new operation kind: a number in `apply/command.py`,
 permission rules in `apply/permits.py`, and in `apply/state_machine.py` a method that applies it and

@@ -58,7 +58,7 @@ def test_internal_messages_are_not_described(address: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("directory", "file"), [("proto", "etcd/rpc.proto"), ("kvstore/wire/proto", "rpc.proto")]
+    ("directory", "file"), [("proto", "etcd_api/rpc.proto"), ("proto/etcd", "rpc.proto")]
 )
 def test_the_import_paths_of_the_repository(directory: str, file: str, address: str) -> None:
     files = ("-import-path", directory, "-proto", file)

@@ -53,11 +53,11 @@ def test_python_stubs_from_a_copy_of_proto_share_a_process(address: str, tmp_pat
     for name in ("rpc", "kv", "auth"):
         (tmp_path / f"{name}.proto").write_text(f'syntax = "proto3"; message Other_{name} {{}}')
         run("protoc", "-I.", "--python_out=.", f"{name}.proto", cwd=tmp_path)
-    modules = ", ".join(f"{path.stem}_pb2_grpc" for path in ROOT.glob("proto/etcd/*.proto"))
+    modules = ", ".join(f"{path.stem}_pb2_grpc" for path in ROOT.glob("proto/etcd_api/*.proto"))
     program = f"""
 import rpc_pb2 as other_rpc, kv_pb2 as other_kv, auth_pb2 as other_auth
 import grpc
-from etcd import rpc_pb2, {modules}
+from etcd_api import rpc_pb2, {modules}
 from kvstore.client import Client
 
 with grpc.insecure_channel("{address}") as channel, Client("{address}") as client:
@@ -65,7 +65,7 @@ with grpc.insecure_channel("{address}") as channel, Client("{address}") as clien
     print(client.get("layout").value, other_rpc.DESCRIPTOR.name, rpc_pb2.DESCRIPTOR.name)
 """
     printed = run(sys.executable, "-c", program, cwd=tmp_path)
-    assert printed == "b'nested' rpc.proto etcd/rpc.proto\n"
+    assert printed == "b'nested' rpc.proto etcd_api/rpc.proto\n"
 
 
 @pytest.mark.parametrize("page", [GUIDE, PROTO_README])

@@ -1,4 +1,4 @@
-# Generated from proto/etcd/kv.proto by tools/generate_proto.py; do not edit.
+# Generated from proto/etcd_api/kv.proto by tools/generate_proto.py; do not edit.
 from .pool import define as _define
 
 DESCRIPTOR = _define(

@@ -1,4 +1,4 @@
-# Generated from proto/etcd/revisions.proto by tools/generate_proto.py; do not edit.
+# Generated from proto/etcd_api/revisions.proto by tools/generate_proto.py; do not edit.
 from . import rpc_pb2 as _rpc_pb2  # must be defined first
 from .pool import define as _define
 

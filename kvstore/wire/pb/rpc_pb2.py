@@ -1,4 +1,4 @@
-# Generated from proto/etcd/rpc.proto by tools/generate_proto.py; do not edit.
+# Generated from proto/etcd_api/rpc.proto by tools/generate_proto.py; do not edit.
 from . import auth_pb2 as _auth_pb2  # must be defined first
 from . import kv_pb2 as _kv_pb2  # must be defined first
 from .pool import define as _define

@@ -18,7 +18,7 @@ def export(target: Path) -> Result:
 
 
 def files_in(directory: Path) -> dict[str, str]:
-    paths = directory.rglob("*.proto")
+    paths = directory.rglob("*.proto")  # does not follow the links for earlier releases
     return {path.relative_to(directory).as_posix(): path.read_text() for path in paths}
 
 
@@ -32,16 +32,21 @@ def test_the_files_are_in_the_package_and_import_only_each_other() -> None:
         assert 'option go_package = "./etcdpb";' in text
 
 
+def test_the_paths_of_earlier_releases_lead_to_the_same_files() -> None:
+    for path in ("etcd/rpc.proto", "etcd/kv.proto", "kvstore/revisions.proto"):
+        assert (ROOT / "proto" / path).samefile(ROOT / "kvstore/wire/proto" / Path(path).name)
+
+
 def test_the_repository_has_regular_files_whose_imports_are_relative_to_proto() -> None:
-    assert [path for path in PROTO.rglob("*") if path.is_symlink()] == []
+    assert [path for path in (PROTO / "etcd_api").iterdir() if path.is_symlink()] == []
     texts = files_in(PROTO)
-    assert "service KV {" in texts["etcd/rpc.proto"]
+    assert "service KV {" in texts["etcd_api/rpc.proto"]
     for text in texts.values():
         assert set(re.findall(r'^import "(.*)";', text, re.MULTILINE)) <= texts.keys()
 
 
-def test_python_stubs_form_one_package_that_is_neither_grpc_nor_kvstore() -> None:
-    assert {name.rpartition("/")[0] for name in files_in(PROTO)} == {"etcd"}
+def test_python_stubs_form_one_package_that_is_not_grpc_kvstore_or_python_etcd() -> None:
+    assert {name.rpartition("/")[0] for name in files_in(PROTO)} == {"etcd_api"}
 
 
 def test_an_export_equals_the_repository_and_can_be_repeated(tmp_path: Path) -> None:
@@ -53,21 +58,22 @@ def test_an_export_equals_the_repository_and_can_be_repeated(tmp_path: Path) -> 
 
 
 def test_an_export_writes_nothing_if_a_file_differs(tmp_path: Path) -> None:
-    (tmp_path / "etcd").mkdir()
-    (tmp_path / "etcd/rpc.proto").write_text("mine")
+    (tmp_path / "etcd_api").mkdir()
+    (tmp_path / "etcd_api/rpc.proto").write_text("mine")
     result = export(tmp_path)
     assert result.exit_code == 1
-    assert "etcd/rpc.proto exists and differs" in result.output
-    assert files_in(tmp_path) == {"etcd/rpc.proto": "mine"}
+    assert "etcd_api/rpc.proto exists and differs" in result.output
+    assert files_in(tmp_path) == {"etcd_api/rpc.proto": "mine"}
 
 
 @pytest.mark.parametrize(
-    ("target", "message"), [("etcd", "is a file"), (".", "Choose a directory that you can write")]
+    ("target", "message"),
+    [("etcd_api", "is a file"), (".", "Choose a directory that you can write")],
 )
 def test_an_export_names_a_file_that_is_in_the_way(
     target: str, message: str, tmp_path: Path
 ) -> None:
-    (tmp_path / "etcd").touch()
+    (tmp_path / "etcd_api").touch()
     result = export(tmp_path / target)
     assert result.exit_code != 0
     assert message in result.output
