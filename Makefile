@@ -28,6 +28,9 @@ CPU_BOUND_TESTS := tests/unit tests/property tests/simulation tests/perf
 # The tests that run a second time with the fast paths disabled.
 SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.py \
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
+# The tests of the code that calls the runtime dependencies.
+LOWER_BOUND_TESTS := tests/e2e/test_examples.py \
+  $(addprefix tests/unit/,auth backend cli client ctl local raft rpc server transport wire)
 
 # If there is a C compiler, the hot modules are compiled with mypyc, as in an installed package.
 # PLAIN=1 runs them uncompiled.
@@ -46,7 +49,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -69,8 +72,10 @@ cluster: $(RUNS) ### Run a local cluster in the foreground (N=3 members; ARGS=..
 	@if $(IS_COMPILED); then with=($(WITH_COMPILED)); fi; \
 	exec env $${with+"$${with[@]}"} $(BIN)/kvstore local up -n $(N) $(ARGS)
 
+QUICK := KVSTORE_TIER=quick PYTHONHASHSEED=0
+QUICK_PYTEST := python -m pytest -q -n $(JOBS) --dist loadfile
 test: $(TESTS) ### Run the quick tests, which need no other program (3 minutes)
-	@KVSTORE_TIER=quick PYTHONHASHSEED=0 $(BIN)/python -m pytest -q -n $(JOBS) --dist loadfile
+	@$(QUICK) $(BIN)/$(QUICK_PYTEST)
 
 # Three workers that wait for servers leave two cores half idle, so the CPU-bound tests run beside
 # them. The slowest tests are adjacent, so idle workers steal work.
@@ -86,6 +91,10 @@ extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, and te
 
 compiled: $(COMPILER) ### Compile the hot modules with mypyc; `make cluster` then uses them
 	@$(COMPILE)
+
+lower-bounds: $(RUNS) ## Run the store's quick tests with the oldest dependencies that we declare (Python 3.11)
+	@$(BIN)/python -m tools.make_environment $(VENV)-lowest lowest
+	@$(QUICK) $(VENV)-lowest/bin/$(QUICK_PYTEST) $(LOWER_BOUND_TESTS)
 
 etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
 	@tools/build_etcd.sh

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tools.requirements import PYPROJECT, ROOT, dependency_group, extras
+from tools.requirements import PYPROJECT, ROOT, dependency_group, extras, lower_bounds
 from tools.waiting import exclusively, progress, say
 
 
@@ -27,16 +27,19 @@ class Purpose(NamedTuple):
     """How long pip takes on two cores with a fast network, if nothing is installed yet."""
     group: str | None = None
     extras: Sequence[str] = ()
+    pins: Sequence[str] = ()
 
 
 PURPOSES = {
     "runs": Purpose("the runtime dependencies", 20),
     "compiler": Purpose("mypyc", 25, "compiler"),
     "tests": Purpose("what the tests need", 35, "tests", tuple(extras())),
+    "lowest": Purpose("the oldest dependencies", 35, "tests", tuple(extras()), lower_bounds()),
     "ready": Purpose("the development tools", 60, "dev", tuple(extras())),
 }
 EXTRA_S = 10
 """How long pip takes for the largest extra."""
+PIP_OPTIONS = ("--disable-pip-version-check", "--no-compile", "--progress-bar=off")
 INSTALLED_PROJECT = ".project"
 """The file in an environment that says from which pyproject.toml the project was installed."""
 
@@ -82,9 +85,10 @@ def install(directory: Path, purpose: Purpose, interpreter: str) -> None:
         add = [uv, "pip", "install", "--python", python]
     else:
         create = [interpreter, "-m", "venv", "--clear", str(directory)]
-        add = [python, "-m", "pip", "install", "--disable-pip-version-check", "--no-compile"]
+        add = [python, "-m", "pip", "install", *PIP_OPTIONS]
     requirements = [line for extra in purpose.extras for line in extras()[extra]]
     requirements += dependency_group(purpose.group) if purpose.group else []
+    requirements += purpose.pins
     record, project = directory / INSTALLED_PROJECT, f"{ROOT}\n{PYPROJECT.read_text()}"
     if not (is_usable and record.exists() and record.read_text() == project):
         requirements += ["--editable", str(ROOT)]
