@@ -31,6 +31,10 @@ gc.set_threshold(50_000)  # at the default, the collector takes a fifth of in-pr
 FULL = os.environ.get("KVSTORE_FULL") == "1"
 """Whether tests run at full size instead of with small counts."""
 
+QUICK_E2E = {"test_examples.py"}
+"""The part of `e2e` that `make test` runs."""
+NEED_PLAYWRIGHT = {"unit/console/test_kubernetes.py", "unit/console/test_modules.py"}
+
 
 def pytest_configure(config: pytest.Config) -> None:
     """Isolate the environment before collection: modules may read it when they are imported."""
@@ -42,6 +46,16 @@ def pytest_configure(config: pytest.Config) -> None:
     # Make `kvstore.testing.etcd()` and the commands that tests start use the reference etcd, too.
     if (program := etcd_program()) is not None:
         patch.setenv("KVSTORE_ETCD", str(Path(program.command[0]).parent))
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """Spare `make test` the import of tests that it never runs, whose packages it may lack."""
+    if TIER != "quick" or not collection_path.is_relative_to(ROOT / "tests"):
+        return None
+    path = collection_path.relative_to(ROOT / "tests")
+    is_left_out = path.is_relative_to("interop") or path.as_posix() in NEED_PLAYWRIGHT
+    is_left_out |= path.parent.is_relative_to("e2e") and path.name not in QUICK_E2E
+    return is_left_out or None
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

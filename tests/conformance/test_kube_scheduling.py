@@ -8,6 +8,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from kvstore_kube.kube_api.selectors import equality_selector
 from kvstore_kube.scheduler.decision import decide
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
@@ -19,6 +21,7 @@ RECORDING = Path(__file__).parent / "recorded" / "kube_scheduling_1_33.json.gz"
 COUNT = 500
 
 
+@pytest.mark.slow
 def test_pods_get_the_nodes_that_a_real_scheduler_would_give_them() -> None:
     """Every plugin's score matches, and so do the reasons when no node fits."""
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))

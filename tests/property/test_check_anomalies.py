@@ -35,6 +35,7 @@ def generated(world: str, seed: int) -> tuple[Random, History]:
     return random, WORLDS[world][0](random, worlds.shape(random))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("world", WORLDS)
 @counted
 @seeds

@@ -72,6 +72,7 @@ def test_rare_histories_match_brute_force(name: str, seed: int) -> None:
     compared(name, seed)
 
 
+@pytest.mark.slow
 def test_a_failing_part_is_a_violation_of_which_no_operation_can_be_relaxed() -> None:
     def fails(tried: History, required: set[int]) -> bool:
         # To brute force, a relaxed operation is one that is left out, or may take effect late.

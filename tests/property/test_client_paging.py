@@ -37,6 +37,7 @@ def pages_of(
     return pages
 
 
+@pytest.mark.slow
 @given(
     st.sets(awkward_keys, min_size=30, max_size=120),
     st.just(b"") | awkward_keys,

@@ -3,6 +3,7 @@
 import os
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -45,6 +46,7 @@ def named(count: int) -> set[str]:
     return {f"default/data-db-{number}" for number in range(count)}
 
 
+@pytest.mark.slow
 @settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 25, deadline=None)
 @given(st.integers(0, 1 << 32), COUNT, COUNT, POLICY, POLICY)
 def test_claims_are_deleted_with_their_pods_or_their_set_as_the_policy_says(

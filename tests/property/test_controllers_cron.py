@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -82,6 +83,7 @@ def chaos(world: World, rng: random.Random) -> None:
                 pass
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), policy=st.sampled_from(["Allow", "Forbid", "Replace"]))
 def test_each_minute_has_at_most_one_job_and_the_policy_holds(seed: int, policy: str) -> None:

@@ -4,6 +4,7 @@ import os
 import random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -81,6 +82,7 @@ def images(world: World) -> list[str]:
     return [pod["spec"]["containers"][0]["image"] for pod in alive(world)]
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(
     seed=st.integers(0, 1 << 32),
@@ -129,6 +131,7 @@ def test_an_ordered_pod_is_created_only_when_all_lower_ones_are_ready(
         assert len(ready(world)) == replicas
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(
     seed=st.integers(0, 1 << 32),
@@ -160,6 +163,7 @@ def test_a_rollout_takes_one_pod_at_a_time_and_stops_at_the_partition(
         assert revisions <= kept
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(
     seed=st.integers(0, 1 << 32),
@@ -214,6 +218,7 @@ def test_pods_of_a_daemon_set_with_a_long_name_have_labels_that_fit() -> None:
         assert [pod["metadata"]["uid"] for pod in alive(world)] == [made["metadata"]["uid"]]
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(
     seed=st.integers(0, 1 << 32),

@@ -2,6 +2,7 @@
 
 import os
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -99,6 +100,7 @@ def start(world: World, *, tolerates_s: int) -> None:
     assert places(world) == ["n1", "n1", "n2", "n2"]
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(tolerates_s=st.integers(0, 100), silent_s=st.integers(0, 300), restarts=st.booleans())
 def test_pods_leave_a_node_that_is_silent_for_longer_than_they_tolerate(

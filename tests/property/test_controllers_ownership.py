@@ -6,6 +6,7 @@ import random
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -96,6 +97,7 @@ def happen(world: World, rng: random.Random, count: int) -> None:
                 world.work(choice)
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_an_object_is_collected_exactly_when_it_has_no_owner_left(seed: int) -> None:

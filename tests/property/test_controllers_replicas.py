@@ -74,6 +74,7 @@ def assert_rests_at(world: World, replicas: int) -> None:
     assert all(map(is_ready, pods))
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), replicas=st.integers(0, 6), then=st.integers(0, 6))
 def test_a_replica_set_converges_to_its_replicas_and_never_exceeds_them(
@@ -139,6 +140,7 @@ def test_a_rollout_keeps_within_surge_and_availability(
         assert string_at(object_at(live, "metadata", "annotations"), REVISION)
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(before=st.integers(1, 6), after=st.integers(1, 6))
 def test_a_deployment_that_is_scaled_while_a_rollout_hangs_takes_the_next_template(

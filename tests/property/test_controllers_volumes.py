@@ -5,6 +5,7 @@ import random
 from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -165,6 +166,7 @@ def test_a_claim_without_a_matching_volume_reports_the_reason() -> None:
         assert reasons == {("none", "FailedBinding"), ("unknown", "ProvisioningFailed")}
 
 
+@pytest.mark.slow
 @settings(max_examples=EXAMPLES, deadline=None)
 @given(st.integers(0, 2**32))
 def test_no_volume_has_two_claims_and_all_that_can_be_bound_are(seed: int) -> None:

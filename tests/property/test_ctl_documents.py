@@ -45,6 +45,7 @@ def as_bytes(content: dict[str, Any]) -> dict[bytes, bytes]:
     return {name.encode(): value.encode() for name, value in content.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format_", ["json", "yaml", "env"])
 @given(data=st.data())
 def test_arbitrary_bytes_round_trip_without_a_guess(format_: str, data: st.DataObject) -> None:
@@ -55,6 +56,7 @@ def test_arbitrary_bytes_round_trip_without_a_guess(format_: str, data: st.DataO
     assert not [warning for warning in read(text, format_).warnings if "older" in warning]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format_", ["json", "yaml", "env"])
 @given(data=st.data())
 def test_an_export_of_a_release_imports_to_the_same_bytes(
@@ -76,6 +78,7 @@ def test_a_document_has_no_terminal_or_bidi_control_characters(format_: str) -> 
     assert pairs_in(text, format_) == {hostile.encode(): hostile.encode()}
 
 
+@pytest.mark.slow
 @given(st.dictionaries(NAMES, TEXTS | ENCODED.map(bytes.decode)))
 def test_other_readers_get_the_exported_text(content: dict[str, str]) -> None:
     pairs = as_bytes(content).items()
@@ -153,6 +156,7 @@ TREES = st.dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(TREES, st.sampled_from([None, 4]), st.booleans())
 def test_json_is_read_as_the_json_module_reads_it(
     content: dict[str, Any], indent: int | None, is_ascii: bool
@@ -160,6 +164,7 @@ def test_json_is_read_as_the_json_module_reads_it(
     assert_read_as(json.dumps(content, indent=indent, ensure_ascii=is_ascii), "json", content)
 
 
+@pytest.mark.slow
 @given(st.lists(TREES, min_size=1, max_size=3), st.booleans(), st.data())
 def test_yaml_with_merges_is_read_as_pyyaml_reads_it(
     mappings: list[dict[str, Any]], is_flow: bool, data: st.DataObject

@@ -3,6 +3,7 @@
 import gzip
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ from tests.support.http2_pair import message
 MESSAGES = st.lists(st.tuples(st.binary(max_size=50), st.booleans()), max_size=6)
 
 
+@pytest.mark.slow
 @given(messages=MESSAGES, cuts=st.lists(st.integers(0, 400), max_size=8))
 def test_any_split_gives_the_same_messages(
     messages: list[tuple[bytes, bool]], cuts: list[int]

@@ -4,6 +4,7 @@ from contextlib import suppress
 
 import hpack
 import hyperframe.frame as hf
+import pytest
 from hpack.exceptions import HPACKError
 from hypothesis import given
 from hypothesis import strategies as st
@@ -38,6 +39,7 @@ def raw(fields: list[tuple[int, str, str, int]]) -> list[tuple[bytes, bytes]]:
     return [(n.encode("latin-1"), v.encode("latin-1")) for _, n, v, _ in fields]
 
 
+@pytest.mark.slow
 @given(
     blocks=st.lists(st.tuples(FIELDS, st.booleans(), st.none() | st.integers(0, 4096)), max_size=8)
 )
@@ -57,6 +59,7 @@ def test_every_block_decodes_as_it_was_encoded(
             assert size > LIST_BYTES_MAX
 
 
+@pytest.mark.slow
 @given(blocks=st.lists(st.tuples(FIELDS, st.integers(0, 300), st.binary(max_size=3)), max_size=5))
 def test_a_damaged_block_decodes_as_the_library_would_or_is_refused(
     blocks: list[tuple[list[tuple[bytes, bytes]], int, bytes]],

@@ -3,6 +3,7 @@
 from itertools import pairwise
 
 import hpack
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -172,6 +173,7 @@ def test_byte_by_byte_gives_the_same_outcome(steps: list[Step]) -> None:
     assert outcome(data, list(range(len(data)))) == outcome(data, [])
 
 
+@pytest.mark.slow
 @given(
     steps=STEPS, damage=st.lists(st.tuples(st.integers(24, 2000), st.integers(0, 255)), max_size=6)
 )
@@ -205,6 +207,7 @@ def test_a_lost_connection_leaves_nothing_open(steps: list[Step]) -> None:
     assert server._requests.held_bytes == 0  # type: ignore[attr-defined]
 
 
+@pytest.mark.slow
 @given(
     headers=HEADER_LISTS,
     bodies=st.lists(BODIES, min_size=3, max_size=12),

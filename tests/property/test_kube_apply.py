@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -118,6 +119,7 @@ def test_applying_again_changes_nothing(first: Any, second: Any, third: Any) -> 
     assert apply(third, obj, "one") == obj
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(CONFIGS, CONFIGS)
 def test_applied_fields_are_set_and_owned_by_their_manager(first: Any, second: Any) -> None:
@@ -128,6 +130,7 @@ def test_applied_fields_are_set_and_owned_by_their_manager(first: Any, second: A
     assert again["spec"] == obj["spec"]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(CONFIGS, CONFIGS)
 def test_fields_without_an_owner_are_removed(first: Any, second: Any) -> None:
@@ -138,6 +141,7 @@ def test_fields_without_an_owner_are_removed(first: Any, second: Any) -> None:
     assert "managedFields" not in obj["metadata"]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(CONFIGS, CONFIGS)
 def test_without_force_an_apply_succeeds_or_names_another_owner_of_another_value(
@@ -154,6 +158,7 @@ def test_without_force_an_apply_succeeds_or_names_another_owner_of_another_value
     assert owned(obj, "one") == owned(live, "one")
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(CONFIGS, CONFIGS)
 def test_an_update_owns_its_changes_and_missing_fields_have_no_owner(

@@ -22,6 +22,7 @@ def objects(draw: st.DrawFn) -> tuple[Resource, dict[str, Any]]:
     return resource, draw(values(definition(resource.definition)))
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(objects())
 def test_decoding_a_decoded_object_changes_nothing(drawn: tuple[Resource, Any]) -> None:
@@ -33,6 +34,7 @@ def test_decoding_a_decoded_object_changes_nothing(drawn: tuple[Resource, Any]) 
     assert not unknown
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(objects())
 def test_a_protobuf_body_decodes_to_the_same_object_as_json(drawn: tuple[Resource, Any]) -> None:
@@ -54,6 +56,7 @@ def without_empty(value: Any) -> Any:
     return [without_empty(one) for one in value] if isinstance(value, list) else value
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(objects(), st.data())
 def test_truncated_or_mutated_protobuf_never_crashes_the_decoder(

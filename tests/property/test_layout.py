@@ -70,6 +70,7 @@ def test_a_scan_visits_the_keys_in_sorted_order(
         assert get_head(txn, key) == (head_of(key) if key in left else None)
 
 
+@pytest.mark.slow
 @given(keys=st.lists(runs(), max_size=8, unique=True))
 def test_deleting_all_keys_leaves_no_directories(keys: list[bytes]) -> None:
     txn = MemoryBackend().begin_write()

@@ -1,5 +1,6 @@
 """Merged intervals, compared with a set of the keys that they cover."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -66,6 +67,7 @@ long_or_short = st.builds(bytes.__add__, st.sampled_from(STEMS), ends)
 LEASES = [LeaseId(number) for number in (-1, 1, 2, 2**63 - 1)]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.builds(KeyRange, long_or_short, st.none() | long_or_short), max_size=4),
     st.dictionaries(long_or_short, st.sampled_from(LEASES), max_size=12),

@@ -255,6 +255,7 @@ def small_disk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     disk.close()
 
 
+@pytest.mark.slow
 @settings(
     max_examples=300 if FULL else 6,
     phases=set(Phase) - {Phase.shrink},  # each attempt fills a store, so shrinking is too slow
@@ -284,6 +285,7 @@ def test_a_request_is_refused_or_served_within_a_multiple_of_what_it_touches(
         asyncio.run(main(Path(directory)))
 
 
+@pytest.mark.slow
 def test_many_small_transactions_that_arrive_together_fit_on_a_small_disk(small_disk: Path) -> None:
     requests = [
         txn_of([PutRequest(key=b"%d/%d" % (txn, n), value=b"v") for n in range(128)])

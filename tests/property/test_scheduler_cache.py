@@ -3,6 +3,7 @@
 import os
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -58,6 +59,7 @@ class Model:
         return string_at(one, "status", "nominatedNodeName")
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_an_incremental_snapshot_equals_a_rebuilt_one(seed: int) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import os
 import random
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -148,6 +149,7 @@ async def scenario(seed: int) -> None:
     assert "didn't find available persistent volumes to bind" in said
 
 
+@pytest.mark.slow
 @SCENARIOS
 @example(19285)  # a restarted scheduler reserves a second volume for a claim
 @given(st.integers(0, 1 << 32))

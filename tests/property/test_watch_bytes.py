@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -32,6 +33,7 @@ def change(is_delete: bool, now: kv_pb2.KeyValue, before: kv_pb2.KeyValue | None
     )
 
 
+@pytest.mark.slow
 @given(st.lists(events, min_size=1, max_size=4), int64, int64, st.booleans())
 def test_an_event_response_matches_the_protobuf_encoding(
     changed: list[tuple[bool, kv_pb2.KeyValue, kv_pb2.KeyValue | None]],
@@ -92,6 +94,7 @@ def test_fragments_join_to_the_response_and_are_as_large_as_allowed(
         assert len(message) + following.events[0].ByteSize() + 2 >= bytes_max
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(st.data())
 def test_the_index_matches_a_linear_search(data: st.DataObject) -> None:

@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -271,5 +272,5 @@ class HubMachine(RuleBasedStateMachine):
                 check_all(record, self.history)
 
 
-TestHub = HubMachine.TestCase
+TestHub = pytest.mark.slow(HubMachine.TestCase)
 TestHub.settings = settings(max_examples=100, stateful_step_count=40, deadline=None)

@@ -65,7 +65,7 @@ def test_a_trace_does_not_depend_on_the_hash_seed(simulation: str) -> None:
 
 @pytest.mark.slow
 def test_the_member_simulation_runs_on_compiled_modules() -> None:
-    """A new process loads the modules that `make test` compiled; this one uses the sources."""
+    """A new process loads the modules that `make test-all` compiled; this one uses the sources."""
     program = "from tests.simulation.members.cluster import run_seed; run_seed(0)"
     done = subprocess.run(
         [sys.executable, "-c", program], cwd=ROOT, check=False, capture_output=True, text=True

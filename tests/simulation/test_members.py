@@ -10,8 +10,9 @@ from tests.simulation.members.cluster import run_seed
 SEEDS = [*range(1000, 1008), *(failed_seeds.MEMBERS if fast_paths.ARE_ON else ())]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(
+    "seed", [SEEDS[0], *(pytest.param(seed, marks=pytest.mark.slow) for seed in SEEDS[1:])]
+)
 def test_every_guarantee_holds_under_faults(seed: int) -> None:
     outcome = run_seed(seed)
     replay = f"python -m tests.simulation.members --trace {seed}"

@@ -36,7 +36,7 @@ def isolate_environment(patch: pytest.MonkeyPatch, home: Path) -> None:
     patch.setenv("HOME", str(home))
     patch.setenv("KVSTORE_REGISTRIES", "127.0.0.1")  # no kubelet may pull from a public registry
     # Outside the checkout's root, `python -m` would import the installed tree instead of this one.
-    # With a safe path, PYTHONPATH takes precedence: `make test` puts the compiled code first.
+    # With a safe path, PYTHONPATH takes precedence: `make test-all` puts compiled code first.
     given = [Path(entry) for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep) if entry]
     entries = [*given, ROOT] if sys.flags.safe_path else [ROOT, *given]
     unique = dict.fromkeys(str(entry.absolute()) for entry in entries)

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 
 def printed(directory: Path, program: str) -> str:
     """Run a Python script in `directory`, and return its output."""
@@ -21,6 +23,7 @@ def printed(directory: Path, program: str) -> str:
     return done.stdout.strip()
 
 
+@pytest.mark.slow
 def test_the_former_name_imports_the_same_modules(tmp_path: Path) -> None:
     program = """
 from cluster.informer import Controller

@@ -36,7 +36,7 @@ def main() -> int:
         help="the classes of differences to print (default: all but messages and warnings)",
     )
     replay.add_argument(
-        "--write-excerpt", action="store_true", help="regenerate the part that `make test` replays"
+        "--write-excerpt", action="store_true", help="regenerate the part that the tests replay"
     )
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:

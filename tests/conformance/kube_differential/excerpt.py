@@ -1,4 +1,4 @@
-"""Chooses the part of a recording that is committed, and that `make test` replays."""
+"""Chooses the part of a recording that is committed, and that `make test-all` replays."""
 
 import re
 from collections.abc import Iterator, Sequence

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Check the recorded responses that `make test` uses against a real kube-apiserver, built with Go.
+# Check the recorded responses that `make test-all` uses against a real kube-apiserver, built with Go.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Check the recorded decisions that `make test` uses against a real kube-scheduler, built with Go.
+# Check the recorded decisions that `make test-all` uses against a real kube-scheduler, built with Go.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Replay the recorded conformance specs that need only an API server against a real kube-apiserver.
-# `make test` replays them against ours. KVSTORE_RECORD=1 runs the specs and updates the recording.
+# `make test-all` replays them against ours. KVSTORE_RECORD=1 runs the specs and updates the recording.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,6 +1,7 @@
 import json
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -26,6 +27,7 @@ _objects = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(_objects, st.integers(1, 1 << 62))
 def test_splicing_a_version_in_is_the_same_as_setting_it(
     obj: dict[str, Any], revision: int
@@ -37,6 +39,7 @@ def test_splicing_a_version_in_is_the_same_as_setting_it(
     assert json.loads(item_bytes(stored, revision)) == item
 
 
+@pytest.mark.slow
 @given(_objects)
 def test_objects_stored_by_kube_apiserver_are_served_the_same(obj: dict[str, Any]) -> None:
     other = json.dumps(obj, separators=(",", ":"), ensure_ascii=False).encode()

@@ -145,6 +145,7 @@ def test_windows_and_queues_are_also_limited_in_bytes(monkeypatch: pytest.Monkey
     assert not quick.has_ended
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.sampled_from("xyz"), st.sampled_from(["", "n1", "n2", "no JSON"]))),
     st.sampled_from(["", "n1", "n3"]),

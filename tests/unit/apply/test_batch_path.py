@@ -106,6 +106,7 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
     return seen
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(REQUESTS, min_size=1, max_size=6), min_size=1, max_size=4))
 def test_the_batch_path_matches_the_slow_path(
     batches: list[list[Step_]],
@@ -363,6 +364,7 @@ def test_a_key_with_a_padded_length_is_stored_as_on_the_slow_path() -> None:
     assert applied([batch]) == applied([batch], has_fast_paths=False)
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(REQUESTS, min_size=1, max_size=6), max_size=3), READS)
 def test_a_read_only_plan_returns_the_same_response_as_the_slow_path(
     batches: list[list[Step_]], request: rpc_pb2.TxnRequest
@@ -392,6 +394,7 @@ MAPPED = st.builds(
 """The transactions that version 0.1.0 writes with a map."""
 
 
+@pytest.mark.slow
 @given(st.lists(MAPPED.map(rpc_pb2.TxnRequest.SerializeToString), min_size=1, max_size=12))
 def test_mapped_transactions_of_older_members_apply_like_ordinary_ones(txns: list[bytes]) -> None:
     behind_maps = mapped_txns(txns)

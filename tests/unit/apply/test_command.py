@@ -37,6 +37,7 @@ operations = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(batch_ids, operations)))
 def test_an_entry_decodes_to_its_batches_in_order(batches: list[tuple[BatchId, list]]) -> None:
     entry = encode_entry([encode_batch(batch_id, content) for batch_id, content in batches])

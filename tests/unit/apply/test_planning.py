@@ -66,11 +66,13 @@ def check_reading(raw: bytes) -> bool:
     return True
 
 
+@pytest.mark.slow
 @given(PLANNED)
 def test_a_transaction_that_names_its_keys_has_a_plan(request: rpc_pb2.TxnRequest) -> None:
     assert check_reading(request.SerializeToString())
 
 
+@pytest.mark.slow
 @given(any_txn())
 def test_a_transaction_with_other_features_is_never_planned_incorrectly(
     request: rpc_pb2.TxnRequest,
@@ -78,6 +80,7 @@ def test_a_transaction_with_other_features_is_never_planned_incorrectly(
     check_reading(request.SerializeToString())
 
 
+@pytest.mark.slow
 @given(PLANNED, st.data())
 def test_damaged_transactions_are_never_decoded_incorrectly(
     request: rpc_pb2.TxnRequest, data: st.DataObject
@@ -104,6 +107,7 @@ def test_a_put_has_the_plan_of_a_transaction_that_holds_it(put: rpc_pb2.PutReque
     assert as_request(plan) == rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put)])
 
 
+@pytest.mark.slow
 @given(st.one_of(PLANNED, any_txn()))
 def test_a_planned_transaction_passes_validation_and_has_the_same_quota_cost(
     request: rpc_pb2.TxnRequest,
@@ -159,6 +163,7 @@ def test_the_failure_branch_is_built_lazily_only_if_it_reads_the_compared_keys(
     assert as_request(plan) == request
 
 
+@pytest.mark.slow
 @given(st.one_of(READS, PLANNED, any_txn()), st.data())
 def test_only_read_only_transactions_get_a_read_only_plan(
     request: rpc_pb2.TxnRequest, data: st.DataObject

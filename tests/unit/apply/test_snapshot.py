@@ -68,6 +68,7 @@ def build(chunks: list[bytes], cluster_id: ClusterId = CLUSTER) -> tuple[Snapsho
 ITEMS = st.dictionaries(st.binary(min_size=1, max_size=40), st.binary(max_size=400), max_size=20)
 
 
+@pytest.mark.slow
 @given(keys=ITEMS, revisions=ITEMS, chunk_bytes_max=st.integers(64, 600))
 def test_a_keyspace_round_trips_in_chunks_of_any_size(
     keys: dict[bytes, bytes], revisions: dict[bytes, bytes], chunk_bytes_max: int
@@ -154,6 +155,7 @@ def test_a_damaged_stream_is_refused(damage: str) -> None:
         build(DAMAGES[damage](stream(filled(SAMPLE))))
 
 
+@pytest.mark.slow
 @given(place=st.integers(0, 2**20), bit=st.integers(0, 7))
 def test_a_stream_with_any_bit_flipped_is_refused(place: int, bit: int) -> None:
     chunks = stream(filled(SAMPLE))

@@ -11,7 +11,7 @@ from tests.support.snapshot_memory import KEYS, VALUE_BYTES
 
 @pytest.mark.slow
 def test_a_snapshot_holds_only_a_few_values_at_a_time() -> None:
-    """Runs in a subprocess, which gets the compiled modules under `make test`."""
+    """Runs in a subprocess, which gets the compiled modules under `make test-all`."""
     printed = subprocess.check_output([sys.executable, "-m", snapshot_memory.__name__])
     sent_bytes, peak_bytes = map(int, printed.split())
 

@@ -123,6 +123,7 @@ def test_a_scan_ends_with_its_view(backend: LmdbBackend) -> None:
     backend.check_undamaged()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value_bytes", [8, 3000])
 def test_reads_merge_uncommitted_changes(tmp_path: Path, value_bytes: int) -> None:
     random, model = Random(value_bytes), dict[bytes, bytes]()
@@ -148,6 +149,7 @@ def test_reads_merge_uncommitted_changes(tmp_path: Path, value_bytes: int) -> No
             txn.commit()
 
 
+@pytest.mark.slow
 def test_the_checksums_follow_commits_that_reuse_pages(tmp_path: Path) -> None:
     random = Random(1)
     with opened(tmp_path, has_checksums=True) as backend:

@@ -75,6 +75,7 @@ def test_pages_released_by_a_checkpoint_become_reusable_gradually(filled: Filled
     assert filled.backend.size_bytes == size, "each commit found enough"
 
 
+@pytest.mark.slow
 def test_the_file_does_not_grow_from_checkpoint_to_checkpoint(filled: Filled) -> None:
     sizes = []
     for _ in range(12):
@@ -102,6 +103,7 @@ def test_throttling_stops_once_half_of_the_file_is_free(filled: Filled) -> None:
     assert len(filled.pins) == 1, "the checkpoint's"
 
 
+@pytest.mark.slow
 def test_long_values_can_use_all_contiguous_free_pages(filled: Filled) -> None:
     for _ in range(30):
         filled.put(500)
@@ -110,6 +112,7 @@ def test_long_values_can_use_all_contiguous_free_pages(filled: Filled) -> None:
     assert filled.backend.size_bytes < 1.7 * filled.backend.live_bytes
 
 
+@pytest.mark.slow
 def test_pins_leave_slots_for_readers(filled: Filled) -> None:
     filled.put(300)
     filled.put(20_000, keys=1)

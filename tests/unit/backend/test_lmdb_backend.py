@@ -145,6 +145,7 @@ def test_deleting_frees_live_bytes_but_not_the_file(tmp_path: Path) -> None:
     backend.close()
 
 
+@pytest.mark.slow
 def test_the_map_is_opened_once_and_far_larger_than_the_quota(tmp_path: Path) -> None:
     for quota_gib, map_gib in ((1, 64), (8, 128), (128, 1024), (512, 2048)):
         backend = LmdbBackend(tmp_path / str(quota_gib), quota_bytes=quota_gib * GIB)

@@ -100,6 +100,7 @@ def test_uncommitted_short_writes_are_discarded_on_close(tmp_path: Path) -> None
     backend.close()
 
 
+@pytest.mark.slow
 def test_short_writes_share_a_commit_up_to_a_limit(tmp_path: Path) -> None:
     backend = open_at(tmp_path)
     backend.shared_pages_max = 4000

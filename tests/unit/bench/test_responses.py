@@ -72,6 +72,7 @@ def in_pieces(data: bytes, bytes_max: int) -> list[bytes]:
     return pieces
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["one by one", "headers first", "mixed"])
 @pytest.mark.parametrize("bytes_max", [7, 200, 5_000, 1_000_000])
 @pytest.mark.parametrize("lengths", [3, 300])

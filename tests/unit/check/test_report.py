@@ -124,6 +124,7 @@ def test_an_acquire_that_returns_false_takes_no_lock() -> None:
     assert check(tried).verdict is Verdict.HOLDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("writes", "values", "stale"), [(200, 200, 198), (200, 5, 1), (10_000, 10_000, 20)]
 )

@@ -183,6 +183,7 @@ def test_a_repair_is_reported_once_and_is_bad_while_it_waits() -> None:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("copies", "grade"), [(1, "note"), (5, "bad")])
 def test_files_that_repairs_set_aside_are_reported(tmp_path: Path, copies: int, grade: str) -> None:
     for number in range(copies):

@@ -98,6 +98,7 @@ def test_a_quiet_cache_keeps_ahead_of_compactions() -> None:
     simulate(scenario)
 
 
+@pytest.mark.slow
 def test_unread_changes_merge_and_survive_a_timeout() -> None:
     async def scenario(store: VirtualStore) -> None:
         async with store.client().cache("c/") as cache:

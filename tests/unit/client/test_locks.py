@@ -430,6 +430,7 @@ async def test_readers_share_and_do_not_overtake_a_writer(
     await asyncio.gather(*waits)
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_reader_finds_a_writer_behind_many_readers(
     store: VirtualStore, client: AsyncClient

@@ -101,6 +101,7 @@ def stuck(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
     ended.set()
 
 
+@pytest.mark.slow
 def test_a_client_closes_even_if_a_channel_hangs_after_an_interrupt(
     stuck: threading.Event,
 ) -> None:

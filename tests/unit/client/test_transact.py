@@ -49,6 +49,7 @@ def next_commits_meet(store: VirtualStore, *fates: Fate) -> None:
     store.fate_of = fate_of
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", [Fate.SERVED, Fate.RESPONSE_LOST, Fate.APPLIED_LATE])
 def test_a_transaction_canceled_anywhere_is_applied_at_most_once(fate: Fate) -> None:
     async def scenario(store: VirtualStore, point: int) -> bool:
@@ -170,6 +171,7 @@ def test_transactions_and_caches_do_not_show_markers() -> None:
     simulate(scenario)
 
 
+@pytest.mark.slow
 def test_contention_costs_few_requests_per_addition() -> None:
     async def scenario(store: VirtualStore) -> None:
         counters = [store.client().counter("n") for _ in range(40)]

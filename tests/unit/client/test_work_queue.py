@@ -47,6 +47,7 @@ async def fill(store: VirtualStore, count: int) -> None:
         await queue.put(str(number))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arrives_s", [0, 0.5], ids=["backlog", "idle"])
 def test_a_consumer_canceled_anywhere_leaves_no_claim_and_loses_no_item(arrives_s: float) -> None:
     async def scenario(store: VirtualStore, point: int) -> bool:
@@ -75,6 +76,7 @@ def test_a_consumer_canceled_anywhere_leaves_no_claim_and_loses_no_item(arrives_
     assert sweep(scenario) > 10
 
 
+@pytest.mark.slow
 def test_a_producer_canceled_anywhere_adds_its_item_at_most_once() -> None:
     async def scenario(store: VirtualStore, point: int) -> bool:
         queue = store.client().queue("q")
@@ -193,6 +195,7 @@ def test_the_floor_never_passes_the_item_of_a_slow_producer(
     simulate(scenario)
 
 
+@pytest.mark.slow
 def test_the_cost_of_an_item_grows_neither_with_the_backlog_nor_with_the_past() -> None:
     async def scenario(store: VirtualStore) -> None:
         queue = store.client().queue("q")
@@ -217,6 +220,7 @@ def test_the_cost_of_an_item_grows_neither_with_the_backlog_nor_with_the_past() 
     simulate(scenario)
 
 
+@pytest.mark.slow
 def test_an_item_costs_the_same_with_many_idle_consumers_as_with_few() -> None:
     async def scenario(store: VirtualStore, consumers: int) -> Counter[str]:
         queue = store.client().queue("q", ttl=600)

@@ -125,6 +125,7 @@ async def test_unknown_names_get_nxdomain_and_foreign_names_are_refused(server: 
     assert await resolve(server, "4.3.2.1.in-addr.arpa.", "PTR") == ("REFUSED", [])
 
 
+@pytest.mark.slow
 async def test_foreign_names_are_forwarded_until_an_upstream_responds(server: DnsServer) -> None:
     nobody = Upstream("127.0.0.1", 9)
     ours = DnsServer(
@@ -148,6 +149,7 @@ async def test_foreign_names_are_forwarded_until_an_upstream_responds(server: Dn
         await ours.stop()
 
 
+@pytest.mark.slow
 async def test_a_cname_to_a_foreign_name_is_resolved_upstream() -> None:
     elsewhere = Zone("else.")
     elsewhere.add("www.else.", "A", "192.0.2.1")

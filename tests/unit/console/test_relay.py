@@ -128,6 +128,7 @@ async def frozen_member() -> AsyncIterator[tuple[str, bytearray]]:
         yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}", received
 
 
+@pytest.mark.slow
 async def test_requests_leave_a_frozen_endpoint_and_no_write_is_sent_to_it() -> None:
     async def send_through(endpoint: str, path: str) -> None:
         async with relayed(endpoint) as (cluster, relay):
@@ -144,6 +145,7 @@ async def test_requests_leave_a_frozen_endpoint_and_no_write_is_sent_to_it() -> 
     assert b"/v3/kv/put" not in received
 
 
+@pytest.mark.slow
 async def test_a_write_that_gets_no_response_is_reported_as_unknown() -> None:
     async with frozen_member() as (name, received), asyncio.TaskGroup() as tasks:
         endpoint = Endpoint.parse(name, tls=False)

@@ -99,6 +99,7 @@ def test_an_invalid_file_is_refused_with_the_line_and_the_cause(
         read(text, format_)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["[*{0}, *{0}]", "{{a: *{0}, b: *{0}}}"])
 @pytest.mark.parametrize("leaf", ["x" * 10_000, "{}"], ids=["text", "nothing"])
 def test_an_alias_bomb_is_refused(level: str, leaf: str) -> None:

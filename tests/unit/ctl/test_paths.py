@@ -41,6 +41,7 @@ def test_a_folder_lists_its_direct_children(keys: set[bytes], folder: bytes, beg
     assert found == list(dict.fromkeys(wanted))
 
 
+@pytest.mark.slow
 @given(st.sets(NAMES), st.lists(st.builds(KeyRange, NAMES, st.none() | NAMES), max_size=4))
 def test_a_listing_reads_only_the_allowed_ranges(keys: set[bytes], allowed: list[KeyRange]) -> None:
     readable = sorted(key for key in keys if any(key in one for one in allowed))

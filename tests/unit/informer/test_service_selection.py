@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -24,6 +25,7 @@ def _object(kind: str, number: int, namespace: str, labels: dict[str, str]) -> d
     return {"metadata": metadata, "spec": {"selector": labels}}
 
 
+@pytest.mark.slow
 @given(OBJECTS, OBJECTS)
 def test_indexed_lookups_equal_a_full_scan(
     services: list[tuple[str, dict[str, str]]], pods: list[tuple[str, dict[str, str]]]

@@ -79,6 +79,7 @@ def test_an_impossible_date_is_never_due() -> None:
     assert next_times("0 0 29 2 *", "2026-01-01T00:00:00Z", count=1) == ["02-29 00:00"]
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=60)
 @given(
     zone=st.sampled_from(ZONES),

@@ -56,6 +56,7 @@ def test_an_operation_that_does_not_apply_is_unprocessable(operation: dict[str, 
     assert refused.value.message == "the server rejected our request due to an error in our request"
 
 
+@pytest.mark.slow
 def test_copies_of_copies_are_limited() -> None:
     doubling = [{"op": "copy", "from": "", "path": f"/{at}"} for at in range(64)]
     with pytest.raises(ApiError) as refused:

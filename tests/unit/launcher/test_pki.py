@@ -1,8 +1,11 @@
 from pathlib import Path
 
+import pytest
+
 from kvstore_kube.launcher.pki import Authority, kept_rsa_key, signing_key
 
 
+@pytest.mark.slow
 def test_keys_use_traditional_pem_labels_and_user_keys_are_rsa(
     tmp_path: Path,
 ) -> None:

@@ -36,6 +36,7 @@ def started(tmp_path: Path) -> list[Sequence[str]]:
     ]
 
 
+@pytest.mark.slow
 def test_modules_in_the_working_directory_do_not_shadow_ours(
     tmp_path: Path, started: list[Sequence[str]]
 ) -> None:

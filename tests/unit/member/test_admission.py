@@ -88,6 +88,7 @@ PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 REVOKE = rpc_pb2.LeaseRevokeRequest(ID=LEASE)
 
 
+@pytest.mark.slow
 def test_a_delete_is_sized_by_the_keys_that_it_matches(store: Store) -> None:
     store.leave(4 * MIB)
     nested = rpc_pb2.TxnRequest()

@@ -1,5 +1,7 @@
 """Automatic compaction, on virtual time."""
 
+import pytest
+
 from kvstore.member.config import AutoCompactionConfig
 from kvstore.member.maintenance.auto_compaction import AutoCompaction
 from kvstore.simulation.machine import Machine
@@ -13,6 +15,7 @@ def lab_with(config: AutoCompactionConfig) -> tuple[MemberLab, Machine]:
     return lab, machine
 
 
+@pytest.mark.slow
 def test_periodic_mode_compacts_only_history_older_than_the_retention() -> None:
     lab, machine = lab_with(AutoCompactionConfig(retention=100.0))
     for _ in range(30):
@@ -30,6 +33,7 @@ def test_nothing_is_compacted_before_the_retention_has_passed() -> None:
     assert machine.node.member.machine.store.compact_revision == -1
 
 
+@pytest.mark.slow
 def test_revision_mode_keeps_the_latest_revisions() -> None:
     lab, machine = lab_with(AutoCompactionConfig(mode="revision", retention=5))
     for _ in range(20):
@@ -39,6 +43,7 @@ def test_revision_mode_keeps_the_latest_revisions() -> None:
     assert store.compact_revision == store.revision - 5
 
 
+@pytest.mark.slow
 def test_nothing_is_compacted_without_a_retention() -> None:
     lab, machine = lab_with(AutoCompactionConfig())
     lab.put(machine, b"k", b"v")

@@ -45,6 +45,7 @@ def raised(lab: MemberLab) -> list[tuple[MemberId, int]]:
     return lab.leader().node.member.machine.alarms.raised()
 
 
+@pytest.mark.slow
 def test_members_with_equal_data_raise_no_alarm() -> None:
     lab = lab_with(PERIODIC)
     lab.elapse(30.0)

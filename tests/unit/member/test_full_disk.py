@@ -135,6 +135,7 @@ def test_a_leader_with_a_full_wal_steps_down_for_a_higher_term() -> None:
     assert lab.value(leader, b"k") == b"w"
 
 
+@pytest.mark.slow
 def test_a_member_survives_a_checkpoint_that_fails_for_lack_of_space() -> None:
     lab = MemberLab(1, Limits(checkpoint_interval_s=1.0))
     alone = lab.leader()

@@ -90,6 +90,7 @@ def test_the_log_is_kept_for_responsive_members_only() -> None:
     assert first_index(leader) > before + PUTS // 2
 
 
+@pytest.mark.slow
 def test_the_log_is_bounded_and_a_member_that_lags_further_gets_a_snapshot() -> None:
     limits = Limits(
         wal_segment_bytes=4 * 1024,

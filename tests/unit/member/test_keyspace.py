@@ -111,6 +111,7 @@ def test_a_member_without_a_quorum_still_serves_backups_and_hashes(tmp_path: Pat
     assert hashed_revision(lab, follower, tmp_path) == 2
 
 
+@pytest.mark.slow
 def test_no_higher_layer_bypasses_the_keyspace() -> None:
     """`machine` lacks the entries that a follower has deferred."""
     sources = [*(PACKAGE / "rpc").rglob("*.py"), *(PACKAGE / "server").rglob("*.py")]

@@ -60,6 +60,7 @@ def test_a_member_that_lags_beyond_the_log_catches_up_by_a_snapshot() -> None:
     assert lab.value(lab.leader(), b"after") == b"2"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_snapshot", [True, False], ids=["snapshot", "log"])
 def test_a_member_accepts_a_value_above_its_own_request_limit(*, by_snapshot: bool) -> None:
     lab, follower = lab_with_one_left_behind()
@@ -191,6 +192,7 @@ def test_forwarded_requests_end_as_unknown_at_the_switch() -> None:
     assert results == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
 
 
+@pytest.mark.slow
 def test_a_replaced_keyspace_stays_open_for_its_readers_and_is_deleted_after_a_minute(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -214,6 +216,7 @@ def test_a_replaced_keyspace_stays_open_for_its_readers_and_is_deleted_after_a_m
     assert lab.value(follower, b"k0") == b"v" * 100
 
 
+@pytest.mark.slow
 def test_a_member_without_space_is_sent_few_snapshots_and_both_sides_log_it_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

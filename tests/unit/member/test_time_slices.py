@@ -25,6 +25,7 @@ def put_many(lab: MemberLab) -> None:
         lab.call(lab.leader(), "KV/Txn", request, rpc_pb2.TxnResponse)
 
 
+@pytest.mark.slow
 def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_continue() -> None:
     lab = MemberLab(3, TIMELESS)
     put_many(lab)
@@ -56,6 +57,7 @@ def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_continue() 
     assert member.consensus.term == term
 
 
+@pytest.mark.slow
 def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     lab = MemberLab(3, TIMELESS)
     put_many(lab)
@@ -82,6 +84,7 @@ def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     assert result.count == 0
 
 
+@pytest.mark.slow
 def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> None:
     lab = MemberLab(1, TIMELESS)
     put_many(lab)
@@ -103,6 +106,7 @@ def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> No
     assert store.removal() is None
 
 
+@pytest.mark.slow
 def test_compaction_pauses_between_slices_only_while_there_are_writes() -> None:
     lab = MemberLab(1, TIMELESS)
     for _ in range(8):
@@ -122,6 +126,7 @@ def test_compaction_pauses_between_slices_only_while_there_are_writes() -> None:
     assert member.machine.store.removal() is None
 
 
+@pytest.mark.slow
 def test_few_snapshot_chunks_are_in_flight_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     lab = MemberLab(
         3,

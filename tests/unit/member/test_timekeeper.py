@@ -2,6 +2,8 @@
 
 from bisect import bisect_right
 
+import pytest
+
 from kvstore.base.limits import Limits
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
@@ -47,6 +49,7 @@ def test_every_member_reports_which_revision_was_current() -> None:
         check(machine, made)
 
 
+@pytest.mark.slow
 def test_times_survive_failovers_and_restarts() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     for _ in range(3):
@@ -78,6 +81,7 @@ def test_the_next_leader_records_the_last_writes_of_its_predecessor() -> None:
     assert written_ms <= sample.unix_ms <= elected_ms + 100
 
 
+@pytest.mark.slow
 def test_a_snapshot_includes_earlier_times() -> None:
     limits = Limits(
         wal_segment_bytes=16 * 1024,

@@ -1,5 +1,6 @@
 """A `WriteBatch` has the same effects as the same puts through `KeyspaceWriter.put`."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -49,6 +50,7 @@ def contents(keyspace: Keyspace) -> list[list[tuple[bytes, bytes]]]:
     return [list(txn.scan(tree)) for tree in Tree]
 
 
+@pytest.mark.slow
 @given(EARLIER, PUTS, st.sampled_from([0, 120]))
 def test_batched_puts_give_the_same_trees_events_and_revisions(
     earlier: list[tuple[str, bytes, int]], puts: list[tuple[bytes, bytes]], idle_revisions: int

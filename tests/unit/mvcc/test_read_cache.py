@@ -38,6 +38,7 @@ def found_one_by_one(keyspace: Keyspace, keys: list[bytes]) -> list[bytes | None
     return [None if each is None else each.key_value for each in found]
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(

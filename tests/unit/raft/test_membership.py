@@ -31,6 +31,7 @@ def of(voters: str, learners: str = "", removed: str = "") -> Membership:
     )
 
 
+@pytest.mark.slow
 @given(memberships)
 def test_a_membership_round_trips(membership: Membership) -> None:
     assert decode_membership(encode_membership(membership)) == membership

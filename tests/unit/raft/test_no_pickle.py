@@ -33,6 +33,7 @@ def uses(source: Path) -> Iterator[str]:
             yield f"{source.name}: {name}"
 
 
+@pytest.mark.slow
 def test_no_module_of_the_product_can_unpickle_or_evaluate() -> None:
     sources = sorted(_SOURCE.rglob("*.py"))
     assert len(sources) > 100

@@ -221,6 +221,7 @@ OPERATIONS = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(OPERATIONS, max_size=3))
 def test_overlap_detection_matches_the_model(operations: list[RequestOp]) -> None:
     try:

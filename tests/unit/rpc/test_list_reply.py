@@ -69,6 +69,7 @@ def queries() -> list[rpc_pb2.RangeRequest]:
     return found
 
 
+@pytest.mark.slow
 def test_a_streamed_list_equals_a_buffered_one(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(member: HotPath) -> None:
         for query in queries():
@@ -125,6 +126,7 @@ def readers(member: HotPath) -> int:
     return len(backend.env.readers().splitlines()) - 1
 
 
+@pytest.mark.slow
 def test_lists_release_their_reader_slots(run: Run, keeps_little: None) -> None:
     async def test(member: HotPath) -> None:
         http2 = member.connection._http2
@@ -174,6 +176,7 @@ def test_while_no_reader_is_free_long_lists_wait_and_short_ones_are_served(
     run(test)
 
 
+@pytest.mark.slow
 def test_more_short_lists_than_there_are_readers_are_all_served(run: Run) -> None:
     few = rpc_pb2.RangeRequest(key=b"000001", range_end=b"000003", keys_only=True)
 
@@ -184,6 +187,7 @@ def test_more_short_lists_than_there_are_readers_are_all_served(run: Run) -> Non
     run(test)
 
 
+@pytest.mark.slow
 def test_a_sent_list_is_freed_without_the_garbage_collector(run: Run) -> None:
     async def test(member: HotPath) -> None:
         async def traced_after(lists: int) -> int:

@@ -59,6 +59,7 @@ def run(directory: Path, test: Test, *, keys: int = KEYS, value: bytes = b"v") -
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_no_step_of_a_transaction_visits_all_keys(tmp_path: Path) -> None:
     requests = {
         "a compare": TxnRequest(compare=[UNCHANGED]),
@@ -78,6 +79,7 @@ def test_no_step_of_a_transaction_visits_all_keys(tmp_path: Path) -> None:
     run(tmp_path, test)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("writes", [False, True])
 def test_a_response_of_many_lists_is_not_buffered(tmp_path: Path, *, writes: bool) -> None:
     request = TxnRequest(success=[get(ALL)] * 24 + [put(b"a")] * writes)
@@ -90,6 +92,7 @@ def test_a_response_of_many_lists_is_not_buffered(tmp_path: Path, *, writes: boo
     run(tmp_path, test, keys=16, value=bytes(64 * KIB))
 
 
+@pytest.mark.slow
 def test_ranges_see_earlier_writes_even_if_the_same_batch_compacts(tmp_path: Path) -> None:
     half = DeleteRangeRequest(key=b"k00000", range_end=b"k01000", prev_kv=True)
     inner = TxnRequest(success=[RequestOp(request_delete_range=half), get(ALL)])

@@ -8,6 +8,7 @@ from kvstore.rpc.quota import Quota
 from tests.support.sim_member_lab import MemberLab
 
 
+@pytest.mark.slow
 def test_large_writes_through_other_members_count_at_once():
     lab = MemberLab(3, Limits(quota_bytes=MIB))
     leader = lab.leader()

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -51,6 +52,7 @@ def test_a_long_queue_does_not_starve_other_tasks() -> None:
     assert asyncio.run(scenario()) >= WAITING
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(WORDS, LABELS)),
     st.lists(REQUIREMENTS).map(lambda found: LabelSelector(tuple(found))),

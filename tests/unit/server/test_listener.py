@@ -119,6 +119,7 @@ async def test_a_bidirectional_stream_goes_back_and_forth(channel: grpc.aio.Chan
     assert await stream.code() is grpc.StatusCode.OK
 
 
+@pytest.mark.slow
 async def test_a_server_stream_sends_all_its_messages(channel: grpc.aio.Channel) -> None:
     stream = channel.unary_stream("/t.Echo/Stream")(b"many:10000")
     assert [message async for message in stream] == [b"%d" % n for n in range(10_000)]
@@ -140,6 +141,7 @@ async def test_a_cancelled_stream_reaches_its_handler(
         await world.streams[0].is_closed.wait()
 
 
+@pytest.mark.slow
 async def test_finished_calls_are_freed_without_the_garbage_collector(
     world: World, channel: grpc.aio.Channel
 ) -> None:
@@ -168,6 +170,7 @@ async def test_finished_calls_are_freed_without_the_garbage_collector(
         gc.enable()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sent",
     [PREFACE + settings_frame({}), b"GET /health HTTP/1.1\r\nHost: test\r\n\r\n"],

@@ -175,6 +175,7 @@ def test_a_duplicate_never_asks_again_and_starts_anew_with_the_right_name(
     assert {path.name for path in (config.data_dir / "member").iterdir()} == {"keyspace.lock"}
 
 
+@pytest.mark.slow
 def test_a_flipped_bit_in_the_identity_is_damage_or_changes_nothing(tmp_path: Path) -> None:
     store_identity(tmp_path, NEW)
     path = tmp_path / "member" / "identity.json"

@@ -131,6 +131,7 @@ def test_a_header_block_that_decompresses_too_large_is_an_error() -> None:
         ServerSession().receive(Client().open(1, {"a": "x" * 2 * HEADER_BLOCK_BYTES_MAX}))
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(st.binary(max_size=200), st.booleans())
 def test_garbage_is_rejected_or_ignored(garbage: bytes, looks_like_control: bool) -> None:

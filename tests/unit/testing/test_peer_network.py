@@ -6,9 +6,12 @@ import socket
 import warnings
 from contextlib import ExitStack
 
+import pytest
+
 from kvstore.testing.peer_network import PeerNetwork, _socket_inode
 
 
+@pytest.mark.slow
 def test_connections_that_are_being_accepted_are_closed_with_the_network() -> None:
     with warnings.catch_warnings(record=True) as caught, socket.create_server(("", 0)) as member:
         warnings.simplefilter("always", ResourceWarning)

@@ -142,6 +142,7 @@ def power_cut_after(operations: int) -> Callable[[str, Path], None]:
 # --- damage
 
 
+@pytest.mark.slow
 def test_a_segment_that_was_cut_opens_only_if_the_end_of_its_records_is_left() -> None:
     bench = Bench(limits=Limits(wal_segment_bytes=1000))
     wal, _ = bench.open()

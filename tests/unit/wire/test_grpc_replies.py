@@ -162,6 +162,7 @@ def test_batched_responses_skip_canceled_calls() -> None:
     assert there.body == message(b"b")
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.binary(max_size=5), min_size=1, max_size=40),
     st.sampled_from([b"", b"body", b"b" * 6000, b"b" * 20_000]),

@@ -68,6 +68,7 @@ def test_pipelined_requests_are_served_one_after_the_other() -> None:
     assert server.connection.is_idle
 
 
+@pytest.mark.slow
 def test_many_pipelined_requests_with_synchronous_responses_do_not_recurse() -> None:
     server = Server()
     assert server.send(GET * 2000).count(b"HTTP/1.1 200") == 2000

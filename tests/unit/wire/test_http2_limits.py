@@ -66,6 +66,7 @@ def give_up(pair: Http2Pair, count: int) -> None:
     pair.send(b"".join(resets))
 
 
+@pytest.mark.slow
 def test_a_thousand_simultaneous_cancellations_do_not_disturb_a_watch(pair: Http2Pair) -> None:
     pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     watch = pair.service.streams[0]
