@@ -13,7 +13,7 @@ from pathlib import Path
 from struct import Struct
 from typing import BinaryIO, Protocol
 
-from kvstore.apply.snapshot import CorruptSnapshot
+from kvstore.apply.snapshot import CorruptSnapshot, index_of
 
 _HEADER = Struct("<8sI")
 _LENGTH = Struct("<I")
@@ -22,6 +22,8 @@ _BLOCK_BYTES = 512
 _CHUNK_BYTES_MAX = 16 * 1024 * 1024
 _READ_BYTES = 1024 * 1024
 DIGEST_BYTES = 32
+_NOTHING_APPLIED = 1
+"""The applied index of a keyspace that has seen no log entry."""
 
 
 class Progress(Protocol):
@@ -47,6 +49,36 @@ def framed(chunks: Iterable[bytes]) -> Iterator[bytes]:
     end = _LENGTH.pack(0)
     yield passed(end + b"\0" * (-(size + len(end)) % _BLOCK_BYTES))
     yield digest.digest()
+
+
+def verified(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Pass on the bytes of a backup file, ours or etcd's, and verify them after the last one.
+
+    Raises:
+        CorruptSnapshot: the file is truncated or damaged, or its member had no data yet.
+    """
+    digest, size = hashlib.sha256(), 0
+    start = end = b""
+    for piece in pieces:
+        size += len(piece)
+        start += piece[: _BLOCK_BYTES - len(start)]
+        end += piece
+        digest.update(end[:-DIGEST_BYTES])
+        end = end[-DIGEST_BYTES:]
+        yield piece
+    if size % _BLOCK_BYTES != DIGEST_BYTES:
+        raise CorruptSnapshot(f"sha256 checksum not found [bytes: {size}]")
+    if end != digest.digest():
+        raise CorruptSnapshot(
+            f"expected sha256 {end.hex()}, got {digest.hexdigest()}: the snapshot was damaged on "
+            "its way. Try again"
+        )
+    # Earlier releases send such a snapshot while they are added or repaired.
+    if index_of(start[_HEADER.size + _LENGTH.size :]) == _NOTHING_APPLIED:
+        raise CorruptSnapshot(
+            "the snapshot is empty, because the member has not received its cluster's data yet. "
+            "Choose another endpoint"
+        )
 
 
 def check_digest(path: Path, progress: Progress) -> None:

@@ -120,6 +120,14 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHeader, *, chunk_bytes_max: int)
     yield _seal(_END_CHUNK, _END.pack(items, total + size), crc)[0]
 
 
+def index_of(start: bytes) -> int | None:
+    """Return the applied index that a stream with this start announces, unverified, or None."""
+    if len(start) < _CHUNK.size + _HEADER.size:
+        return None
+    magic, _, _, index, *_ = _HEADER.unpack_from(start, _CHUNK.size)
+    return int(index) if magic == _MAGIC else None
+
+
 def version_of(first_chunk: bytes) -> int:
     """Return the cluster version that a snapshot announces; 0 if this is no intact header."""
     if len(first_chunk) < _CHUNK.size + _HEADER.size:

@@ -1,5 +1,6 @@
 """The `snapshot` commands: save, convert, status and restore."""
 
+import fcntl
 import os
 import signal
 import sys
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from kvstore.apply.backup_file import Progress
 
 _PRIVATE = 0o600
-_DIGEST_BYTES, _BLOCK_BYTES = 32, 512
 
 
 @click.group(cls=GoGroup, help="Save, convert, inspect and restore backups")
@@ -155,28 +155,43 @@ def _is_stream(path: Path) -> bool:
 
 
 def _save(path: Path, blobs: Iterator[bytes]) -> None:
-    """Write a snapshot file atomically. A pipe or device is written to, never replaced."""
+    """Replace a file with a complete, verified snapshot. A pipe or device is written to instead."""
+    from kvstore.apply.backup_file import verified
+    from kvstore.apply.snapshot import CorruptSnapshot
+
+    try:
+        if _is_stream(path):
+            with path.open("wb") as target:
+                target.writelines(verified(blobs))
+        else:
+            _replace(path.resolve(), verified(blobs))  # a symlink's target, not the symlink
+    except CorruptSnapshot as problem:
+        raise Stop(Exit.INTERRUPTED, str(problem)) from problem
+
+
+def _replace(path: Path, blobs: Iterator[bytes]) -> None:
     from kvstore.backend.disk_space import write_through
 
-    if _is_stream(path):
-        with path.open("wb") as target:
-            _require_digest(sum(map(target.write, blobs)))
-        return
-    path = path.resolve()  # replace a symlink's target, not the symlink
     part = path.with_name(path.name + ".part")
-    descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, _PRIVATE)
+    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT, _PRIVATE), "wb") as file:
+        if not _claim(file.fileno(), part):
+            raise Stop(Exit.INTERRUPTED, f"another snapshot save is writing {part}: wait for it")
+        try:
+            file.truncate()
+            write_through(file, blobs)  # a member's WAL may share this disk
+            part.rename(path)
+        except BaseException:
+            part.unlink(missing_ok=True)
+            raise
+
+
+def _claim(descriptor: int, part: Path) -> bool:
+    """Lock an open file; return False if another process has it, or has just renamed it."""
     try:
-        with os.fdopen(descriptor, "wb") as file:
-            _require_digest(write_through(file, blobs))  # a member's WAL may share this disk
-        part.rename(path)
-    except BaseException:
-        part.unlink(missing_ok=True)
-        raise
-
-
-def _require_digest(size: int) -> None:
-    if size % _BLOCK_BYTES != _DIGEST_BYTES:
-        raise Stop(Exit.INTERRUPTED, f"sha256 checksum not found [bytes: {size}]")
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as problem:
+        return not isinstance(problem, BlockingIOError)  # some network filesystems have no locks
+    return part.exists() and os.path.samestat(os.fstat(descriptor), part.stat())
 
 
 @snapshot.command(

@@ -1,18 +1,25 @@
 """How `kvstorectl snapshot save` writes to files, symlinks and pipes."""
 
+import hashlib
 import os
 import signal
 import subprocess
 import sys
 import threading
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from kvstore.apply.backup_file import framed
+from kvstore.apply.snapshot import head_of, snapshot_chunks
+from kvstore.backend.memory_backend import MemoryBackend
+from kvstore.base.ids import ClusterId
 from kvstore.ctl.commands.snapshots import _save
 from kvstore.ctl.failure import Stop
 
-WHOLE = b"d" * 32
+WHOLE = hashlib.sha256().digest()
 """The smallest valid backup: zero 512-byte blocks and a digest."""
 
 
@@ -37,13 +44,43 @@ def test_a_pipe_is_written_to(tmp_path: Path) -> None:
     assert pipe.is_fifo()
 
 
-def test_a_truncated_backup_does_not_replace_the_previous_one(tmp_path: Path) -> None:
+def backup_without_data() -> bytes:
+    with closing(MemoryBackend().begin_read()) as txn:
+        head = head_of(txn, ClusterId(1), b"")
+        return b"".join(framed(snapshot_chunks(txn, head, chunk_bytes_max=4096)))
+
+
+@pytest.mark.parametrize(
+    ("backup", "cause"),
+    [
+        (b"torn", "sha256 checksum not found"),
+        (bytes(512) + WHOLE, "damaged on its way"),
+        (backup_without_data(), "has not received its cluster's data"),
+    ],
+    ids=["truncated", "damaged", "empty"],
+)
+def test_a_bad_backup_does_not_replace_the_previous_one(
+    tmp_path: Path, backup: bytes, cause: str
+) -> None:
     file = tmp_path / "backup"
     file.write_bytes(b"old")
-    with pytest.raises(Stop, match="sha256 checksum not found"):
-        _save(file, iter([b"torn"]))
+    with pytest.raises(Stop, match=cause):
+        _save(file, iter([backup[:7], backup[7:]]))
     assert file.read_bytes() == b"old"
     assert list(tmp_path.iterdir()) == [file]
+
+
+def test_two_saves_do_not_mix_their_bytes(tmp_path: Path) -> None:
+    def interrupted() -> Iterator[bytes]:
+        yield WHOLE[:10]
+        with pytest.raises(Stop, match="another snapshot save"):
+            _save(file, iter([WHOLE]))
+        yield WHOLE[10:]
+
+    file = tmp_path / "backup"
+    (tmp_path / "backup.part").write_bytes(b"left by a killed process" * 10)
+    _save(file, interrupted())
+    assert file.read_bytes() == WHOLE
 
 
 @pytest.mark.slow
