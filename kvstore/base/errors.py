@@ -454,6 +454,15 @@ class Stopped(Unavailable):
     message = "etcdserver: server stopped"
 
 
+class MemberRecovering(Unavailable):
+    """The prefix tells clients that the request was never executed."""
+
+    message = (
+        "there is no connection available: the member started without data, and has not caught up "
+        "with its cluster yet"
+    )
+
+
 class ReadTimedOut(Unavailable):
     """A linearizable read did not get its read index in time."""
 

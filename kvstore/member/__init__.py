@@ -9,7 +9,8 @@ threads, so the simulation runs the same code as the server.
 * **Leases.** `lease_keeper` renews and expires them on the leader.
 * **Membership.** `cluster` tracks the members, `changes` has the rules for changing them, and
   `reconfiguration` proposes changes. `versions` raises the cluster version.
-* **Repair.** `repair` has a member replaced whose data is damaged or gone.
+* **Repair.** `repair` has a member replaced whose data is damaged or gone. `recovery` keeps one
+  that starts without data from serving until it has caught up.
 * **Background work** is in `maintenance`.
 * **Errors.** `failures` decides whether an exception fails a request or stops the member.
 * **Assembly.** `bootstrap` and `lmdb_keyspaces` open the data directory, and `node` builds a member

@@ -24,6 +24,7 @@ from kvstore.base.ids import ClusterId, LogIndex, MemberId
 from kvstore.base.limits import Limits
 from kvstore.member.cluster import stored_membership
 from kvstore.member.interfaces import Keyspaces
+from kvstore.member.recovery import RecoveryMark
 from kvstore.mvcc import meta as keyspace_meta
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.journal import FIRST_INDEX, Applied, Journal
@@ -69,6 +70,7 @@ class OpenedMember:
     journal: Journal
     machine: StateMachine
     applied: Applied
+    recovery_mark: RecoveryMark
 
 
 def new_birth(entropy: Entropy) -> int:
@@ -175,7 +177,9 @@ def open_member(  # noqa: PLR0913
     journal = Journal(wal, recovered)
     generation = recovered.base.generation
     _remove_other_generations(keyspaces, generation)
+    recovery_mark = RecoveryMark(disk, wal_directory)
     if is_alone:
+        _refuse_if_recovering(recovery_mark, wal)
         _force_new_cluster(wal, journal, identity.member_id, initial_members)
     if recovered.failure:
         logger.warning("an earlier run ended with a failed sync", extra={"why": recovered.failure})
@@ -185,6 +189,9 @@ def open_member(  # noqa: PLR0913
         wal.forget_failure()
     machine = _open_machine(backend, journal, identity.keyspace_format)
     keyspaces.adds_checksums |= backend.has_checksums
+    # Founders too: one that starts late, or on an emptied disk, cannot know what it has missed.
+    if machine.applied.index == FIRST_INDEX and not journal.is_alone:
+        recovery_mark.set()
     machine.auth.tokens.lose(journal.last_index)
     # Everything applied is durable now, so drop old entries rather than keep them in memory until
     # the next write. A member that lags that far gets a snapshot.
@@ -202,7 +209,19 @@ def open_member(  # noqa: PLR0913
         journal=journal,
         machine=machine,
         applied=applied,
+        recovery_mark=recovery_mark,
     )
+
+
+def _refuse_if_recovering(mark: RecoveryMark, wal: WriteAheadLog) -> None:
+    """Refuse to make a cluster of a member that may have only part of the data, and no users."""
+    if mark.is_set:
+        wal.close()
+        raise WrongDataDirectory(
+            "this member started without data and has not caught up, so --force-new-cluster could "
+            "lose keys and users. Use that flag on another member, or restore a backup. To go on "
+            f"with what this member has, remove {mark.path}"
+        )
 
 
 def _force_new_cluster(

@@ -105,6 +105,8 @@ class Member(ConsensusHost):
         self._no_leader_since: float | None = clock.monotonic()
         self._term = Term(0)
         self.leader_changes = 0
+        self.is_recovering = False
+        """Whether this member started without data, and must not serve yet. `Recovery` owns it."""
         self.metrics = MemberMetrics()
         self._applier = Applier(
             config.limits.slice_s,

@@ -23,6 +23,7 @@ from kvstore.member.maintenance.snapshots import Snapshots
 from kvstore.member.maintenance.timekeeper import Timekeeper
 from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
+from kvstore.member.recovery import Recovery
 from kvstore.member.repair.responder import Responder
 from kvstore.member.versions import ClusterVersions
 from kvstore.mvcc import Changes
@@ -128,6 +129,7 @@ class Node:
         self.housekeeping = Housekeeping(
             member, opened.wal, opened.journal, worker, sent_index=self._lowest_sent_index
         )
+        self.recovery = Recovery(member, opened.recovery_mark, self.housekeeping, worker)
         self._snapshots = Snapshots(
             member,
             opened.keyspaces,
@@ -188,6 +190,7 @@ class Node:
         self.reconfiguration.tick()
         self.versions.tick()
         self._run_hub_step(partial(self.hub.tick, self._clock.monotonic()))
+        self.recovery.tick()
         self.housekeeping.tick()
         self._auto_compaction.tick()
         self.timekeeper.tick()

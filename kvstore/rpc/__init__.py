@@ -5,10 +5,11 @@ codes and messages. Handlers never block: they keep the call object and respond 
 later loop iteration.
 
 **Request path.** `wire/grpc/dispatch.py` finds the method. `readiness.py` redirects clients while
-the member catches up. `pipeline.py` runs the checks that all RPCs share, and `access.py`
-authenticates and authorizes the caller. In the handler, a write goes through the Raft log
-(`AccessControl.propose` or `Member.propose`); a read waits in `Member.read` and then opens a view
-of `member.keyspace`. `header.py` encodes the response header.
+the member catches up, and `recovery_gate.py` holds all requests while it has no data. `pipeline.py`
+runs the checks that all RPCs share, and `access.py` authenticates and authorizes the caller. In the
+handler, a write goes through the Raft log (`AccessControl.propose` or `Member.propose`); a read
+waits in `Member.read` and then opens a view of `member.keyspace`. `header.py` encodes the response
+header.
 
 **Adding an RPC.** Define its messages in `proto/etcd_api/` and run `make proto`. Add a handler to
 its service, list it in `methods()` with the permission that it requires (`needs`), and add its path

@@ -187,7 +187,7 @@ class AccessControl:
 
         def opened(call: StreamCall) -> StreamHandler:
             if self.must_wait(call.metadata):
-                return _PendingStream(call, self, open_checked)
+                return PendingStream(call, self.when_known, open_checked, overflow=InvalidAuthToken)
             return open_checked(call)
 
         def open_checked(call: StreamCall) -> StreamHandler:
@@ -228,22 +228,26 @@ IGNORED_STREAM: Final = _IgnoredStream()
 _MESSAGES_HELD_MAX: Final = 64
 
 
-class _PendingStream:
-    """Buffers a stream's messages until this member has applied the client's token."""
+class PendingStream:
+    """Buffers a stream's messages until it may open, as when the client's token is applied."""
 
     def __init__(
         self,
         call: StreamCall,
-        access: AccessControl,
+        wait: Callable[[Callable[[RpcError | None], None]], None],
         open_: Callable[[StreamCall], StreamHandler],
+        *,
+        overflow: type[RpcError],
     ) -> None:
+        """`wait` calls back when the wait is over. Too many messages fail with `overflow`."""
+        self._overflow = overflow
         self._call = call
         self._open = open_
         self._held: list[bytes] = []
         self._is_half_closed = False
         self._handler: StreamHandler | None = None
         self._is_closed = False
-        access.when_known(self._known)
+        wait(self._known)
 
     def message_received(self, message: bytes) -> None:
         if self._handler is not None:
@@ -251,7 +255,7 @@ class _PendingStream:
         elif len(self._held) < _MESSAGES_HELD_MAX:
             self._held.append(message)
         else:
-            self._refuse(InvalidAuthToken())
+            self._refuse(self._overflow())
 
     def half_closed(self) -> None:
         if self._handler is not None:

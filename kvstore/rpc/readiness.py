@@ -5,6 +5,8 @@ decision is made per request. etcd's Go client retries any request, even a write
 endpoint if it fails with the one message that means "never sent". That is safe here, because the
 request is rejected before any handler sees it. Other clients might not retry, so their requests
 wait for the cluster as usual.
+
+Every RPC but the probes passes through here, and none reaches a handler during a recovery.
 """
 
 import logging
@@ -27,6 +29,7 @@ from kvstore.rpc.call import (
     UnaryCalls,
     UnaryMethod,
 )
+from kvstore.rpc.recovery_gate import PROBE_SERVICE, RecoveryGate
 from kvstore.wire.pb import rpc_pb2
 
 logger = logging.getLogger(__name__)
@@ -43,7 +46,6 @@ endpoint waits for an election as long as any other client.
 """
 
 _ABOUT_THIS_MEMBER: Final = (
-    "/grpc.health.",
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Maintenance/Hash",
     "/etcdserverpb.Maintenance/Defragment",
@@ -84,8 +86,11 @@ class Readiness:
     up-to-date keyspace, and unlike a write it also succeeds on a full disk.
     """
 
-    def __init__(self, member: Member, *, is_receiving_snapshot: Callable[[], bool]) -> None:
+    def __init__(
+        self, member: Member, gate: RecoveryGate, *, is_receiving_snapshot: Callable[[], bool]
+    ) -> None:
         self._member = member
+        self._gate = gate
         self._is_receiving_snapshot = is_receiving_snapshot
         self._delay_s = member.config.request_timeout_s / _CLIENT_ATTEMPTS
         self._is_ready = False
@@ -96,31 +101,37 @@ class Readiness:
         """Detect a loss of readiness, and probe with a linearizable read while not ready."""
         if self._is_receiving_snapshot() or self._member.stalls.problem:
             self._is_ready = False
-        if not self._is_ready and not self._is_probing:
+        if not (self._is_ready or self._is_probing or self._member.is_recovering):
             self._is_probing = True
             self._member.read(self._probed)
 
+    def recovered(self) -> None:
+        """Become ready: a recovery ends with a linearizable read."""
+        self._probed(None)
+
     def guarded(self, path: str, method: Method) -> Method:
         """Wrap `method` in the readiness check."""
-        if isinstance(method, StreamMethod):
-            if path not in _REOPENED_STREAMS:
-                return method
-            return StreamMethod(partial(self._open, method))
-        if path.startswith(_ABOUT_THIS_MEMBER):
+        if path.startswith(PROBE_SERVICE):
             return method
+        if isinstance(method, StreamMethod):
+            return StreamMethod(partial(self._open, path, method))
         handle, handle_each = method.handle, method.handle_each
 
         def checked(call: UnaryCall, raw: bytes) -> None:
-            if self._is_ready or not self._refuses(path, call, raw):
+            if self._is_ready:
                 handle(call, raw)
-            else:
+            elif self._refuses(path, call, raw):
                 self._member.scheduler.later(
                     self._delay_s, partial(self._decide, method, call, raw)
                 )
+            elif self._member.is_recovering:
+                self._gate.hold_call(method, call, raw)
+            else:
+                handle(call, raw)
 
         def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
             assert handle_each is not None
-            if self._is_ready or _RETRYING_CLIENT not in calls.metadata:
+            if self._is_ready:
                 handle_each(calls, messages)
                 return
             for index, raw in enumerate(messages):
@@ -135,6 +146,10 @@ class Readiness:
 
     def _refuses(self, path: str, call: UnaryCall, raw: bytes) -> bool:
         if _RETRYING_CLIENT not in call.metadata:
+            return False
+        if self._member.is_recovering:
+            return True
+        if path.startswith(_ABOUT_THIS_MEMBER):
             return False
         is_local_read = _IS_LOCAL_READ.get(path)
         if is_local_read is None or self._is_newer_data_available():
@@ -160,8 +175,12 @@ class Readiness:
             self._log_refusal()
             call.fail(Code.UNAVAILABLE, NOT_READY)
 
-    def _open(self, method: StreamMethod, call: StreamCall) -> StreamHandler:
-        if self._is_ready or _RETRYING_CLIENT not in call.metadata:
+    def _open(self, path: str, method: StreamMethod, call: StreamCall) -> StreamHandler:
+        if self._is_ready:
+            return method.open(call)
+        if path not in _REOPENED_STREAMS or _RETRYING_CLIENT not in call.metadata:
+            if self._member.is_recovering:
+                return self._gate.hold_stream(method, call)
             return method.open(call)
         self._log_refusal()
         # Also delayed, because the Go client's `KeepAliveOnce` retries without backoff.
@@ -172,7 +191,9 @@ class Readiness:
         if self._has_logged:
             return
         self._has_logged = True
-        if self._is_receiving_snapshot():
+        if self._member.is_recovering:
+            why = "recovering: it started without data, and has not caught up with a leader"
+        elif self._is_receiving_snapshot():
             why = "receiving a snapshot"
         elif self._member.consensus.leader is None:
             why = self._member.stalls.problem or "no leader is known: check the links to the peers"

@@ -14,7 +14,7 @@ from http import HTTPStatus
 
 import h11
 
-from kvstore.base.errors import Code
+from kvstore.base.errors import Code, MemberRecovering
 from kvstore.console import overview
 from kvstore.console.exchange import BROKEN, DOCUMENT_BYTES_MAX, Exchange
 from kvstore.console.overview import Report
@@ -35,6 +35,7 @@ _WAITING_MAX = 1000
 _OLDER_RETRY_S = 60.0
 """How long an older member is spared HTTP requests, each of which makes it log a warning."""
 _OLDER = Report(problem="its version does not share its status with other members")
+_RECOVERING = Report(problem="it started without data, and is catching up")
 
 
 class ClusterOverview:
@@ -104,6 +105,8 @@ class ClusterOverview:
                 status = {} if url in self._older_until else await self._status(url)
                 if not status:
                     return await self._older_report(url)
+                if status.get("message") == MemberRecovering.message:
+                    return _RECOVERING
         except (*BROKEN, ValueError) as cause:
             self._older_until.pop(url, None)  # it may be restarting with a newer version
             return overview.unreachable(cause)

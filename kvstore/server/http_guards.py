@@ -6,9 +6,11 @@ As in etcd, the first two concern only the client URLs. `--same-origin-only` ext
 from collections.abc import Collection
 from dataclasses import replace
 
+from kvstore.member import Member
 from kvstore.rpc.http.cors import CrossOrigin
 from kvstore.rpc.http.host_whitelist import LOOPBACK_HOSTS, HostWhitelist, host_refusal
 from kvstore.rpc.http.same_origin import origin_refusal
+from kvstore.rpc.recovery_gate import peer_port_refusal
 from kvstore.server.config.settings import ListenConfig
 from kvstore.transport.http import Guard
 from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
@@ -37,6 +39,12 @@ def for_peers(listen: ListenConfig) -> Guard | None:
     guard = _guard(hosts, listen.cors)
     is_secure = all(url.scheme == "https" for url in listen.peer_urls)
     return lambda request: guard(replace(request, is_secure=is_secure))
+
+
+def for_peers_of(member: Member, listen: ListenConfig) -> Guard:
+    """Return `for_peers`, extended to refuse the documents while `member` is recovering."""
+    guard = for_peers(listen) or (lambda _: None)
+    return lambda request: guard(request) or peer_port_refusal(member, request)
 
 
 def _guard(hosts: Collection[str], origins: Collection[str]) -> Guard:

@@ -239,7 +239,7 @@ class Server:
         files = RepairDirectory(config.data_dir, config.wal_directory)
         self._peers_file = PeersFile(files, self._member, self._disk_worker)
         self._transport.documents = peer_documents(self._member)
-        self._transport.http_guard = http_guards.for_peers(config.listen)
+        self._transport.http_guard = http_guards.for_peers_of(self._member, config.listen)
         self._overview = ClusterOverview(
             self._member, config.listen.ui_cluster_name, self._tls.context_for_peer
         )
@@ -295,7 +295,7 @@ class Server:
         )
         listen = config.listen
         handle = Page(partial(self._overview.serve, http.handle)) if listen.has_ui else http.handle
-        client_http = http_guards.for_clients(handle, listen)
+        client_http = http_guards.for_clients(services.recovery_gate.guarded_http(handle), listen)
         if listen.client_http_urls:
             # HTTP has dedicated ports, so the others serve only gRPC.
             await self._serve_at(services.methods, HttpRoutes.refuse, listen.client_urls)
@@ -380,7 +380,7 @@ class Server:
                 listen_urls = url_texts(self._config.listen.peer_urls)
                 peers = tasks.create_task(self._transport.run(listen_urls, self._sockets.at))
                 overview = tasks.create_task(self._overview.run())
-                if self._has_to_replay:
+                if self._has_to_replay and not self._member.is_recovering:  # which is stricter
                     await self._replay()
                 if self._config.corruption.at_start:
                     await self._check_initial_hashes()
@@ -544,7 +544,7 @@ class Server:
 
         def published(outcome: Outcome) -> None:
             if isinstance(outcome, Reply):
-                self._announce_ready()
+                self._node.recovery.when_done(self._announce_ready)
                 if worthwhile_bytes := self._config.defragments_above_bytes:
                     self._node.defragmentation.start_if_worthwhile(worthwhile_bytes)
             elif self._member.failure is None:
@@ -556,7 +556,7 @@ class Server:
         self._member.propose(OperationKind.MEMBER_ATTRIBUTES, payload, published)
 
     def _announce_ready(self, error: RpcError | None = None) -> None:
-        if error is None and not self._has_announced_ready:
+        if error is None and not (self._has_announced_ready or self._member.is_recovering):
             self._has_announced_ready = True
             urls = list(self._member.config.client_urls)
             logger.info(

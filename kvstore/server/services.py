@@ -16,6 +16,7 @@ from kvstore.rpc.local_calls import LocalCalls
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.quota import Quota
 from kvstore.rpc.readiness import Readiness
+from kvstore.rpc.recovery_gate import RecoveryGate
 from kvstore.rpc.services.auth import AuthService
 from kvstore.rpc.services.cluster import ClusterService
 from kvstore.rpc.services.election import ElectionService
@@ -103,9 +104,12 @@ class Services:
             **ElectionService(self._recipes, pipeline, self.gate).methods(),
         }
         routes |= ReflectionService(routes, partial(self.gate, on_learner=True)).methods()
+        self.recovery_gate = RecoveryGate(member, node.recovery)
         self._readiness = Readiness(
-            member, is_receiving_snapshot=lambda: node.is_receiving_snapshot
+            member, self.recovery_gate, is_receiving_snapshot=lambda: node.is_receiving_snapshot
         )
+        if member.is_recovering:
+            node.recovery.when_done(self._readiness.recovered)
         self.methods: Mapping[str, Method] = {
             path: self._readiness.guarded(path, method) for path, method in routes.items()
         }

@@ -59,6 +59,9 @@ class Housekeeping:
         self._checkpointed_position = wal.position
         self._checkpointed_at = member.clock.monotonic()
         self._is_checkpointing = False
+        self._waiting_for_checkpoint: list[tuple[LogIndex, Callable[[], None]]] = []
+        self._awaited_not_before = 0.0
+        """When a checkpoint that somebody waits for may be tried again."""
         self._last_seen_index = self._checkpointed_index
         self._paced_until = float("-inf")
         self._idle_at = float("inf")
@@ -92,8 +95,14 @@ class Housekeeping:
         self._waiting_for_removal.append(action)
         self._schedule_removal()
 
+    def when_checkpointed(self, action: Callable[[], None]) -> None:
+        """Call `action` once everything that is applied now is durable in the keyspace."""
+        self._waiting_for_checkpoint.append((self._member.machine.applied.index, action))
+        self._member.scheduler.soon(self.tick)
+
     def tick(self) -> None:
         """Start the work that is due."""
+        self._notify_checkpointed()
         if self._checkpoint_is_due():
             self._begin_checkpoint()
         if self._is_trim_due:
@@ -131,6 +140,8 @@ class Housekeeping:
         backend = self._member.machine.backend
         if backend.needs_checkpoint:
             return True
+        if self._waiting_for_checkpoint and now >= self._awaited_not_before:
+            return True
         if applied <= self._checkpointed_index and backend.replaced_bytes < _WORTH_RELEASING_BYTES:
             return False
         written = self._wal.position - self._checkpointed_position
@@ -164,6 +175,7 @@ class Housekeeping:
             self._is_checkpointing = False
             if isinstance(result, StorageFull):
                 checkpoint.abandon()
+                self._awaited_not_before = self._member.clock.monotonic() + _FULL_DISK_RETRY_S
                 self._report_full_disk("no disk space for a checkpoint", result)
                 return
             if isinstance(result, BaseException):
@@ -174,8 +186,14 @@ class Housekeeping:
             if self._member.machine is machine and machine.backend is backend:
                 self._checkpointed_index = index
                 self._trim()
+                self._notify_checkpointed()
 
         self._disk.submit(checkpoint.make_durable, finish)
+
+    def _notify_checkpointed(self) -> None:
+        waiting = self._waiting_for_checkpoint
+        while waiting and waiting[0][0] <= self._checkpointed_index:
+            waiting.pop(0)[1]()
 
     def _trim(self) -> None:
         """Drop the log entries that the checkpoint covers, except those that peers may need.

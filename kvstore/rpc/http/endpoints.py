@@ -20,6 +20,12 @@ from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
 VERSIONS = {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
 """The body of `/version`."""
+_CHECK_PATHS = tuple(
+    path
+    for kind, names in HealthChecks.names.items()
+    for path in (f"/{kind}", *(f"/{kind}/{name}" for name in names))
+)
+PROBE_PATHS = frozenset(("/health", "/metrics", *_CHECK_PATHS))
 
 NOT_FOUND = HttpResponse(
     status=404, body=b"404 page not found\n", headers={"x-content-type-options": "nosniff"}
@@ -52,11 +58,7 @@ class HttpRoutes:
         self._probes: dict[str, HttpHandler] = {
             "/health": self._health,
             "/metrics": self._serve_metrics,
-            **{
-                path: self._readiness
-                for kind, names in checks.names.items()
-                for path in (f"/{kind}", *(f"/{kind}/{name}" for name in names))
-            },
+            **dict.fromkeys(_CHECK_PATHS, self._readiness),
         }
         self._routes: dict[str, HttpHandler] = {
             **self._probes,
@@ -113,6 +115,9 @@ class HttpRoutes:
             return
         if self._member.consensus.leader is None:
             report("RAFT NO LEADER")
+            return
+        if self._member.is_recovering:
+            report("RECOVERING")
             return
 
         def confirmed(error: RpcError | None) -> None:

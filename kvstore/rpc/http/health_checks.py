@@ -84,6 +84,8 @@ class HealthChecks:
 
         if problem := self._member.stalls.problem:
             report(problem)
+        elif self._member.is_recovering:
+            report("the member is recovering: it started without data, and has not caught up")
         else:
             self._member.read(confirmed)
 

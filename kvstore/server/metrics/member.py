@@ -38,6 +38,11 @@ class WorkCollector(Collector):
             ("member", "state"),
             [((f"{one:x}", state), 1) for one, state in sorted(node.repairs.states().items())],
         )
+        yield gauge(
+            "kvstore_member_is_recovering",
+            "Whether this member started without data, and serves no clients until it catches up.",
+            node.member.is_recovering,
+        )
         yield counter(
             "kvstore_member_replacements_total",
             "Number of replacements of damaged members that this member has applied.",

@@ -64,6 +64,7 @@ class UnaryRequest:
         self.metadata: Mapping[str, str] = {"token": token} if token else {}
         self.client_name = ROOT
         self.is_open = True
+        self.timeout_s = timeout_s
         self._wire = wire
         self._machine = machine
         self._done = done

@@ -42,6 +42,7 @@ class Bench:
         initial_members: Membership = INITIAL_MEMBERS,
         *,
         identity: Identity = IDENTITY,
+        is_alone: bool = False,
         **limits: int,
     ) -> OpenedMember:
         return open_member(
@@ -52,6 +53,7 @@ class Bench:
             initial_members=initial_members,
             limits=Limits(wal_segment_bytes=4000, **limits),
             entropy=SeededEntropy(Random(1)),
+            is_alone=is_alone,
         )
 
     def apply_up_to(self, index: int, *, generation: int = 1) -> None:
@@ -219,3 +221,15 @@ def test_a_recorded_sync_failure_is_logged_once(
     bench.open()
     logged = [record.message for record in caplog.records]
     assert logged == ["an earlier run ended with a failed sync"]
+
+
+def test_a_recovering_member_is_not_forced_into_a_new_cluster(bench: Bench) -> None:
+    mark = bench.open().recovery_mark
+    with pytest.raises(WrongDataDirectory, match=f"remove {mark.path}"):
+        bench.open(is_alone=True)
+    assert bench.open().journal.membership == INITIAL_MEMBERS
+
+    bench.disk.unlink(mark.path)
+    opened = bench.open(is_alone=True)
+    assert opened.journal.is_alone
+    assert not opened.recovery_mark.is_set
