@@ -88,6 +88,8 @@ PROBES = (
     "fault: old_image",
     "fault: old_image_of_leader",
     "member replaced",
+    "newcomer refused",
+    "newcomer served",
     "crash during a repair",
     "repair after LogRolledBack",
     "repair refused: removed",

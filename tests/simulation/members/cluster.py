@@ -28,6 +28,7 @@ from tests.simulation.members.hung_disks import HungDisks
 from tests.simulation.members.late_responses import LateResponses
 from tests.simulation.members.lease_clients import LeaseClient
 from tests.simulation.members.lock_clients import LockClient, LockRecords
+from tests.simulation.members.newcomers import poll_newcomers
 from tests.simulation.members.operator import Operator
 from tests.simulation.members.profile import Profile
 from tests.simulation.members.records import Fate, Operation, Records
@@ -187,6 +188,7 @@ class Cluster:
     def _begin(self) -> None:
         profile, sim = self.profile, self.sim
         self._connect()
+        poll_newcomers(self._site)
         for number in range(profile.clients):
             Client(f"c{number}", self._recorder)
         for number in range(profile.lease_clients):

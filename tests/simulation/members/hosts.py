@@ -124,6 +124,8 @@ class Host(Machine):
         self.first = self
         """The host with the ID that the flags at this URL derive."""
         self.is_damaged = False
+        self.revision_min = site.oracle.last_revision
+        """The cluster's revision when this disk was last empty."""
         self.stored: Request | None = None
         """The request of an unfinished repair, on the disk."""
         self.waits_because = ""
@@ -163,6 +165,7 @@ class Host(Machine):
         first._disk, first.keyspaces, first.stored = SimDisk(), SimKeyspaces(), None
         first.is_damaged = first._is_empty = True
         first._is_marked = False
+        first.revision_min = self._oracle.last_revision
         return first
 
     def image(self) -> Callable[[], None]:
