@@ -285,7 +285,7 @@ class HotPath:
         self.node.start()
         for peer in OTHERS:
             self.member.peer_connected(peer)
-        while not self.member.consensus.is_own_term_committed:
+        while self.member.is_recovering:
             self.node.tick()
             await asyncio.sleep(0.01)
         window = settings_frame({Setting.INITIAL_WINDOW_SIZE: 2**30})
