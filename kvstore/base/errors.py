@@ -454,6 +454,10 @@ class Stopped(Unavailable):
     message = "etcdserver: server stopped"
 
 
+class MemberNotReady(Unavailable):
+    message = "there is no connection available: the member has not caught up with a leader"
+
+
 class MemberRecovering(Unavailable):
     """The prefix tells clients that the request was never executed."""
 

@@ -6,7 +6,7 @@ in one write per connection.
 """
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from kvstore.wire.http import Body, BodyEvents
 
@@ -44,6 +44,28 @@ class UnaryCall(Protocol):
 
     def fail(self, code: int, text: str) -> None:
         """Complete the call with a gRPC error status."""
+        ...
+
+
+@runtime_checkable
+class DeclinableCall(Protocol):
+    """A call that came over HTTP/2, whose client retries it if the server has not processed it."""
+
+    @property
+    def timeout_s(self) -> float | None:
+        """The client's `grpc-timeout` in seconds; None without one."""
+        ...
+
+    def defer(self) -> None:
+        """Promise that no handler sees this call before `resume`."""
+        ...
+
+    def resume(self) -> None:
+        """Take that promise back. The call is closed if it has been declined meanwhile."""
+        ...
+
+    def decline(self, cause: str) -> bool:
+        """Send the client away with its deferred calls; return whether this one is closed."""
         ...
 
 

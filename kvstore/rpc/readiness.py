@@ -3,8 +3,8 @@
 etcd accepts no connections until then, so it cannot even be backed up without a quorum. Here the
 decision is made per request. etcd's Go client retries any request, even a write, on its next
 endpoint if it fails with the one message that means "never sent". That is safe here, because the
-request is rejected before any handler sees it. Other clients might not retry, so their requests
-wait for the cluster as usual.
+request is rejected before any handler sees it. Other gRPC clients are sent away by
+`declining`. Requests through the gateway wait for the cluster as usual.
 
 Every RPC but the probes passes through here, and none reaches a handler during a recovery.
 """
@@ -16,11 +16,12 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from kvstore.base.errors import Code, RpcError
+from kvstore.base.errors import Code, MemberNotReady, RpcError, Stopped
 from kvstore.member import Member
 from kvstore.rpc import kv_checks
-from kvstore.rpc.access import IGNORED_STREAM
+from kvstore.rpc.access import IGNORED_STREAM, PendingStream
 from kvstore.rpc.call import (
+    DeclinableCall,
     Method,
     StreamCall,
     StreamHandler,
@@ -29,6 +30,8 @@ from kvstore.rpc.call import (
     UnaryCalls,
     UnaryMethod,
 )
+from kvstore.rpc.declining import Declining
+from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.recovery_gate import PROBE_SERVICE, RecoveryGate
 from kvstore.wire.pb import rpc_pb2
 
@@ -55,6 +58,8 @@ _ABOUT_THIS_MEMBER: Final = (
 """Prefixes of the unary methods that concern this particular member."""
 _REOPENED_STREAMS: Final = ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
 """The streams that the Go client retries; it does not retry Snapshot, RangeStream or Observe."""
+_SNAPSHOT: Final = "/etcdserverpb.Maintenance/Snapshot"
+_OBSERVE: Final = "/v3electionpb.Election/Observe"
 
 
 def _is_serializable_txn(raw: bytes) -> bool:
@@ -79,6 +84,14 @@ _IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
 """For each method that can be served without a quorum, a test of whether a request can be."""
 
 
+def _needs_quorum(path: str, raw: bytes) -> bool:
+    is_local_read = _IS_LOCAL_READ.get(path)
+    try:
+        return is_local_read is None or not is_local_read(raw)
+    except DecodeError:
+        return False  # the handler reports it
+
+
 class Readiness:
     """Tracks whether a member is ready, and rejects requests that another member should serve.
 
@@ -91,6 +104,7 @@ class Readiness:
     ) -> None:
         self._member = member
         self._gate = gate
+        self._declining = Declining(member, self._log_refusal)
         self._is_receiving_snapshot = is_receiving_snapshot
         self._delay_s = member.config.request_timeout_s / _CLIENT_ATTEMPTS
         self._is_ready = False
@@ -109,6 +123,15 @@ class Readiness:
         """Become ready: a recovery ends with a linearizable read."""
         self._probed(None)
 
+    def sends_clients_away(self) -> bool:
+        """Whether gRPC clients should prefer another member."""
+        return not self._is_ready and self._declining.is_useful
+
+    def stop(self) -> None:
+        """Fail the requests that are held."""
+        self._declining.held.release_all(Stopped())
+        self._gate.held.release_all(Stopped())
+
     def guarded(self, path: str, method: Method) -> Method:
         """Wrap `method` in the readiness check."""
         if path.startswith(PROBE_SERVICE):
@@ -124,10 +147,11 @@ class Readiness:
                 self._member.scheduler.later(
                     self._delay_s, partial(self._decide, method, call, raw)
                 )
-            elif self._member.is_recovering:
-                self._gate.hold_call(method, call, raw)
+            elif isinstance(call, DeclinableCall) and self._declines(path, raw):
+                ended = partial(self._resume, method, call, raw)
+                self._declining.hold(call, ended, size_bytes=len(raw))
             else:
-                handle(call, raw)
+                self._serve(method, call, raw)
 
         def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
             assert handle_each is not None
@@ -143,6 +167,7 @@ class Readiness:
         self._is_probing = False
         if error is None:
             self._is_ready, self._has_logged = True, False
+            self._declining.held.release_all()
 
     def _refuses(self, path: str, call: UnaryCall, raw: bytes) -> bool:
         if _RETRYING_CLIENT not in call.metadata:
@@ -151,13 +176,37 @@ class Readiness:
             return True
         if path.startswith(_ABOUT_THIS_MEMBER):
             return False
-        is_local_read = _IS_LOCAL_READ.get(path)
-        if is_local_read is None or self._is_newer_data_available():
-            return True
-        try:
-            return not is_local_read(raw)
-        except DecodeError:
-            return False  # the handler reports it
+        return self._is_newer_data_available() or _needs_quorum(path, raw)
+
+    def _declines(self, path: str, raw: bytes) -> bool:
+        """Local reads are served, unlike in `_refuses`: this client may know no other member."""
+        if path.startswith(_ABOUT_THIS_MEMBER) or not self._declining.is_useful:
+            return False
+        return self._member.is_recovering or _needs_quorum(path, raw)
+
+    def _declines_stream(self, path: str) -> bool:
+        if path == _SNAPSHOT or not self._declining.is_useful:
+            return False
+        return self._member.is_recovering or path in _REOPENED_STREAMS or path == _OBSERVE
+
+    def _resume(
+        self, method: UnaryMethod, call: UnaryCall, raw: bytes, error: RpcError | None
+    ) -> None:
+        if error is not None:
+            call.fail(error.code, error.message)
+        elif call.is_open:
+            self._serve(method, call, raw)
+
+    def _serve(self, method: UnaryMethod, call: UnaryCall, raw: bytes) -> None:
+        if self._member.is_recovering:
+            self._gate.hold_call(method, call, raw)
+        else:
+            method.handle(call, raw)
+
+    def _serve_stream(self, method: StreamMethod, call: StreamCall) -> StreamHandler:
+        if self._member.is_recovering:
+            return self._gate.hold_stream(method, call)
+        return method.open(call)
 
     def _is_newer_data_available(self) -> bool:
         """Whether another member is likely to have newer data; this one may have none at all."""
@@ -179,9 +228,11 @@ class Readiness:
         if self._is_ready:
             return method.open(call)
         if path not in _REOPENED_STREAMS or _RETRYING_CLIENT not in call.metadata:
-            if self._member.is_recovering:
-                return self._gate.hold_stream(method, call)
-            return method.open(call)
+            if isinstance(call, DeclinableCall) and self._declines_stream(path):
+                open_ = partial(GuardedStream, open_=partial(self._serve_stream, method))
+                wait = partial(self._declining.hold, call)
+                return PendingStream(call, wait, open_, overflow=MemberNotReady)
+            return self._serve_stream(method, call)
         self._log_refusal()
         # Also delayed, because the Go client's `KeepAliveOnce` retries without backoff.
         self._member.scheduler.later(self._delay_s, partial(_refuse_stream, call))

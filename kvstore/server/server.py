@@ -304,7 +304,7 @@ class Server:
             await self._serve_at(services.methods, client_http, listen.client_urls)
         probes = http_guards.for_metrics(http.handle_probe, listen)
         await self._serve_at({}, probes, listen.metrics_urls)
-        self._closers.append(services.gate.stop)
+        self._closers.append(services.stop)
         self._publish()
 
     def _metrics(self, checks: HealthChecks) -> Callable[[], bytes]:
@@ -352,6 +352,7 @@ class Server:
             keepalive_timeout_s=listen.ping_timeout_s,
             admits=self._tls.admits_client,
             tallies=self._tallies,
+            delays_handshakes=self._services.readiness.sends_clients_away,
         )
         self._listeners.append(listener)
         if methods:

@@ -105,18 +105,23 @@ class Services:
         }
         routes |= ReflectionService(routes, partial(self.gate, on_learner=True)).methods()
         self.recovery_gate = RecoveryGate(member, node.recovery)
-        self._readiness = Readiness(
+        self.readiness = Readiness(
             member, self.recovery_gate, is_receiving_snapshot=lambda: node.is_receiving_snapshot
         )
         if member.is_recovering:
-            node.recovery.when_done(self._readiness.recovered)
+            node.recovery.when_done(self.readiness.recovered)
         self.methods: Mapping[str, Method] = {
-            path: self._readiness.guarded(path, method) for path, method in routes.items()
+            path: self.readiness.guarded(path, method) for path, method in routes.items()
         }
 
     def tick(self) -> None:
         """Run periodic work, such as ending leaderless streams and expiring tokens."""
-        self._readiness.tick()
+        self.readiness.tick()
         self.gate.tick()
         self._recipes.tick()
         self._tokens.tick(self._member.keyspace.tables.auth)
+
+    def stop(self) -> None:
+        """End the open streams and the held requests, because the server is shutting down."""
+        self.gate.stop()
+        self.readiness.stop()

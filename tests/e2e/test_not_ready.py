@@ -1,12 +1,15 @@
 """A member restarted without its peers: clients fail over, and operators can still reach it."""
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import grpc
 import pytest
 
 from kvstore.client import AsyncClient, Client, Timing
 from kvstore.testing import Cluster
+from kvstore.wire.pb import rpc_pb2
 from tests.support.cluster_process import wait_until
 from tests.support.commands import ctl
 from tests.support.not_ready import first_member_restarted_without_peers
@@ -36,6 +39,22 @@ async def test_an_asynchronous_write_fails_over_to_the_next_endpoint(cluster: Cl
     async with AsyncClient(cluster.endpoints, timing=TIMING) as client:
         await client.put("asynchronous", "v")
         assert await client.get("asynchronous") is not None
+
+
+@pytest.mark.parametrize("policy", ["round_robin", "pick_first"])
+def test_a_plain_grpc_client_passes_the_member_by(cluster: Cluster, policy: str) -> None:
+    target = "ipv4:" + ",".join(url.removeprefix("http://") for url in cluster.endpoints)
+    key, rounds, concurrency = policy.encode(), 20, 5
+    request = rpc_pb2.PutRequest(key=key).SerializeToString()
+    with grpc.insecure_channel(target, [("grpc.lb_policy_name", policy)]) as channel:
+        put = channel.unary_unary("/etcdserverpb.KV/Put")
+        for _ in range(rounds):
+            for future in [put.future(request, timeout=6) for _ in range(concurrency)]:
+                future.result()
+            time.sleep(0.05)  # so that the run spans the member's delayed handshakes
+
+    with Client(cluster.endpoints[1:]) as client:
+        assert [kv.version for kv in client.range(key).kvs] == [rounds * concurrency]
 
 
 def test_status_stale_reads_and_backups_need_no_quorum(cluster: Cluster, tmp_path: Path) -> None:

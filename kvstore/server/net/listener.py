@@ -34,7 +34,7 @@ from kvstore.wire.http1 import Http1Connection, starts_http1
 from kvstore.wire.http2.connection import ServerConnection
 from kvstore.wire.http2.exchange import Http2Exchange
 from kvstore.wire.http2.fast import FastConnection
-from kvstore.wire.http2.frames import PREFACE
+from kvstore.wire.http2.frames import PREFACE, is_only_handshake
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
@@ -54,6 +54,8 @@ KEEPALIVE_TIMEOUT_S: Final = 20.0
 """etcd's --grpc-keepalive-interval and --grpc-keepalive-timeout."""
 SHUTDOWN_ROUND_S: Final = 1.0
 """How long a client may take to acknowledge the PING between the two GOAWAYs of a shutdown."""
+HANDSHAKE_DELAY_S: Final = 0.5
+"""Above the 250 ms after which gRPC tries its next address, and below clients' dial timeouts."""
 SOCKET_BUFFER_BYTES: Final = 1 << 20
 """The high-water mark of the write buffer; above it, data stays queued in the streams."""
 
@@ -75,11 +77,14 @@ class Listener:
         keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S,
         admits: Callable[[Mapping[str, object] | None], bool] = lambda _: True,
         tallies: Tallies | None = None,
+        delays_handshakes: Callable[[], bool] = lambda: False,
     ) -> None:
         """`admits` decides whether a client with a given verified certificate may connect.
 
-        `tallies` counts the calls, and may be shared with other listeners.
+        `tallies` counts the calls, and may be shared with other listeners. While
+        `delays_handshakes`, gRPC clients connect slowly, and so prefer other servers.
         """
+        self.delays_handshakes = delays_handshakes
         self.admits = admits
         self.bytes_received = 0
         """Counted for gRPC connections only."""
@@ -266,6 +271,7 @@ class Connection(asyncio.Protocol):
         self._http2: ServerConnection | None = None
         self._http1: Http1Connection | None = None
         self._first_bytes = b""
+        self._handshake_timer: asyncio.TimerHandle | None = None
         self._connected_at = self._clock.monotonic()
         self._is_blocked = False
         """Whether the write buffer is full."""
@@ -334,6 +340,8 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         del exc  # the reason makes no difference
         self._listener.leave(self)
+        if self._handshake_timer is not None:
+            self._handshake_timer.cancel()
         if self._http2 is not None:
             self._http2.lost()
         if self._http1 is not None:
@@ -446,7 +454,7 @@ class Connection(asyncio.Protocol):
             return
         if tls.context.verify_mode is ssl.CERT_REQUIRED:
             self._client_name = name_of(certificate)
-        if tls.selected_alpn_protocol() == "h2":
+        if tls.selected_alpn_protocol() == "h2" and not self._listener.delays_handshakes():
             self._start_http2()
 
     def _is_ready(self) -> bool:
@@ -459,6 +467,10 @@ class Connection(asyncio.Protocol):
             self._first_bytes = data
             return
         if data.startswith(PREFACE):
+            # gRPC clients wait for our SETTINGS. Probes and browsers send their request at once.
+            if self._listener.delays_handshakes() and is_only_handshake(data):
+                self._delay_handshake(data)
+                return
             self._start_http2()
         else:
             is_http1 = starts_http1(data)
@@ -478,6 +490,18 @@ class Connection(asyncio.Protocol):
             )
         self._first_bytes = b""
         self.data_received(data)
+
+    def _delay_handshake(self, data: bytes) -> None:
+        self._first_bytes = data
+        if self._handshake_timer is None:
+            loop = asyncio.get_running_loop()
+            self._handshake_timer = loop.call_later(HANDSHAKE_DELAY_S, self._finish_handshake)
+
+    def _finish_handshake(self) -> None:
+        if self._http2 is None:
+            data, self._first_bytes = self._first_bytes, b""
+            self._start_http2()
+            self.data_received(data)
 
     def _start_http2(self) -> None:
         self._speaks_grpc = True

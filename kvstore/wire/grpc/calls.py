@@ -56,6 +56,21 @@ class _Call:
         stream = self._stream
         return stream.is_open and stream.trailers is None
 
+    def defer(self) -> None:
+        """Promise that no handler sees this call before `resume`."""
+        self._sender.deferred.add(self._stream.id)
+
+    def resume(self) -> None:
+        """Take that promise back. The call is closed if it has been declined meanwhile."""
+        if self._stream.is_open:
+            self._sender.deferred.discard(self._stream.id)
+
+    def decline(self, cause: str) -> bool:
+        """Send the client away with its deferred calls; return whether this one is closed."""
+        if self._stream.is_open:
+            self._sender.decline_deferred(cause)
+        return not self._stream.is_open
+
 
 class UnaryCall(_Call):
     """One unary RPC. Only the first response is sent; later ones are dropped."""

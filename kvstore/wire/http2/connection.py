@@ -50,7 +50,7 @@ from kvstore.wire.http2.frames import (
 from kvstore.wire.http2.header_blocks import HeaderBlocks
 from kvstore.wire.http2.header_encoder import RawField
 from kvstore.wire.http2.request_head import RequestHead, check_trailers
-from kvstore.wire.http2.sender import Sender
+from kvstore.wire.http2.sender import Sender, ignore_cause
 from kvstore.wire.http2.stream import Consumer, Stream
 from kvstore.wire.http2.stream_ids import StreamIds
 
@@ -61,6 +61,8 @@ STREAMS_UNLIMITED: Final = 2**32 - 1
 CONTROL_FRAMES_PER_S_MAX: Final = 1000
 """Limit on SETTINGS and empty DATA frames, which are cheap to send but cost us work."""
 
+_LINGER_S: Final = 1.0
+"""Closing a socket with unread input resets it, and the client could miss the GOAWAY."""
 _SHUTDOWN_PING: Final = b"shutdown"
 _KEEPALIVE_PING: Final = b"is alive"
 
@@ -122,6 +124,8 @@ class ServerConnection:
             wake=wake,
             on_reset=self._ids.record_reset,
         )
+        self.sender.decline_deferred = self.decline_deferred
+        self._lingers_until: float | None = None
         self._streams = self.sender.streams
         self._requests = requests_of(self.sender)
         self._receivers: dict[int, Callable[[int, int, bytes], None]] = {
@@ -178,17 +182,39 @@ class ServerConnection:
             self.accepts_streams = False
             self.sender.put(goaway_frame(self._ids.last, ErrorCode.NO_ERROR))
 
+    def decline_deferred(self, cause: str) -> None:
+        """Stop accepting streams, and tell the client to retry the newest deferred ones elsewhere.
+
+        A GOAWAY can declare only the highest IDs as unprocessed. A deferred stream below one that
+        is being served stays open.
+        """
+        ids = self._ids
+        last = ids.last
+        while last in self.sender.deferred:
+            last = max(last - 2, 0)
+        if self.is_closing or (last == ids.last and not self.accepts_streams):
+            return
+        ids.last, self.accepts_streams = last, False
+        self._lingers_until = self._now + _LINGER_S
+        self.sender.put(goaway_frame(last, ErrorCode.NO_ERROR, cause))
+        for stream in list(self._streams.values()):
+            if stream.id > last:
+                self._abort(stream)
+
     @property
     def is_finished(self) -> bool:
         """Whether to close once `sender` is flushed: after an error, or a completed shutdown."""
-        return self.is_closing or (not self.accepts_streams and not self._streams)
+        if self.is_closing:
+            return True
+        return not self.accepts_streams and not self._streams and self._lingers_until is None
 
     def lost(self) -> None:
         """Abort every open stream, because the connection was lost."""
         self.is_closing = True
         for stream in list(self._streams.values()):
             self._abort(stream)
-        self._receivers.clear()  # break a reference cycle
+        self._receivers.clear()  # break the reference cycles
+        self.sender.decline_deferred = ignore_cause
 
     def tick(self, now: float) -> None:
         """Reset streams whose request body has stalled; called about once a second.
@@ -197,6 +223,9 @@ class ServerConnection:
         detect dead clients.
         """
         self._now = now
+        if self._lingers_until is not None and now >= self._lingers_until:
+            self._lingers_until = None
+            self.sender.wake()
         timeout_s = self._limits.stalled_request_timeout_s
         for stream in list(self._streams.values()):
             consumer = stream.consumer

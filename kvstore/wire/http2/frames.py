@@ -86,6 +86,17 @@ def rst_stream_frame(stream_id: int, code: ErrorCode) -> bytes:
     return _FRAME_WITH_U32.pack(4 << 8 | RST_STREAM, 0, stream_id, code)
 
 
+def is_only_handshake(data: bytes) -> bool:
+    """Whether a client's first bytes, which begin with the preface, hold no request yet."""
+    position = len(PREFACE)
+    while len(data) - position >= FRAME_HEADER_BYTES:
+        length_kind, _, _ = FRAME_HEADER.unpack_from(data, position)
+        if length_kind & 0xFF == HEADERS:
+            return False
+        position += FRAME_HEADER_BYTES + (length_kind >> 8)
+    return len(data) <= FRAME_BYTES_MAX
+
+
 def goaway_frame(last_stream_id: int, code: ErrorCode, text: str = "") -> bytes:
     """Return a GOAWAY; streams above `last_stream_id` were not and will not be served."""
     debug = text.encode()

@@ -27,6 +27,10 @@ UNFLUSHED_BYTES_MAX: Final = 1 << 20
 """The approximate limit of one flush; the rest stays queued, where `unsent_bytes` counts it."""
 
 
+def ignore_cause(cause: str) -> None:
+    """Do nothing: there is no connection to send a GOAWAY on."""
+
+
 class Sender:
     """All output of one connection. `wake` is called once when there is something to flush."""
 
@@ -36,6 +40,8 @@ class Sender:
         "client_address",
         "client_name",
         "crowded_bytes",
+        "decline_deferred",
+        "deferred",
         "drain_mark",
         "encoder",
         "frame_bytes_max",
@@ -86,6 +92,10 @@ class Sender:
         self.crowded_bytes = crowded_bytes
         """Above this many queued bytes in total, a stream with queued data must not add more."""
         self.on_reset = on_reset
+        self.deferred: set[int] = set()
+        """The IDs of the streams whose requests nothing has acted on."""
+        self.decline_deferred: Callable[[str], None] = ignore_cause
+        """Set by the connection, to its method of this name."""
         self._drained: list[Stream] = []
         self._wake = wake
 

@@ -144,10 +144,19 @@ def test_a_request_is_refused_before_its_deadline() -> None:
 
 
 def test_the_held_requests_are_bounded() -> None:
-    _, newcomer = added_member()
+    lab, newcomer = added_member()
     calls = [begin_read(newcomer) for _ in range(4096)]
+    lab.elapse(0.01)
 
     assert (calls[0].status, calls[-1].status) == (None, REFUSED)
+
+
+def test_a_shutdown_fails_the_held_requests() -> None:
+    _, newcomer = added_member()
+    call = begin_read(newcomer)
+    newcomer._services.stop()
+
+    assert call.status == (Code.UNAVAILABLE, "etcdserver: server stopped")
 
 
 def test_the_state_has_no_timeout() -> None:

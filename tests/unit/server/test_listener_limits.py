@@ -46,6 +46,20 @@ async def test_a_silent_client_is_disconnected_after_the_handshake_timeout(
     await client.close()
 
 
+async def test_a_delayed_handshake_ends_with_the_first_request(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvstore.server.net.listener.HANDSHAKE_DELAY_S", 3600.0)
+    world.listener.delays_handshakes = lambda: True
+    client = await RawClient.connect(world)
+    client.writer.write(PREFACE + settings_frame({}))
+    await until(lambda: any(each._first_bytes for each in world.listener._connections))
+    assert world.listener.bytes_sent == 0
+    client.writer.write(frame(HEADERS, END_HEADERS, 1, STREAM_HEAD))
+    await until(lambda: len(world.streams) == 1)
+    await client.close()
+
+
 async def test_pings_too_often_end_in_goaway_and_close(world: World) -> None:
     client = await RawClient.connect(world)
     client.writer.write(PREFACE + settings_frame({}))
