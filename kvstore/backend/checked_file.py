@@ -147,7 +147,7 @@ class CheckedFile:
         except KeyspaceDamaged:
             raise
         except CorruptKeyspace as problem:
-            raise self._damage.found(str(problem)) from problem
+            raise self._damage.failed(problem) from problem
         self._metas[slot] = stored
 
     def sums_of(self, commit: Commit) -> PageSums:

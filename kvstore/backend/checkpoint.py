@@ -43,7 +43,7 @@ from kvstore.backend.lmdb_file import (
 from kvstore.backend.page_sums import PageSums, read_sums
 from kvstore.base import failpoint, system_calls
 from kvstore.base.clock import SystemClock
-from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, MemberFailed
+from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, KeyspaceUnreadable, MemberFailed
 from kvstore.base.full_disk import MAKE_SPACE, is_full, translate_disk_full
 from kvstore.base.write_back import sync_in_steps, write_back
 
@@ -163,13 +163,14 @@ class Checkpointer:
 
         Raises:
             KeyspaceDamaged: a page has changed.
+            MemberFailed: the disk cannot read a page.
         """
         while (sums := self.sums) is not None:
             try:
                 sums.verify(self.data_file, start, end)
             except CorruptKeyspace as problem:
                 if sums is self.sums:  # otherwise the pages were released, and may have been reused
-                    raise self.damage.found(str(problem)) from problem
+                    raise self.damage.failed(problem) from problem
             else:
                 return end < len(sums.table)
         return False
@@ -290,6 +291,7 @@ def verify_pages(directory: Path, damage: Damage) -> PageSums | None:
 
     Raises:
         KeyspaceDamaged: the pages differ from those that were saved.
+        KeyspaceUnreadable: the disk cannot read a page. That leaves no mark.
     """
     saved = _read_checkpoint_file(directory)
     if saved is None or saved[1] is None:
@@ -297,6 +299,8 @@ def verify_pages(directory: Path, damage: Damage) -> PageSums | None:
     with (directory / DATA_FILE).open("rb") as file:
         try:
             sums = read_sums(file.fileno(), _saved_meta(saved[0]))
+        except KeyspaceUnreadable as problem:
+            raise KeyspaceUnreadable(f"{file.name}: {problem}") from problem
         except CorruptKeyspace as problem:
             raise damage.found(str(problem)) from problem
     if sums.digest != saved[1]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.base import system_calls
-from kvstore.base.errors import KeyspaceDamaged
+from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
 
 DAMAGED_FILE: Final = "damaged"
 NEXT_STEP: Final = (
@@ -23,7 +23,7 @@ class Damage:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self.error: KeyspaceDamaged | None = None
+        self.error: MemberFailed | None = None
 
     def refuse_if_marked(self) -> None:
         """Check for the mark of an earlier run.
@@ -36,7 +36,16 @@ class Damage:
             found = mark.read_text(errors="replace").strip()
             raise KeyspaceDamaged(f"{mark}: an earlier run found damage ({found}). {NEXT_STEP}")
 
-    def found(self, cause: str) -> KeyspaceDamaged:
+    def failed(self, problem: CorruptKeyspace) -> MemberFailed:
+        """Like `found`, but an I/O error leaves no mark: the next start verifies every page."""
+        if self.error is None and isinstance(problem, KeyspaceUnreadable):
+            self.error = MemberFailed(
+                f"{self._directory / DATA_FILE}: {problem}. Check the disk, and start the member "
+                "again"
+            )
+        return self.found(str(problem))
+
+    def found(self, cause: str) -> MemberFailed:
         """Mark the keyspace, and return the error to raise. Blocks on the disk."""
         if self.error is None:
             text = f"{self._directory / DATA_FILE} is damaged: {cause}"

@@ -6,8 +6,10 @@ file holds only the digest of the table, against which a start rebuilds it.
 Nothing here reads through a memory map, where an unreadable sector would be a SIGBUS.
 """
 
+import logging
 import os
 import sys
+import threading
 from array import array
 from collections.abc import Iterator
 from functools import partial
@@ -17,9 +19,13 @@ from google_crc32c import extend
 
 from kvstore.backend.freelist import FIRST_PAGE, Freelist
 from kvstore.backend.lmdb_file import Meta
-from kvstore.base.errors import CorruptKeyspace
+from kvstore.base.errors import CorruptKeyspace, KeyspaceUnreadable
+
+logger = logging.getLogger(__name__)
 
 _WINDOW_PAGES: Final = 64
+_RETRY_PAUSES_S: Final = (0.01, 0.1)
+"""Short, because a commit reads on the event loop."""
 
 
 class PageSums:
@@ -79,15 +85,26 @@ def read_pages(descriptor: int, page_bytes: int, first: int, count: int) -> byte
     """Read contiguous pages.
 
     Raises:
-        CorruptKeyspace: the file is too short, or the disk cannot read them.
+        CorruptKeyspace: the file is too short.
+        KeyspaceUnreadable: the disk cannot read them, even after a pause.
     """
-    try:
-        data = os.pread(descriptor, count * page_bytes, first * page_bytes)
-    except OSError as error:
-        raise CorruptKeyspace(f"offset {first * page_bytes} is unreadable: {error}") from error
+    data = _read_with_retries(descriptor, count * page_bytes, first * page_bytes)
     if len(data) < count * page_bytes:
         raise CorruptKeyspace(f"it ends before page {first + len(data) // page_bytes}")
     return data
+
+
+def _read_with_retries(descriptor: int, size: int, offset: int) -> bytes:
+    pauses_s = list(_RETRY_PAUSES_S)
+    while True:
+        try:
+            return os.pread(descriptor, size, offset)
+        except OSError as error:
+            if not pauses_s:
+                raise KeyspaceUnreadable(f"offset {offset} is unreadable: {error}") from error
+            fields = {"offset": offset, "why": str(error)}
+            logger.warning("a read of the keyspace failed, and is retried", extra=fields)
+            threading.Event().wait(pauses_s.pop(0))  # `time.sleep` fails under libfaketime
 
 
 def wrong_checksum(page: int, page_bytes: int) -> str:

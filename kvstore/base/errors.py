@@ -536,6 +536,10 @@ class KeyspaceDamaged(CorruptKeyspace):
     """A checksum has revealed damage. The message names the file, the cause and the next step."""
 
 
+class KeyspaceUnreadable(CorruptKeyspace):
+    """The disk failed several reads of a page. Unlike damage, that may pass."""
+
+
 class Diverged(MemberFailed):
     """A leader contradicts an entry that this member knows to be committed."""
 

@@ -10,7 +10,7 @@ from kvstore.backend.damage import NEXT_STEP
 from kvstore.backend.disk_space import remove_in_steps, write_in_place
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.lmdb_file import DATA_FILE
-from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged
+from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable
 from kvstore.base.limits import Limits
 
 logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class LmdbKeyspaces:
                 reserve_bytes=self._limits.reserve_bytes,
                 has_checksums=self.adds_checksums,
             )
-        except KeyspaceDamaged:
+        except (KeyspaceDamaged, KeyspaceUnreadable):
             raise
         except CorruptKeyspace as problem:
             raise CorruptKeyspace(f"{problem}. {NEXT_STEP}") from problem

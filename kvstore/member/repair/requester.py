@@ -16,6 +16,7 @@ from kvstore.base.errors import (
     DamagedDataDirectory,
     DataLost,
     DiskEmptied,
+    KeyspaceUnreadable,
     MemberRemoved,
 )
 from kvstore.base.ids import ClusterId, MemberId
@@ -36,6 +37,10 @@ _NO_QUORUM: Final = (
 _DUPLICATE: Final = (
     "the member is running and connected, so this process is a duplicate. Check --name and the "
     "peer URLs"
+)
+_MAY_BE_READABLE: Final = (
+    "no leader with a quorum responds. The data may be intact: check the disk, and start the "
+    "member again"
 )
 _TWO_CLUSTERS: Final = (
     "a peer knows this member with another data directory. If that peer is left from an earlier "
@@ -124,6 +129,7 @@ class Requester:
         """`request` is the stored one, if there is one."""
         self.request = replace(request, replaces=NOBODY)
         self._is_birth_refused = isinstance(failure, BirthRefused)
+        self._is_unreadable = isinstance(failure, KeyspaceUnreadable)
         self._entropy = entropy
         self._obstacle = ("", 0.0)
         """The obstacle that the last responses showed, and since when."""
@@ -133,7 +139,9 @@ class Requester:
         self.request = replace(self.request, replaces=NOBODY)
         ours = [one for one in responses if one.verdict is not Verdict.OTHER_CLUSTER]
         leader = next((one for one in ours if one.is_confirmed), None)
-        if obstacle := _obstacle(responses, ours, leader):
+        # Shared storage fails on several members at once. Only a new start can see it come back.
+        is_stranded = self._is_unreadable and leader is None
+        if obstacle := _MAY_BE_READABLE if is_stranded else _obstacle(responses, ours, leader):
             if obstacle != self._obstacle[0]:
                 self._obstacle = (obstacle, now)
             is_final = now - self._obstacle[1] >= PATIENCE_S

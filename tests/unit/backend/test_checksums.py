@@ -1,6 +1,7 @@
 """Damage to the data file is found: by a read, a start, a commit, a copy and the scrubber."""
 
 import errno
+import itertools
 import os
 import struct
 from collections.abc import Iterator
@@ -18,7 +19,7 @@ from kvstore.backend.damage import DAMAGED_FILE
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.backend.schema import KEYS, REVISIONS, Tree
-from kvstore.base.errors import KeyspaceDamaged, MemberFailed
+from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
 from kvstore.base.limits import GIB
 
 RECORDS = {b"key%04d" % (2 * number): b"value%04d" % number * 8 for number in range(200)}
@@ -248,8 +249,43 @@ def test_a_start_reports_an_unreadable_page(
     bad, real_read = offset_of(backend, RECORDS[KEY]), os.pread
     backend.close()
     monkeypatch.setattr(os, "pread", read)
-    with pytest.raises(KeyspaceDamaged, match="unreadable"), opened(backend.directory):
+    with pytest.raises(KeyspaceUnreadable, match="unreadable"), opened(backend.directory):
         pass
+    monkeypatch.undo()
+    with opened(backend.directory) as reopened:
+        reopened.check_undamaged()
+
+
+def fail_reads(monkeypatch: pytest.MonkeyPatch, count: int) -> None:
+    def read(descriptor: int, size: int, offset: int) -> bytes:
+        if next(reads) < count:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return real_read(descriptor, size, offset)
+
+    reads, real_read = itertools.count(), os.pread
+    monkeypatch.setattr(os, "pread", read)
+
+
+def test_the_scrubber_retries_a_failed_read(
+    backend: LmdbBackend, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fail_reads(monkeypatch, 1)
+    list(backend.scrub())
+    backend.check_undamaged()
+
+
+def test_a_lasting_read_error_stops_the_backend_without_a_mark_or_a_repair(
+    backend: LmdbBackend, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fail_reads(monkeypatch, 3)
+    with pytest.raises(MemberFailed, match="unreadable") as failure:
+        list(backend.scrub())
+    assert not isinstance(failure.value, CorruptKeyspace)
+    with pytest.raises(MemberFailed, match="unreadable"):
+        backend.check_undamaged()
+    backend.close()
+    with opened(backend.directory) as reopened:
+        reopened.check_undamaged()
 
 
 def test_a_copy_that_is_damaged_as_it_is_written_is_refused(

@@ -7,12 +7,13 @@ from random import Random
 
 import pytest
 
-from kvstore.base.errors import BirthRefused, DataLost, ProtocolError
+from kvstore.base.errors import BirthRefused, DataLost, KeyspaceUnreadable, ProtocolError
 from kvstore.base.etcd_ids import restored_cluster_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.member.changes import Change, ChangeKind, changed
 from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.member.repair.requester import (
+    PATIENCE_S,
     GiveUp,
     Requester,
     Store,
@@ -403,3 +404,14 @@ def test_a_malformed_request_is_rejected(wrong: dict[str, object]) -> None:
     valid = json.loads(Request(cluster_id=CLUSTER, peer_urls=("u",)).encode())
     with pytest.raises(ProtocolError):
         Request.decode(json.dumps(valid | wrong).encode())
+
+
+def test_an_unreadable_member_without_a_leader_exits_so_that_it_can_read_again() -> None:
+    request = Request(cluster_id=CLUSTER, peer_urls=(address_of(NEW),), cause="unreadable")
+    requester = Requester(request, KeyspaceUnreadable(), SeededEntropy(Random(1)))
+
+    assert isinstance(requester.step([], 0.0), Wait)
+    step = requester.step([], PATIENCE_S)
+    assert isinstance(step, GiveUp)
+    assert not step.is_removed
+    assert not step.is_duplicate
