@@ -576,6 +576,10 @@ class MemberRemoved(MemberFailed):
     """This member was permanently removed from its cluster, and stops."""
 
 
+class MemberReplaced(MemberFailed):
+    """Another data directory has taken this member's place, so the machine is still needed."""
+
+
 class StorageFull(KvstoreError):
     """The filesystem does not have the space for the next write; nothing was written."""
 

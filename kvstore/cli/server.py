@@ -18,6 +18,7 @@ from kvstore.base.errors import (
     DiskSpaceLost,
     MemberFailed,
     MemberRemoved,
+    MemberReplaced,
     MemberTooOld,
     StorageFull,
 )
@@ -146,7 +147,7 @@ def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
             "disk full: the member starts once there is space", extra={"why": str(problem)}
         )
         return EXIT_DISK_FULL
-    if isinstance(problem, OSError | MemberTooOld):  # the message says it all, without a traceback
+    if isinstance(problem, OSError | MemberTooOld | MemberReplaced):  # these need no traceback
         logger.critical("the member cannot run", extra={"error": str(problem)})
     else:
         logger.critical("the member cannot run", exc_info=problem)

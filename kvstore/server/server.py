@@ -108,6 +108,14 @@ async def run(config: ServerConfig, reserved: Reserved) -> bool:
         OSError: an address cannot be bound.
     """
     config = replace(config, limits=scaled_to_disk(config.limits, config.wal_directory))
+    try:
+        return await _run_or_repair(config, reserved)
+    except MemberRemoved:
+        await procedure.check_not_replaced(config)
+        raise
+
+
+async def _run_or_repair(config: ServerConfig, reserved: Reserved) -> bool:
     server = Server(config, reserved)
     try:
         try:

@@ -2,7 +2,9 @@
 
 import json
 import shutil
+import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -93,3 +95,50 @@ def test_members_heal_with_tls_and_users_and_wait_without_a_majority(tmp_path: P
         with Client(one.endpoint) as client:
             assert [kv.value for kv in client.range("k").kvs] == [b"v"]
             assert [member.name for member in client.member_list()] == [one.name]
+
+
+def status_of(url: str, body: bytes | None = None) -> int | None:
+    try:
+        with urllib.request.urlopen(url, body, timeout=30) as response:
+            return int(response.status)
+    except urllib.error.HTTPError as error:
+        error.close()
+        return error.code
+    except urllib.error.URLError:
+        return None
+
+
+def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refused() -> None:
+    with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"]) as cluster:
+        member = cluster.members[0]
+        with Client(cluster.endpoints) as client:
+            client.put("k", "v", lease=client.grant(600).lease_id)
+            client.user_add(ROOT["user"], ROOT["password"])
+            client.user_grant_role(ROOT["user"], "root")
+            client.auth_enable()
+        member.stop()
+        volume = member.data_dir.rename(member.data_dir.with_name("volume"))
+        url = f"http://{member.endpoint}"
+        paths = {"/ui/": None, "/v3/maintenance/snapshot": b"{}", "/v3/maintenance/status": b"{}"}
+
+        with member.failpoint("checkpoint_before_save").armed("exit"):
+            member.start()
+            member.wait_for_exit(60)
+        with member.failpoint("checkpoint_before_save").armed("hold"), ThreadPoolExecutor() as pool:
+            member.start()
+            wait_until(lambda: status_of(f"{url}/livez") == 200, 60, "no probe is served")
+            refusals = pool.map(status_of, [url + path for path in paths], paths.values())
+            assert status_of(f"{url}/readyz") == 503
+            assert status_of(f"{member.peer_url}/members") == 503
+            assert list(refusals) == [503] * len(paths)
+        member.wait_for_log(READY_LINE)
+        assert status_of(f"{url}/v3/maintenance/snapshot", b"{}") == 400
+        with Client(member.endpoint, **ROOT) as client:  # type: ignore[arg-type]
+            assert [kv.value for kv in client.range("k").kvs] == [b"v"]
+
+        member.stop()
+        shutil.rmtree(member.data_dir)
+        volume.rename(member.data_dir)
+        member.start()
+        assert member.wait_for_exit(60) == 1
+        assert "has replaced at the same peer URL" in member.log()

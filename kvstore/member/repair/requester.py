@@ -98,6 +98,20 @@ def has_run_before(responses: Sequence[Response], own: MemberId) -> bool:
     )
 
 
+def successor_of(own: MemberId, responses: Sequence[Response]) -> MemberId:
+    """Return the member that has run at the peer URLs of the removed member `own`; 0 if none has.
+
+    `responses` are those to a request that names the URLs, and no member.
+    """
+    informed = [response for response in responses if own in response.membership.removed]
+    holders = (
+        response.holder
+        for response in [response for response in informed if response.is_confirmed] or informed
+        if response.verdict in {Verdict.ABSENT, Verdict.CONNECTED}
+    )
+    return next(holders, NOBODY)
+
+
 def on_removal(*, has_entries: bool) -> MemberRemoved | DataLost:
     """Return the failure of a member that a peer refuses as removed.
 

@@ -24,6 +24,7 @@ from kvstore.base.errors import (
     DataLost,
     MemberFailed,
     MemberRemoved,
+    MemberReplaced,
     ProtocolError,
 )
 from kvstore.base.etcd_ids import cluster_id, member_id
@@ -39,6 +40,7 @@ from kvstore.member.repair.requester import (
     Wait,
     has_run_before,
     is_stored_at_once,
+    successor_of,
 )
 from kvstore.member.repair.responder import CONFIRMATION_S_MAX
 from kvstore.raft.journal import FIRST_INDEX
@@ -105,6 +107,30 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> No
             files.store_request(replace(request, cause=_cause(lost)))
             files.store_peers(contacts)
         raise lost
+
+
+async def check_not_replaced(config: ServerConfig) -> None:
+    """Ask the peers whether a removed member has a successor, as after a start without its volume.
+
+    Such a directory is not repaired: it may be the wrong one, and would evict that successor.
+
+    Raises:
+        MemberReplaced: it has one.
+    """
+    files = RepairDirectory(config.data_dir, config.wal_directory)
+    identity = files.identity()
+    if identity is None:
+        return
+    request = replace(_request_by_flags(config), cluster_id=identity.cluster_id, derived=NOBODY)
+    tls = await make_tls(config.listen, config.data_dir, SystemClock())
+    responses, _ = await _ask(_contacts(config, files), request, tls.context_for_peer)
+    if successor := successor_of(identity.member_id, responses):
+        raise MemberReplaced(
+            f"{config.data_dir} belongs to member {identity.member_id:x}, which member "
+            f"{successor:x} has replaced at the same peer URL, as happens after a start without "
+            f"this volume. Start with the data directory of {successor:x}, or move "
+            f"{files.member} and any --wal-dir away and start again, to be repaired"
+        )
 
 
 def renew_unused_birth(data_dir: Path, opened: OpenedMember) -> Identity:

@@ -20,6 +20,7 @@ from kvstore.member.repair.requester import (
     Wait,
     has_run_before,
     is_stored_at_once,
+    successor_of,
 )
 from kvstore.raft.consensus import Membership
 from kvstore.simulation.fakes.host import SimKeyspaces
@@ -415,3 +416,21 @@ def test_an_unreadable_member_without_a_leader_exits_so_that_it_can_read_again()
     assert isinstance(step, GiveUp)
     assert not step.is_removed
     assert not step.is_duplicate
+
+
+def test_a_replaced_member_is_told_from_a_removed_one() -> None:
+    lab = RepairLab()
+    host = lab.stopped_follower()
+    by_urls = Request(cluster_id=CLUSTER, peer_urls=host.urls)
+    assert not successor_of(host.id, [lab.send(lab.leader(), by_urls)])
+
+    host.lose_log()
+    host.start()
+    successor = lab.check_replaced(host)
+    assert successor_of(host.id, [lab.send(lab.leader(), by_urls)]) == successor.id
+
+    lab.elapse(6.0)
+    removal = rpc_pb2.MemberRemoveRequest(ID=successor.id)
+    lab.call(lab.leader(), "Cluster/MemberRemove", removal, rpc_pb2.MemberRemoveResponse)
+    assert successor.id in lab.membership.removed
+    assert not successor_of(successor.id, [lab.send(lab.leader(), by_urls)])
