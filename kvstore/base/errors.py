@@ -459,11 +459,11 @@ class MemberNotReady(Unavailable):
 
 
 class MemberRecovering(Unavailable):
-    """The prefix tells clients that the request was never executed."""
+    """The prefix tells our client that nothing was executed, and `kvstorectl` shows the rest."""
 
     message = (
-        "there is no connection available: the member started without data, and has not caught up "
-        "with its cluster yet"
+        "there is no connection available; last error: the member started without data, and has "
+        "not caught up with its cluster yet"
     )
 
 

@@ -56,6 +56,11 @@ class DeclinableCall(Protocol):
         """The client's `grpc-timeout` in seconds; None without one."""
         ...
 
+    @property
+    def has_user_agent(self) -> bool:
+        """Whether the client has named itself, as every gRPC library does."""
+        ...
+
     def defer(self) -> None:
         """Promise that no handler sees this call before `resume`."""
         ...

@@ -10,7 +10,7 @@ any moment, a call is first held for as long as its deadline leaves time for the
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, TypeGuard
 
 from kvstore.base.errors import MemberNotReady, RpcError
 from kvstore.member import Member
@@ -22,6 +22,11 @@ _PATIENCE_S: Final = 5.0
 """How long after its start, or after a new link to a peer, a member expects to become ready."""
 _DEADLINE_SHARE: Final = 0.5
 _BODIES_ARRIVE_S: Final = 0.05
+
+
+def is_from_library(call: object) -> TypeGuard[DeclinableCall]:
+    """Whether a gRPC library sent a call. Our own transport says itself if it can fail over."""
+    return isinstance(call, DeclinableCall) and call.has_user_agent
 
 
 class Declining:

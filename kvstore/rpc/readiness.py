@@ -21,7 +21,6 @@ from kvstore.member import Member
 from kvstore.rpc import kv_checks
 from kvstore.rpc.access import IGNORED_STREAM, PendingStream
 from kvstore.rpc.call import (
-    DeclinableCall,
     Method,
     StreamCall,
     StreamHandler,
@@ -30,7 +29,7 @@ from kvstore.rpc.call import (
     UnaryCalls,
     UnaryMethod,
 )
-from kvstore.rpc.declining import Declining
+from kvstore.rpc.declining import Declining, is_from_library
 from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.recovery_gate import PROBE_SERVICE, RecoveryGate
 from kvstore.wire.pb import rpc_pb2
@@ -147,11 +146,8 @@ class Readiness:
                 self._member.scheduler.later(
                     self._delay_s, partial(self._decide, method, call, raw)
                 )
-            elif isinstance(call, DeclinableCall) and self._declines(path, raw):
-                ended = partial(self._resume, method, call, raw)
-                self._declining.hold(call, ended, size_bytes=len(raw))
             else:
-                self._serve(method, call, raw)
+                self._decline_or_serve(path, method, call, raw)
 
         def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
             assert handle_each is not None
@@ -177,6 +173,15 @@ class Readiness:
         if path.startswith(_ABOUT_THIS_MEMBER):
             return False
         return self._is_newer_data_available() or _needs_quorum(path, raw)
+
+    def _decline_or_serve(
+        self, path: str, method: UnaryMethod, call: UnaryCall, raw: bytes
+    ) -> None:
+        ended = partial(self._resume, method, call, raw)
+        if is_from_library(call) and self._declines(path, raw):
+            self._declining.hold(call, ended, size_bytes=len(raw))
+        else:
+            self._serve(method, call, raw)
 
     def _declines(self, path: str, raw: bytes) -> bool:
         """Local reads are served, unlike in `_refuses`: this client may know no other member."""
@@ -228,9 +233,9 @@ class Readiness:
         if self._is_ready:
             return method.open(call)
         if path not in _REOPENED_STREAMS or _RETRYING_CLIENT not in call.metadata:
-            if isinstance(call, DeclinableCall) and self._declines_stream(path):
+            if self._declines_stream(path) and is_from_library(declinable := call):
                 open_ = partial(GuardedStream, open_=partial(self._serve_stream, method))
-                wait = partial(self._declining.hold, call)
+                wait = partial(self._declining.hold, declinable)
                 return PendingStream(call, wait, open_, overflow=MemberNotReady)
             return self._serve_stream(method, call)
         self._log_refusal()

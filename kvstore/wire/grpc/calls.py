@@ -56,6 +56,11 @@ class _Call:
         stream = self._stream
         return stream.is_open and stream.trailers is None
 
+    @property
+    def has_user_agent(self) -> bool:
+        """Whether the client has named itself, as every gRPC library does."""
+        return self._rpc.has_user_agent
+
     def defer(self) -> None:
         """Promise that no handler sees this call before `resume`."""
         self._sender.deferred.add(self._stream.id)
@@ -319,7 +324,7 @@ class Refusal(NamedTuple):
 class Rpc:
     """The gRPC fields of a request head, parsed once per header block and cached as `route`."""
 
-    __slots__ = ("encoding", "metadata", "route", "tally", "timeout_s")
+    __slots__ = ("encoding", "has_user_agent", "metadata", "route", "tally", "timeout_s")
 
     def __init__(
         self,
@@ -331,6 +336,7 @@ class Rpc:
         self.route = route
         self.tally = tally
         self.encoding = headers.get("grpc-encoding")
+        self.has_user_agent = "user-agent" in headers
         timeout = headers.get("grpc-timeout")
         self.timeout_s = None if timeout is None else timeout_s(timeout)
         self.metadata: Mapping[str, str] = metadata_of(headers)

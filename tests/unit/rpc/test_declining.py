@@ -47,7 +47,8 @@ class MemberService(EchoService):
 class PlainClient:
     """One HTTP/2 connection to a simulated member."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, *, is_library: bool = True) -> None:
+        self._user_agent = [("user-agent", "grpc-python")] if is_library else []
         self.connection = server_connection(MemberService(machine))
         self.connection.receive(PREFACE + settings_frame({}), 0.0)
         self._encoder = hpack.Encoder()
@@ -56,7 +57,7 @@ class PlainClient:
 
     def send(self, path: str, request: Message, *headers: tuple[str, str]) -> None:
         self._stream += 2
-        block = self._encoder.encode(grpc_headers(path, *headers))
+        block = self._encoder.encode(grpc_headers(path, *self._user_agent, *headers))
         body = frame(DATA, END_STREAM, self._stream, message(request.SerializeToString()))
         self.connection.receive(frame(HEADERS, END_HEADERS, self._stream, block) + body, 0.0)
 
@@ -135,6 +136,17 @@ def test_a_call_soon_after_the_start_waits_for_the_cluster() -> None:
     client = PlainClient(alone)
     client.send(KV_PUT, PUT)
     lab.elapse(2.0)
+    lab.heal()
+    lab.elapse(1.0)
+
+    assert client.outcome() == ({1}, None)
+
+
+def test_our_own_transport_with_one_endpoint_waits_for_the_cluster() -> None:
+    lab, alone, _ = cut_off_for_long()
+    client = PlainClient(alone, is_library=False)
+    client.send(KV_PUT, PUT)
+    lab.elapse(0.5)
     lab.heal()
     lab.elapse(1.0)
 
