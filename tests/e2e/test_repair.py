@@ -110,7 +110,7 @@ def status_of(url: str, body: bytes | None = None) -> int | None:
 
 def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refused() -> None:
     with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"]) as cluster:
-        member = cluster.members[0]
+        member, other, _ = cluster.members
         with Client(cluster.endpoints) as client:
             client.put("k", "v", lease=client.grant(600).lease_id)
             client.user_add(ROOT["user"], ROOT["password"])
@@ -123,14 +123,16 @@ def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refuse
 
         with member.failpoint("checkpoint_before_save").armed("exit"):
             member.start()
-            member.wait_for_exit(60)
-        with member.failpoint("checkpoint_before_save").armed("hold"), ThreadPoolExecutor() as pool:
-            member.start()
+            member.wait_for_exit(60)  # replaced, but without any data yet
+        other.pause()
+        member.start()
+        with ThreadPoolExecutor() as pool:
             wait_until(lambda: status_of(f"{url}/livez") == 200, 60, "no probe is served")
             refusals = pool.map(status_of, [url + path for path in paths], paths.values())
             assert status_of(f"{url}/readyz") == 503
             assert status_of(f"{member.peer_url}/members") == 503
             assert list(refusals) == [503] * len(paths)
+        other.resume()
         member.wait_for_log(READY_LINE)
         assert status_of(f"{url}/v3/maintenance/snapshot", b"{}") == 400
         with Client(member.endpoint, **ROOT) as client:  # type: ignore[arg-type]
