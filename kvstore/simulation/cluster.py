@@ -111,7 +111,7 @@ class Cluster:
         return max(leaders, key=lambda machine: machine.node.member.consensus.term, default=None)
 
     async def settle(self) -> None:
-        """Wait until all members follow one leader and have its log committed."""
+        """Wait until all members serve, follow one leader, and have its log committed."""
         while not self._is_settled():  # noqa: ASYNC110  # polling virtual time costs nothing
             await asyncio.sleep(_SETTLE_POLL_S)
 
@@ -123,6 +123,7 @@ class Cluster:
         return all(
             machine.node.member.consensus.leader == leader.id
             and machine.node.member.consensus.commit_index >= commit
+            and not machine.node.member.is_recovering
             for machine in self.machines
         )
 

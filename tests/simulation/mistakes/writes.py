@@ -87,7 +87,7 @@ async def book_seats(world, book):
     assert not refused & world.contents().items(), "a refused guest has the seat"
 
 
-@mistake(book, book_until_answered, "a refused guest has the seat", "0 lose_response@1.1")
+@mistake(book, book_until_answered, "a refused guest has the seat", "0 lose_response@2.1")
 async def timeout_taken_for_failure(world, book):
     await book_seats(world, book)
 
