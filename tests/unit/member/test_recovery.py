@@ -159,6 +159,7 @@ def test_a_shutdown_fails_the_held_requests() -> None:
     assert call.status == (Code.UNAVAILABLE, "etcdserver: server stopped")
 
 
+@pytest.mark.slow
 def test_the_state_has_no_timeout() -> None:
     lab, newcomer = added_member()
     lab.elapse(65.0)
@@ -180,7 +181,10 @@ def test_the_state_survives_a_restart_with_data_in_the_keyspace() -> None:
 
 
 def test_what_a_member_served_first_survives_a_power_cut() -> None:
-    lab, newcomer = added_member()
+    lab = MemberLab(3)
+    newcomer = lab.machines[0]  # a late founder gets the log, where a snapshot would be durable
+    lab.isolate(newcomer)
+    lab.put(lab.leader(), b"k", b"v")
     lab.heal()
     while newcomer.node.member.is_recovering:
         lab.elapse(0.0002)
