@@ -23,8 +23,8 @@ PROBE_SERVICE: Final = "/grpc.health.v1.Health/"
 """The prefix of the only RPCs that a recovering member serves."""
 _OPEN_PATHS: Final = PROBE_PATHS | {"/version"}
 """`/version` is a constant, which scripts use as a probe."""
-_DEADLINE_SHARE: Final = 0.9
-"""A request is refused before its deadline, so that the client learns the cause."""
+_DEADLINE_MARGIN_S: Final = 1.0
+"""A refusal must arrive before the deadline, of which a delayed handshake has used a part."""
 
 
 class RecoveryGate:
@@ -68,7 +68,7 @@ class RecoveryGate:
     def _hold(self, ended: Ended, *, size_bytes: int = 0, deadline_s: float | None = None) -> None:
         wait_s = self._member.config.request_timeout_s
         if deadline_s is not None:
-            wait_s = min(wait_s, _DEADLINE_SHARE * deadline_s)
+            wait_s = min(wait_s, max(deadline_s - _DEADLINE_MARGIN_S, deadline_s / 2))
         self.held.hold(ended, wait_s=wait_s, size_bytes=size_bytes)
 
 

@@ -137,8 +137,8 @@ def test_a_held_watch_gets_no_old_events() -> None:
 
 def test_a_request_is_refused_before_its_deadline() -> None:
     lab, newcomer = added_member()
-    call = begin_read(newcomer, timeout_s=1.0)
-    lab.elapse(0.95)
+    call = begin_read(newcomer, timeout_s=5.0)
+    lab.elapse(4.1)
 
     assert call.status == REFUSED
 
