@@ -36,6 +36,13 @@ def test_no_request_fails_with_all_endpoints(real_etcd: RealEtcd, cluster: Clust
         assert etcdctl(real_etcd, cluster.endpoints, "get", "k").split() == ["k", str(number)]
         etcdctl(real_etcd, cluster.endpoints, "lease", "grant", "60")
 
+
+def test_a_write_that_reaches_that_member_is_retried(real_etcd: RealEtcd, cluster: Cluster) -> None:
+    """With all endpoints, a short command is over before the member's delayed handshake is."""
+    command = [real_etcd.client, f"--endpoints={cluster.endpoints[0]}", "put", "k", "v"]
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+
+    assert ran.stderr.count("there is no connection available") > 2
     assert "not ready: clients are sent to other members" in cluster.members[0].log()
 
 
