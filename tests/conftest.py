@@ -33,7 +33,12 @@ FULL = os.environ.get("KVSTORE_FULL") == "1"
 
 QUICK_E2E = {"test_examples.py"}
 """The part of `e2e` that `make test` runs."""
-NEED_PLAYWRIGHT = {"unit/console/test_kubernetes.py", "unit/console/test_modules.py"}
+NEED_DEV_PACKAGES = {
+    "unit/console/test_kubernetes.py",
+    "unit/console/test_modules.py",
+    "unit/kubelet/test_runc_runtime.py",
+}
+"""These import Playwright or Kubernetes' client, which are too large for `make test`."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -53,7 +58,7 @@ def pytest_ignore_collect(collection_path: Path) -> bool | None:
     if TIER != "quick" or not collection_path.is_relative_to(ROOT / "tests"):
         return None
     path = collection_path.relative_to(ROOT / "tests")
-    is_left_out = path.is_relative_to("interop") or path.as_posix() in NEED_PLAYWRIGHT
+    is_left_out = path.is_relative_to("interop") or path.as_posix() in NEED_DEV_PACKAGES
     is_left_out |= path.parent.is_relative_to("e2e") and path.name not in QUICK_E2E
     return is_left_out or None
 

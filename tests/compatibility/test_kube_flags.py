@@ -1,5 +1,6 @@
 """Command lines for kube-apiserver 1.33, whose flags kvstore 0.1 ignored, still start a server."""
 
+import shlex
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,8 @@ from kvstore_kube.cli import kube_apiserver
 from kvstore_kube.cli.assets import assets
 from kvstore_kube.kube_api.release import ReleaseError
 
+FILE = shlex.quote(__file__)
+
 
 @pytest.fixture
 def configs(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
@@ -19,8 +22,8 @@ def configs(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
 
 
 def run(flags: str) -> None:
-    required = f"--etcd-servers=x --tls-cert-file={__file__} --tls-private-key-file={__file__}"
-    kube_apiserver.kube_apiserver.main(f"{required} {flags}".split(), standalone_mode=False)
+    required = f"--etcd-servers=x --tls-cert-file={FILE} --tls-private-key-file={FILE}"
+    kube_apiserver.kube_apiserver.main(shlex.split(f"{required} {flags}"), standalone_mode=False)
 
 
 @pytest.mark.parametrize(
@@ -71,6 +74,6 @@ def test_a_request_timeout_of_zero_means_the_default(configs: list[Config]) -> N
 
 
 def test_an_ignored_flag_that_promises_protection_is_a_warning(configs: list[Config]) -> None:
-    run(f"--encryption-provider-config={__file__}")
+    run(f"--encryption-provider-config={FILE}")
     (warning,) = configs[0].all_warnings(configs[0].release(37))
     assert warning.endswith("NO PROTECTION: Secrets are stored UNENCRYPTED")

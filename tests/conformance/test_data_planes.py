@@ -21,6 +21,9 @@ from tests.support.pod_networks import need_nftables
 _numbers = count(1)
 TIMEOUT_S = 10.0
 
+PORT = 10080
+"""A service's port. The relay listens on it, which below 1024 needs root."""
+
 
 def address() -> str:
     """Return an address that nothing else on this machine uses."""
@@ -115,7 +118,7 @@ def addresses(backends: tuple[Backend, ...]) -> set[str]:
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
 async def test_clients_are_spread_over_the_endpoints(plane: DataPlane, protocol: str) -> None:
-    frontend = Frontend(address(), 80, protocol)
+    frontend = Frontend(address(), PORT, protocol)
     async with servers(protocol, 3) as backends:
         assert await plane.apply({frontend: Rule("web", backends)}) == []
         assert {await query_once(frontend) for _ in range(60)} == addresses(backends)
@@ -125,7 +128,7 @@ async def test_clients_are_spread_over_the_endpoints(plane: DataPlane, protocol:
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
 async def test_without_endpoints_clients_are_refused(plane: DataPlane, protocol: str) -> None:
-    frontend = Frontend(address(), 80, protocol)
+    frontend = Frontend(address(), PORT, protocol)
     async with servers(protocol, 1) as backends:
         for rules in ({frontend: Rule("web", ())}, {}):
             await plane.apply({frontend: Rule("web", backends)})
@@ -138,7 +141,7 @@ async def test_without_endpoints_clients_are_refused(plane: DataPlane, protocol:
 async def test_session_affinity_lasts_while_the_endpoint_exists(
     plane: DataPlane,
 ) -> None:
-    frontend = Frontend(address(), 80, "TCP")
+    frontend = Frontend(address(), PORT, "TCP")
     async with servers("TCP", 4) as backends:
         await plane.apply({frontend: Rule("web", backends, affinity_s=600)})
         first = await query_once(frontend)
@@ -157,7 +160,7 @@ async def test_session_affinity_lasts_while_the_endpoint_exists(
 
 
 async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) -> None:
-    frontend = Frontend(address(), 80, "TCP")
+    frontend = Frontend(address(), PORT, "TCP")
     async with servers("TCP", 2) as (old, new):
         await plane.apply({frontend: Rule("web", (old,))})
         client = await Client(frontend).connected()
@@ -171,7 +174,7 @@ async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) 
 async def test_an_ongoing_udp_flow_is_moved_to_a_live_endpoint(
     plane: DataPlane,
 ) -> None:
-    frontend = Frontend(address(), 53, "UDP")
+    frontend = Frontend(address(), PORT, "UDP")
     async with servers("UDP", 2) as (old, new):
         await plane.apply({frontend: Rule("dns", (old,))})
         client = await Client(frontend).connected()
@@ -182,7 +185,7 @@ async def test_an_ongoing_udp_flow_is_moved_to_a_live_endpoint(
 
 
 async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -> None:
-    frontends = [Frontend(address(), port, "TCP") for port in (80, 30080)]
+    frontends = [Frontend(address(), port, "TCP") for port in (PORT, 30080)]
     async with servers("TCP", 1) as backends:
         await plane.apply(dict.fromkeys(frontends, Rule("web", backends)))
         assert {await query_once(one) for one in frontends} == addresses(backends)
@@ -191,7 +194,7 @@ async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -
 @pytest.mark.needs("root")
 async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> None:
     await need_nftables()
-    frontend, name = Frontend(address(), 80, "TCP"), f"kvstore-test-{os.getpid()}-again"
+    frontend, name = Frontend(address(), PORT, "TCP"), f"kvstore-test-{os.getpid()}-again"
     async with servers("TCP", 4) as backends:
         rules = {frontend: Rule("web", backends, affinity_s=600)}
         await NfTables(name).apply(rules)

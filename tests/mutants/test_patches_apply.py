@@ -7,6 +7,7 @@ import pytest
 from tests.mutants.run import ROOT, Mutant, mutants
 
 
+@pytest.mark.needs("git")
 @pytest.mark.parametrize("mutant", mutants(), ids=lambda mutant: mutant.name)
 def test_the_patch_applies(mutant: Mutant) -> None:
     checked = subprocess.run(

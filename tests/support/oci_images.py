@@ -15,9 +15,9 @@ from typing import Any
 
 import bcrypt
 
+from kvstore.testing.waiting import wait_until
 from kvstore_kube.kubelet.node import architecture
 from kvstore_kube.kubelet.oci.sources import libraries_of
-from tests.support.kube_nodes import until
 from tests.support.ports import free_ports
 from tests.support.programs import need
 
@@ -131,7 +131,7 @@ def running_registry(directory: Path, *, needs_login: bool = True) -> Iterator[R
         subprocess.Popen(command, cwd=directory, env=env, stdout=log, stderr=log) as process,
     ):
         try:
-            until("the registry listens", listens)
+            wait_until(listens, timeout_s=60, what="the registry to listen")
             yield Registry(directory, f"127.0.0.1:{port}")
         finally:
             process.kill()

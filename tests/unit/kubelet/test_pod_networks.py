@@ -68,12 +68,13 @@ test "$(nft list tables)" = ""
 """
 
 
-@pytest.fixture(autouse=True)
-async def _permitted() -> None:
+@pytest.fixture
+async def permitted() -> None:
     await need_pod_networks()
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("permitted")
 def test_a_host_port_is_reachable_from_everywhere_and_removed_with_its_pod(
     tmp_path: Path,
 ) -> None:

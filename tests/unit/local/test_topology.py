@@ -1,5 +1,6 @@
 """A local cluster's topology follows from its options, and round-trips through the state file."""
 
+import shlex
 from dataclasses import replace
 from pathlib import Path
 
@@ -51,7 +52,8 @@ def test_with_tls_the_page_is_reached_through_kvstore_ui() -> None:
     member = replace(TOPOLOGY, is_tls=True).members[0]
     line = page_line(member, Path("/my dir/profile.json"))
     assert "KVSTORECTL_PROFILE='/my dir/profile.json' " in line
-    assert line.endswith("kvstore ui --cert /d/tls/ui.pem --key /d/tls/ui-key.pem")
+    words = " ".join(shlex.split(line))  # the program's path is quoted if it has a space
+    assert words.endswith("kvstore ui --cert /d/tls/ui.pem --key /d/tls/ui-key.pem")
 
 
 def test_the_certificate_for_kvstore_ui_has_no_common_name(tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """The status output of a local cluster."""
 
+import shlex
 from pathlib import Path
 
 import click
@@ -58,4 +59,5 @@ def test_the_next_steps_can_be_pasted_in_any_folder(tmp_path: Path) -> None:
     profile = tmp_path / "my cluster" / "profile.json"
     lines = try_this(profile).splitlines()
     assert f"  export KVSTORECTL_PROFILE='{profile}'" in lines
-    assert any(line.endswith("kvstorectl put greeting hello") for line in lines)
+    (command,) = [shlex.split(line) for line in lines if "greeting hello" in line]
+    assert " ".join(command).endswith("kvstorectl put greeting hello")
