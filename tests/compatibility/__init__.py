@@ -5,6 +5,7 @@
 * `stopped.tar.xz`, `killed.tar.xz`: the data directories of a member that was stopped, and of one
   that was killed during writes; `cluster.tar.xz`: those of three members and a learner;
 * `backup.kvstore.xz`: a backup of the stopped member;
+* `continuous_backup.tar.xz`: a continuous backup, with the states that it restores;
 * `contents.json.xz`: the contents of each store, and the last writes that it acknowledged;
 * `history.jsonl.xz`: a history from its `kvstore chaos run`;
 * `surface.json.xz`: its public API, commands, flags and HTTP routes;
@@ -13,12 +14,14 @@
 
 `test_stored_data` and `test_public_surface` check the current code against these. The tests of the
 documentation also run the examples that it no longer has (`tests/support/readme.py`). `make
-upgrade` (`upgrade`) does a rolling upgrade of a cluster from the last release, a rolling
-downgrade, and a second upgrade that ends with the rise of the cluster version.
+upgrade` (`upgrade`) does a rolling upgrade of a cluster, a rolling downgrade, and a second upgrade
+that ends with the rise of the cluster version, if it can rise. It starts from the last release,
+and from the last one without a cluster version.
 
 `backups/` has a continuous backup in each format version, which `test_backups` restores.
 
-After a release, put its commit into `released.py` and run `python -m tests.compatibility.record`,
-then `python -m tests.compatibility.kube.upgrade --record`.
+After a release, put its commit into `released.py` and `kube/objects.py`, and the modules that it
+documents into `surface.py`. Run `python -m tests.compatibility.record`, then
+`python -m tests.compatibility.kube.upgrade --record`.
 The directories of earlier releases never change.
 """

@@ -24,9 +24,10 @@ from kvstore.testing import Member, Program, wait_until
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
 from kvstore_bench.drivers import Endpoint, own_client
 from kvstore_bench.workload import call_of
-from tests.compatibility import stored
+from tests.compatibility import stored, test_backups
 from tests.compatibility.contents import contents, login, opened
 from tests.compatibility.released import RELEASED, Release, released
+from tests.support import cluster_process
 from tests.support.readme import RELEASES, blocks
 
 PASSWORDS = {"root": "of root", "ada": "pässword", "bob": ""}
@@ -56,6 +57,7 @@ def main() -> None:
         }
         written = json.dumps(found).encode()
         (new / "contents.json.xz").write_bytes(lzma.compress(written, preset=9))
+        _continuous_backup(scratch, release.program, new)
         _history(scratch, release, new)
         _examples(release, new)
         surface = [str(release.python), str(Path(__file__).with_name("surface.py"))]
@@ -261,6 +263,13 @@ def _raise_alarm(channel: grpc.Channel) -> None:
 
 
 # --- other recordings
+
+
+def _continuous_backup(scratch: Path, program: Program, folder: Path) -> None:
+    directory = scratch / "continuous"
+    directory.mkdir()
+    server = cluster_process.Program(program.name, program.command, program.environment)
+    test_backups.record(folder / test_backups.SAMPLE, directory, server)
 
 
 def _history(scratch: Path, release: Release, folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""Installs the last release from the git history, in a virtual environment of its own."""
+"""Installs releases from the git history, each in a virtual environment of its own."""
 
 import subprocess
 from dataclasses import dataclass
@@ -7,8 +7,14 @@ from pathlib import Path
 from kvstore.testing import Program
 from tests.support.readme import ROOT
 
-RELEASED = "785a8b63"
+RELEASED = "dab65a95"
 """The commit of the last release."""
+UNVERSIONED = "785a8b63"
+"""The last release without a cluster version, repair, or full validation of Kubernetes objects."""
+UPGRADED_FROM = (UNVERSIONED, RELEASED)
+"""The releases whose running clusters `make upgrade` upgrades."""
+CLUSTER_VERSIONS = {"a2ce839": 1, "785a8b63": 1, "dab65a95": 3}
+"""The cluster version of the clusters that each release creates, which is its newest."""
 
 
 class ReleaseMissing(Exception):
@@ -19,6 +25,7 @@ class ReleaseMissing(Exception):
 class Release:
     """An installed release."""
 
+    commit: str
     tree: Path
 
     @property
@@ -47,15 +54,15 @@ class Release:
         return str(self.tree / ".venv/bin" / name)
 
 
-def released() -> Release:
-    """Return the last release; the first call extracts it from git and installs it.
+def released(commit: str = RELEASED) -> Release:
+    """Return a release, by default the last; the first call extracts it from git and installs it.
 
     Raises:
         ReleaseMissing: the clone does not have its commit, or the installation failed.
     """
-    tree = ROOT / "build" / "released" / RELEASED
+    tree = ROOT / "build" / "released" / commit
     if not (tree / "pyproject.toml").exists():
-        _unpack(tree)
+        _unpack(commit, tree)
     installed = subprocess.run(
         ["make", "--silent", ".venv/.ready"], cwd=tree, capture_output=True, text=True, check=False
     )
@@ -64,22 +71,22 @@ def released() -> Release:
             f"`make .venv/.ready` failed in {tree}, where the released version is:\n"
             f"{installed.stdout}{installed.stderr}"
         )
-    return Release(tree)
+    return Release(commit, tree)
 
 
-def _unpack(tree: Path) -> None:
-    known = _git("cat-file", "-e", f"{RELEASED}^{{commit}}")
+def _unpack(commit: str, tree: Path) -> None:
+    known = _git("cat-file", "-e", f"{commit}^{{commit}}")
     if known.returncode != 0:
         raise ReleaseMissing(
-            f"this clone does not have the released commit {RELEASED}: "
+            f"this clone does not have the released commit {commit}: "
             f"`git fetch --unshallow` (or `git fetch --tags`) brings it\n"
             f"git says: {known.stderr.decode().strip()}"
         )
     staged = tree.with_suffix(".unfinished")
     staged.mkdir(parents=True, exist_ok=True)
-    archive = _git("archive", "--format=tar", RELEASED)
+    archive = _git("archive", "--format=tar", commit)
     if archive.returncode != 0:
-        raise ReleaseMissing(f"git archive {RELEASED}: {archive.stderr.decode().strip()}")
+        raise ReleaseMissing(f"git archive {commit}: {archive.stderr.decode().strip()}")
     subprocess.run(["tar", "-x", "-C", str(staged)], input=archive.stdout, check=True)
     staged.rename(tree)
 

@@ -1,4 +1,4 @@
-"""A member repairs itself during an upgrade, as soon as the leader is upgraded too.
+"""A member repairs itself during an upgrade, as soon as the leader can replace it.
 
 `make upgrade` runs this, as `python -m tests.compatibility.repairs`.
 """
@@ -8,7 +8,7 @@ import shutil
 from kvstore.client import Client
 from kvstore.testing import KVSTORED, Cluster, Member, Program
 from kvstore.testing.waiting import wait_until
-from tests.compatibility.released import released
+from tests.compatibility.released import RELEASED, UNVERSIONED, released
 
 _STEP_S = 120.0
 
@@ -21,7 +21,7 @@ def _wait_for_log(member: Member, text: str) -> None:
     wait_until(lambda: text in member.log(), timeout_s=_STEP_S, what=f"{text!r} in the log")
 
 
-def check(release: Program) -> None:
+def check(release: Program, *, can_repair: bool) -> None:
     with Cluster(3, program=release, flags=()) as cluster:
         old, upgraded, emptied = cluster.members
         with cluster.client() as client:
@@ -38,10 +38,11 @@ def check(release: Program) -> None:
         emptied.kill()
         shutil.rmtree(emptied.data_dir)
         emptied.start()
-        _wait_for_log(emptied, "the leader is of an earlier release")
-        with old.client() as client:
-            client.move_leader(before[upgraded.name])
-        _wait_for_log(upgraded, "a new voter has caught up")
+        if not can_repair:
+            _wait_for_log(emptied, "the leader is of an earlier release")
+            with old.client() as client:
+                client.move_leader(before[upgraded.name])
+        _wait_for_log(old if can_repair else upgraded, "a new voter has caught up")
 
         # The old member and the successor must now be a quorum.
         upgraded.stop()
@@ -52,5 +53,7 @@ def check(release: Program) -> None:
 
 
 if __name__ == "__main__":
-    check(released().program)
-    print("a member was repaired in a cluster of two releases")
+    check(released(UNVERSIONED).program, can_repair=False)
+    print(f"a member was repaired once the leader no longer ran {UNVERSIONED}")
+    check(released(RELEASED).program, can_repair=True)
+    print(f"a member was repaired by a leader that runs {RELEASED}")

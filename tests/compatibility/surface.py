@@ -1,7 +1,7 @@
 """Describes the public surface of the installed version: Python API, protobuf, CLI and HTTP.
 
 `python tests/compatibility/surface.py` prints it as JSON. The file is standalone, so that the
-interpreter of any release can run it on the version that it has installed.
+interpreter of the last release can run it on the version that it has installed.
 """
 
 import ast
@@ -23,21 +23,12 @@ import click
 from google.protobuf.descriptor import Descriptor, EnumDescriptor
 
 from kvstore.cli.umbrella import main as kvstore
+from kvstore.ctl.commands import root as kvstorectl
+from kvstore.rpc.gateway.routes import ROUTES
+from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.server.config.flags import FLAGS
 from kvstore.testing import Cluster
-
-try:
-    from kvstore.rpc.gateway.routes import ROUTES
-    from kvstore.rpc.http.health_checks import HealthChecks
-    from kvstore.server.config.flags import FLAGS
-except ImportError:  # older versions have flat packages
-    from kvstore.rpc.gateway_routes import ROUTES
-    from kvstore.rpc.health_checks import HealthChecks
-    from kvstore.server.flags import FLAGS
-
-try:
-    from kvstore.ctl.commands import root as kvstorectl
-except ImportError:  # older versions have them in `kvstore.cli`
-    from kvstore.cli.ctl.commands import root as kvstorectl
+from kvstore_kube.cli.kube_apiserver import kube_apiserver
 
 Described = dict[str, Any]
 
@@ -49,19 +40,38 @@ _KUBE_MODULES: dict[str, tuple[str, ...]] = {
     "informer.resources": (),
     "testing": (),
 }
+_CALLS = tuple(
+    name
+    for names in (
+        "get range_call put put_call delete delete_call txn txn_call compact",
+        "grant revoke keep_alive time_to_live leases",
+        "member_list status hash_kv alarms disarm authenticate",
+    )
+    for name in names.split()
+)
+"""The functions that build the argument of `Client.exchange`."""
 MODULES: dict[str, tuple[str, ...]] = {
     "kvstore.base.clock": ("SystemClock",),
     "kvstore.base.entropy": ("SystemEntropy",),
     "kvstore.check": (),
     "kvstore.client": (),
+    "kvstore.client.calls": _CALLS,
+    "kvstore.simulation": (),
     "kvstore.testing": (),
     "kvstore.testing.chaos": (),
+    "kvstore.testing.chaos.recipes.checks": ("check_recipes",),
     "kvstore.testing.stateful": (
         "SETTINGS",
         "ConsistencyTest",
         "NotConsistent",
         "run_consistency_test",
     ),
+    "kvstore.torchrun": ("create_store", "handler_factory"),
+    "kvstore.wire.pb.rpc_pb2_grpc": tuple(
+        f"{service}Stub" for service in ("Auth", "Cluster", "KV", "Lease", "Maintenance", "Watch")
+    ),
+    "kvstore_kube.kube_api.resource": ("Kind", "Resource", "Subresource"),
+    "kvstore_kube.simulation": (),
     **{
         f"{package}.{module}": names
         for package in ("kvstore_kube", "cluster")
@@ -72,8 +82,23 @@ MODULES: dict[str, tuple[str, ...]] = {
 
 PACKAGES = frozenset(("kvstore", "kvstore_kube", "cluster"))
 """The packages whose classes are described; `cluster` is the former name of kvstore_kube."""
-MESSAGES = ("auth_pb2", "health_pb2", "kv_pb2", "rpc_pb2", "v3election_pb2", "v3lock_pb2")
-GROUPS = ("console_scripts", "kvstore.commands", "kvstore.companions", "pytest11")
+MESSAGES = (
+    "auth_pb2",
+    "health_pb2",
+    "kv_pb2",
+    "rpc_pb2",
+    "v3election_pb2",
+    "v3lock_pb2",
+    "revisions_pb2",
+    "versions_pb2",
+)
+GROUPS = (
+    "console_scripts",
+    "kvstore.commands",
+    "kvstore.companions",
+    "pytest11",
+    "torchrun.handlers",
+)
 
 _PROTOCOLS = frozenset(
     f"__{name}__"
@@ -252,7 +277,8 @@ def flags() -> dict[str, Described]:
 
 def commands() -> Iterator[tuple[str, Described]]:
     """Yield every command with its options and arguments."""
-    for name, root in (("kvstore", kvstore), ("kvstorectl", kvstorectl)):
+    roots = {"kvstore": kvstore, "kvstorectl": kvstorectl, "kube-apiserver": kube_apiserver}
+    for name, root in roots.items():
         yield from _commands(root, click.Context(root, info_name=name))
 
 

@@ -1,7 +1,8 @@
-"""Continuous backups in every format version restore to the states that their cluster had.
+"""Continuous backups of every format version and release restore to the states that they had.
 
-A sample has an encrypted chain that spans a rise of the cluster version, and a plain one. For a new
-format, record one with `python -m tests.compatibility.test_backups FILE`. Old ones never change.
+A sample has an encrypted chain that spans a rise of the cluster version, and a plain one. `record`
+saves one for each release. For a new format, record one with
+`python -m tests.compatibility.test_backups FILE`. Old ones never change.
 """
 
 import json
@@ -22,17 +23,21 @@ from kvstore.backup.planning import Goal
 from kvstore.base.entropy import SystemEntropy
 from tests.e2e.backups import Place, hash_kv, wait_for_backup
 from tests.support.backup_lab import hash_of, restored
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 from tests.support.commands import ctl
+from tests.support.readme import RELEASES
 from tests.support.restored_clusters import QUICK
 from tests.support.target import Target
 
-SAMPLES = Path(__file__).with_name("backups")
+SAMPLE = "continuous_backup.tar.xz"
+SAMPLES = [*Path(__file__).with_name("backups").iterdir(), *RELEASES.glob(f"*/{SAMPLE}")]
 
 
-@pytest.mark.parametrize("sample", ["format_1.tar.xz"])
-def test_a_stored_backup_restores_every_recorded_state(sample: str, tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", SAMPLES / sample, "-C", tmp_path], check=True)
+@pytest.mark.parametrize(
+    "sample", sorted(SAMPLES), ids=lambda file: f"{file.parent.name}/{file.name}"
+)
+def test_a_stored_backup_restores_every_recorded_state(sample: Path, tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", sample, "-C", tmp_path], check=True)
     target, key = DirectoryTarget(tmp_path / "target"), read_key(str(tmp_path / "backup.key"))
     versions = []
     for state in json.loads((tmp_path / "states.json").read_text()):
@@ -44,9 +49,10 @@ def test_a_stored_backup_restores_every_recorded_state(sample: str, tmp_path: Pa
     assert versions == [1, 3, 3]
 
 
-def record(file: Path, directory: Path) -> None:
+def record(file: Path, directory: Path, program: Program = KVSTORED) -> None:
+    """Save the backups that `program` writes to `file`, with the states that they hold."""
     place = Place.with_new_key(str(directory / "target"), directory)
-    cluster = ClusterProcess(KVSTORED, flags=[*QUICK, f"--backup-target={place.target}"])
+    cluster = ClusterProcess(program, flags=[*QUICK, f"--backup-target={place.target}"])
     (member,), states = cluster.members, []
     key, at = f"--backup-key-file={place.key_file}", f"--endpoints={member.endpoint}"
     with closing(cluster), closing(Target("sample", cluster.endpoints)) as client:

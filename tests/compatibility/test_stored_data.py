@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 import pytest
 
-from kvstore.base.cluster_version import NEWEST_VERSION
+from kvstore.base.cluster_version import CHECKSUMS, NEWEST_VERSION
 from kvstore.check import Verdict, check, read_history
 from kvstore.client import Client, PermissionDenied, Put, RequestRefused, Value, prefix
 from kvstore.testing import Member, wait_until
@@ -17,6 +17,7 @@ from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
 from tests.compatibility import stored
 from tests.compatibility.contents import Contents, Metadata, contents, login, opened
 from tests.compatibility.record import PASSWORDS
+from tests.compatibility.released import CLUSTER_VERSIONS
 from tests.support.commands import ctl
 from tests.support.readme import RELEASES
 
@@ -49,7 +50,7 @@ def test_a_member_that_was_stopped_has_everything(
     with stored.alone(tmp_path / "member", data=tmp_path / "m1") as member:
         with opened(member.endpoint) as channel:
             assert contents_as(expected["stopped"], channel) == expected["stopped"]["contents"]
-            raise_version(member)
+            raise_version(member, CLUSTER_VERSIONS[release.name])
             assert contents_as(expected["stopped"], channel) == expected["stopped"]["contents"]
             disarm(member)
             rpc_pb2_grpc.AuthStub(channel).AuthEnable(rpc_pb2.AuthEnableRequest())
@@ -141,12 +142,16 @@ def without_late(found: Contents) -> Contents:
     return {**found, "keys": keys, "revision": 0, "hash": 0}
 
 
-def raise_version(member: Member) -> None:
+def raise_version(member: Member, stored_version: int) -> None:
     """Raise the cluster version, which an upgrade has left as it was, and gain checksums."""
     command = (f"--endpoints={member.endpoint}", "cluster-version")
+    assert f"cluster version {stored_version}\n" in ctl(*command, "status")
+    if stored_version == NEWEST_VERSION:
+        return
     wait_until(lambda: "rises to" in ctl(*command, "status"), what="the member to publish")
     assert f"cluster version {NEWEST_VERSION}\n" in ctl(*command, "raise")
-    wait_until(lambda: "the keyspace has checksums now" in member.log(), what="the conversion")
+    if stored_version < CHECKSUMS:
+        wait_until(lambda: "the keyspace has checksums now" in member.log(), what="the conversion")
 
 
 def disarm(member: Member) -> None:

@@ -1,11 +1,11 @@
-"""A rolling upgrade from the last release to this version, back, and forward again, under load.
+"""A rolling upgrade from each release to this version, back, and forward again, under load.
 
 `make upgrade` runs it. Three members are upgraded one by one, and then downgraded again.
 Authenticated clients put, transact, watch, and hold leases and locks, and `kvstore.check` verifies
 their history. While the cluster is mixed, each version leads and sends the other a snapshot, a
 member joins, moves and leaves, users are added and deleted, and each version restores the other's
-backup. After the second upgrade the cluster version is raised, and the release is then refused,
-both on a member's data and as a new member.
+backup. If there is a newer cluster version than the release's, it is raised after the second
+upgrade, and the release is then refused, both on a member's data and as a new member.
 
 Version 0.1 does not batch authenticated requests. So in two more clusters, without authentication,
 each version follows a leader of the other that batches many requests per entry.
@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from itertools import chain, pairwise
 from pathlib import Path
 
-from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION
+from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.base.errors import RpcError
 from kvstore.check import History, Outcome, Verdict
 from kvstore.client import EVERYTHING, Client, Put
@@ -40,7 +40,13 @@ from kvstore_bench.drivers import Endpoint, own_client
 from kvstore_bench.workload import call_of
 from tests.compatibility import stored
 from tests.compatibility.operator import ROOT, Operator
-from tests.compatibility.released import RELEASED, Release, ReleaseMissing, released
+from tests.compatibility.released import (
+    CLUSTER_VERSIONS,
+    UPGRADED_FROM,
+    Release,
+    ReleaseMissing,
+    released,
+)
 
 DIRECTORY = Path(".kvstore") / "upgrade"
 """Where the history and the timeline are written."""
@@ -62,13 +68,24 @@ def main(arguments: Sequence[str]) -> int:
     """Run the scenario; return 0 if all checks pass."""
     parser = argparse.ArgumentParser(prog="make upgrade")
     parser.add_argument("--seed", type=int, default=1, help="what clients draw their requests from")
-    seed = parser.parse_args(arguments).seed
+    parser.add_argument("commits", nargs="*", default=UPGRADED_FROM, help="the releases")
+    options = parser.parse_args(arguments)
     try:
-        release = released()
+        releases = [released(commit) for commit in options.commits]
     except ReleaseMissing as why:
         print(f"make upgrade: {why}", file=sys.stderr)
         return 2
-    print(f"upgrade: from {RELEASED} to this version, back and forward, seed {seed}", flush=True)
+    for release in releases:
+        upgrade_under_load(release, options.seed)
+        follow_many_puts(release, leading=KVSTORED, following=release.program)
+        follow_many_puts(release, leading=release.program, following=KVSTORED)
+    print("upgrade: ok")
+    return 0
+
+
+def upgrade_under_load(release: Release, seed: int) -> None:
+    """Run the steps of the upgrade, and exit unless the clients' history holds."""
+    print(f"upgrade: from {release.commit}, back and forward, seed {seed}", flush=True)
     flags = (*QUICK_ELECTIONS, *_QUICK_TRIMS)
     with Cluster(3, program=release.program, flags=flags, user=ROOT) as cluster:
         operator = Operator(cluster)
@@ -78,7 +95,7 @@ def main(arguments: Sequence[str]) -> int:
         silence_s = longest_silence_s(load.recorder.history())
         if silence_s > SILENCE_MAX_S:
             load.problems.append(f"no write was acknowledged for {silence_s:.1f} s")
-        result = load.judged(DIRECTORY)
+        result = load.judged(DIRECTORY / release.commit)
         print(result.report.text, end="")
         for problem in result.problems:
             print(f"violated  {problem}")
@@ -86,10 +103,6 @@ def main(arguments: Sequence[str]) -> int:
         print(f"history: {result.history_file}\ntimeline: {result.timeline_file}")
         if result.verdict is not Verdict.HOLDS:
             raise SystemExit(f"upgrade: {result.verdict.value}")
-    follow_many_puts(release, leading=KVSTORED, following=release.program)
-    follow_many_puts(release, leading=release.program, following=KVSTORED)
-    print("upgrade: ok")
-    return 0
 
 
 def follow_many_puts(release: Release, *, leading: Program, following: Program) -> None:
@@ -135,6 +148,7 @@ class _Upgrade:
         self._operator = operator
         self._load = load
         self._release = release
+        self._first_version = CLUSTER_VERSIONS[release.commit]
         self._names = {KVSTORED.name: "today's", release.program.name: "released"}
 
     def run(self) -> None:
@@ -153,14 +167,18 @@ class _Upgrade:
         first, *others = self._cluster.members
         self._replace(first, KVSTORED)
         self._operator.move_leader(first)
-        assert "supports at most version 1" in self._operator.raise_version(code=1)
+        can_rise = self._first_version < NEWEST_VERSION
+        if can_rise:
+            refusal = self._operator.raise_version(code=1)
+            assert f"supports at most version {self._first_version}" in refusal
         for member in others:
             self._replace(member, KVSTORED)
-        self._raise_version()
-        self._refuse_the_release()
+        assert self._versions() == {self._first_version}
+        if can_rise:
+            self._raise_version()
+            self._refuse_the_release()
 
     def _raise_version(self) -> None:
-        assert self._versions() == {FIRST_VERSION}
         self._say("the cluster version rises")
         assert f"cluster version {NEWEST_VERSION}" in self._operator.raise_version()
         wait_until(lambda: self._versions() == {NEWEST_VERSION}, what="all members to follow")

@@ -16,7 +16,7 @@ from kvstore.base.errors import RpcError
 from kvstore.client import AsyncClient, Client, Delete, Put, prefix
 from kvstore.testing import KVSTORED, Cluster
 from kvstore.testing.waiting import wait_until
-from tests.compatibility.released import released
+from tests.compatibility.released import UNVERSIONED, released
 
 Acknowledged = dict[bytes, bytes]
 Load = Callable[[Cluster, Client, Acknowledged], None]
@@ -75,7 +75,7 @@ def takes_a_put(client: Client) -> bool:
 
 def check(load: Load, size: int, disk_mib: int) -> str:
     acknowledged = {b"kept/first": b"v"}
-    program = released().program
+    program = released(UNVERSIONED).program
     with Cluster(size, program=program, flags=(), disk_mib=disk_mib) as cluster:
         with cluster.client() as client:
             client.put("kept/first", "v")

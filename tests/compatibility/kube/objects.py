@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Mapping
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
@@ -19,12 +19,31 @@ NAMESPACE = "shop"
 Objects = Mapping[str, JsonObject]
 """Objects by their URL path."""
 _TRANSIENT = ("events", "componentstatuses")
+_MEASURED = ("NodeMetrics", "PodMetrics")
 _RENEWED = ("Lease", "Endpoints", "EndpointSlice")
 """Kinds whose contents change when a cluster restarts."""
 _MERGE = {"Content-Type": "application/merge-patch+json"}
 _APPLY = {"Content-Type": "application/apply-patch+yaml"}
 _CORRECTED = (("100u", "1m"), ("", None), ("pruned", None))
 """Values that kube-apiserver rounds, omits, or prunes because the schema lacks them."""
+
+
+class Stored(NamedTuple):
+    """The cluster that a release of kvstore creates."""
+
+    minor: int
+    """Its Kubernetes release."""
+    sections: tuple[str, ...]
+    """The sections of `objects.yaml` that it holds."""
+    running_pods: int
+    other_pods: int
+    """Those that have completed, or cannot be scheduled."""
+
+
+STORED = {
+    "785a8b63": Stored(33, ("created", "applied", "invalid", "outdated"), 9, 3),
+    "dab65a95": Stored(37, ("created", "applied", "validated"), 7, 2),
+}
 
 
 @cache
@@ -57,10 +76,10 @@ def path_of(kube: KubeClient, manifest: JsonObject) -> str:
     return f"{collection_of(kube, manifest)}/{manifest['metadata']['name']}"
 
 
-def create(kube: KubeClient) -> None:
+def create(kube: KubeClient, stored: Stored) -> None:
     """Create all objects."""
-    for section, objects in manifests().items():
-        for one in objects:
+    for section in stored.sections:
+        for one in manifests()[section]:
             if section == "applied":
                 kube.patch(path_of(kube, one), one, kind="apply-patch+yaml", fieldManager="ci")
             else:
@@ -68,13 +87,15 @@ def create(kube: KubeClient) -> None:
 
 
 def everything(kube: KubeClient) -> Objects:
-    """List all objects but the Events, in the preferred versions of their groups."""
+    """List all objects but Events and metrics, in the preferred versions of their groups."""
     groups = kube.get("/apis")["groups"]
     found = {}
     for version in ("v1", *(one["preferredVersion"]["groupVersion"] for one in groups)):
         root = _root(version)
         for resource in kube.get(root)["resources"]:
             if "list" not in resource["verbs"] or resource["name"] in _TRANSIENT:
+                continue
+            if resource["kind"] in _MEASURED:
                 continue
             for one in kube.get(f"{root}/{resource['name']}")["items"]:
                 metadata = one["metadata"]
@@ -92,8 +113,7 @@ def losses(kube: KubeClient, before: Objects) -> Iterator[str]:
             yield f"{path} is gone"
         elif old["kind"] not in _RENEWED:
             yield from _differences(_lasting(old), now[path], path)
-    stored = {path for path, one in now.items() if one["kind"] != "PodMetrics"}
-    yield from (f"{path} is new" for path in stored.difference(before) if f"/{NAMESPACE}/" in path)
+    yield from (f"{path} is new" for path in now.keys() - before.keys() if f"/{NAMESPACE}/" in path)
 
 
 def _lasting(obj: JsonObject) -> JsonObject:
@@ -142,20 +162,24 @@ def _generation(obj: JsonObject) -> object:
     return member(obj, "metadata", "generation")
 
 
-def lapsed_rules(kube: KubeClient) -> Iterator[str]:
+def lapsed_rules(kube: KubeClient, stored: Stored) -> Iterator[str]:
     """Yield the stored rules, policies and owners that no longer decide about a change."""
     widget = f"/apis/example.com/v1/namespaces/{NAMESPACE}/widgets/plain"
     gadget = f"/apis/shop.k8s.io/v1/namespaces/{NAMESPACE}/gadgets/a"
     deployment = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
-    for path, spec, code in (
+    changes: list[tuple[str, JsonObject, int]] = [
         (widget, {"size": 9}, 200),
         (widget, {"size": 10}, 422),
         (widget, {"color": "green"}, 422),
-        (gadget, {"count": 2}, 200),
-        (gadget, {"names": ["a", "a"]}, 422),
-        (f"{deployment}/odd", {"replicas": 5}, 200),
         (f"{deployment}/web", {"replicas": 6}, 422),
-    ):
+    ]
+    if "invalid" in stored.sections:
+        changes += [
+            (gadget, {"count": 2}, 200),
+            (gadget, {"names": ["a", "a"]}, 422),
+            (f"{deployment}/odd", {"replicas": 5}, 200),
+        ]
+    for path, spec, code in changes:
         response = kube.request("PATCH", path, {"spec": spec}, headers=_MERGE, dryRun="All")
         if response.code != code:
             yield f"{spec} for {path} gives {response.json}"
@@ -174,9 +198,9 @@ def still_accepted(kube: KubeClient) -> Iterator[str]:
             yield f"{path_of(kube, one)} gives {response.code} rather than 422"
 
 
-def delete(kube: KubeClient) -> list[str]:
+def delete(kube: KubeClient, stored: Stored) -> list[str]:
     """Delete the objects of all manifests, in reverse order; return their paths."""
-    paths = [path_of(kube, one) for section in manifests().values() for one in section]
+    paths = [path_of(kube, one) for section in stored.sections for one in manifests()[section]]
     for path in reversed(paths):
         response = kube.request("DELETE", path)
         assert response.code in (200, 202), f"DELETE {path}: {response.json}"

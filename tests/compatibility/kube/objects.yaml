@@ -87,10 +87,6 @@ created:
   kind: Ingress
   metadata: {name: web}
   spec: {defaultBackend: {service: {name: web, port: {number: 8080}}}}
-- apiVersion: autoscaling/v1
-  kind: HorizontalPodAutoscaler
-  metadata: {name: web}
-  spec: {maxReplicas: 3, targetCPUUtilizationPercentage: 50, scaleTargetRef: {kind: Deployment, name: web}}
 - apiVersion: admissionregistration.k8s.io/v1
   kind: MutatingWebhookConfiguration
   metadata: {name: shop}
@@ -103,16 +99,6 @@ created:
     objectSelector: {matchLabels: {hooked: "true"}}
     matchConditions: [{name: people, expression: "!request.userInfo.username.startsWith('system:')"}]
     rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}]
-- apiVersion: admissionregistration.k8s.io/v1
-  kind: ValidatingAdmissionPolicy
-  metadata: {name: few}
-  spec:
-    matchConstraints:
-      resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments]}]
-    variables: [{name: replicas, expression: object.spec.replicas}]
-    validations:
-    - {expression: variables.replicas <= 5}
-    - {expression: "object.spec.?paused.orValue(true)"}  # of type dyn, which only 0.1 accepted
 - apiVersion: admissionregistration.k8s.io/v1
   kind: ValidatingAdmissionPolicyBinding
   metadata: {name: few}
@@ -163,6 +149,16 @@ applied:
 
 # Version 0.1 accepted these, and kube-apiserver refuses them.
 invalid:
+- apiVersion: admissionregistration.k8s.io/v1
+  kind: ValidatingAdmissionPolicy
+  metadata: {name: few}
+  spec:
+    matchConstraints:
+      resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments]}]
+    variables: [{name: replicas, expression: object.spec.replicas}]
+    validations:
+    - {expression: variables.replicas <= 5}
+    - {expression: "object.spec.?paused.orValue(true)"}  # of type dyn
 - {apiVersion: example.com/v1, kind: Widget, metadata: {name: odd}, spec: {size: -1, host: not a host}}
 - apiVersion: apiextensions.k8s.io/v1
   kind: CustomResourceDefinition
@@ -235,9 +231,44 @@ invalid:
   metadata: {name: odd}
   spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Mi}, storageClassName: none, local: {path: /a}}
 
-# Version 1.33 accepts this, and 1.36 refuses it.
+# Version 1.33 accepts these, and 1.37 refuses them.
 outdated:
+- apiVersion: autoscaling/v1
+  kind: HorizontalPodAutoscaler
+  metadata: {name: web}
+  spec: {maxReplicas: 3, targetCPUUtilizationPercentage: 50, scaleTargetRef: {kind: Deployment, name: web}}
 - apiVersion: networking.k8s.io/v1
   kind: NetworkPolicy
   metadata: {name: web}
   spec: {podSelector: {}, ingress: [{from: [{ipBlock: {cidr: 10.0.0.1/8}}]}]}
+
+# Releases that validate objects, and create clusters of 1.37, get these instead of the two above.
+validated:
+- apiVersion: autoscaling/v1
+  kind: HorizontalPodAutoscaler
+  metadata: {name: web}
+  spec:  # with a target that exists, the number of pods would depend on the load
+    {maxReplicas: 3, targetCPUUtilizationPercentage: 50, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: absent}}
+- apiVersion: admissionregistration.k8s.io/v1
+  kind: ValidatingAdmissionPolicy
+  metadata: {name: few}
+  spec:
+    matchConstraints:
+      resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments]}]
+    variables: [{name: replicas, expression: object.spec.replicas}]
+    validations:
+    - {expression: variables.replicas <= 5}
+- apiVersion: admissionregistration.k8s.io/v1
+  kind: MutatingAdmissionPolicy
+  metadata: {name: stamp}
+  spec:
+    reinvocationPolicy: Never
+    matchConstraints:
+      resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [secrets]}]
+    mutations:
+    - patchType: ApplyConfiguration
+      applyConfiguration: {expression: "Object{metadata: Object.metadata{labels: {'stamped': 'true'}}}"}
+- apiVersion: networking.k8s.io/v1
+  kind: NetworkPolicy
+  metadata: {name: web}
+  spec: {podSelector: {}, ingress: [{from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]}

@@ -11,7 +11,7 @@ from kvstore_kube.controllers.workloads.revisions import data_of, holds
 from kvstore_kube.controllers.workloads.rollout import same_template
 from kvstore_kube.kube_api import release
 from tests.compatibility.kube import objects
-from tests.compatibility.kube.upgrade import SAMPLE, STORED_MINOR
+from tests.compatibility.kube.upgrade import SAMPLE
 from tests.support.cluster_process import KVSTORED, ClusterProcess
 from tests.support.kube_process import KubeClient, api_server
 from tests.support.readme import RELEASES
@@ -48,18 +48,20 @@ def rollouts(kube: KubeClient) -> list[str]:
 )
 def test_every_object_is_kept_and_can_be_updated_and_deleted(file: Path, tmp_path: Path) -> None:
     sample, newest = json.loads(lzma.decompress(file.read_bytes())), release.MINORS[-1]
+    stored = objects.STORED[file.parent.name]
+    flags_by_minor = {newest: [f"--emulated-version=1.{newest}"]} | {stored.minor: []}
     with ClusterProcess(KVSTORED, 1) as store:
         (member,) = store.members
         with Client(member.endpoint) as client:
             for key, value in sample["store"].items():
                 client.put(key, value)
-        for minor, flags in ((STORED_MINOR, ()), (newest, (f"--emulated-version=1.{newest}",))):
+        for minor, flags in sorted(flags_by_minor.items()):
             with api_server(member.endpoint, tmp_path / "log", "--insecure", *flags) as url:
                 kube = KubeClient(url)
                 assert kube.get("/version")["minor"] == str(minor)
                 assert list(objects.losses(kube, sample["objects"])) == []
                 assert list(objects.failed_updates(kube, sample["objects"])) == []
-                assert list(objects.lapsed_rules(kube)) == []
+                assert list(objects.lapsed_rules(kube, stored)) == []
                 assert rollouts(kube) == []
                 if minor == newest:
-                    objects.delete(kube)
+                    objects.delete(kube, stored)

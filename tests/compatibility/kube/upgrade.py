@@ -1,7 +1,7 @@
-"""Opens a cluster with nodes that the last release stored, then raises its Kubernetes release.
+"""Opens a cluster with nodes that a release stored, then raises its Kubernetes release.
 
-`make upgrade` runs this, as `python -m tests.compatibility.kube.upgrade`. With `--record`, it also
-saves the release's store for `test_sample`.
+`make upgrade` runs this, as `python -m tests.compatibility.kube.upgrade`. With `--record`, it
+checks only the last release, and saves its store for `test_sample`.
 """
 
 import base64
@@ -25,19 +25,18 @@ from kvstore.testing import wait_until
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member
 from tests.compatibility.kube import objects
-from tests.compatibility.kube.objects import NAMESPACE, Objects
-from tests.compatibility.released import RELEASED, Release, released
+from tests.compatibility.kube.objects import NAMESPACE, STORED, Objects, Stored
+from tests.compatibility.released import RELEASED, UPGRADED_FROM, Release, released
 from tests.support.kube_process import KubeClient
 from tests.support.ports import free_base_port
 from tests.support.readme import RELEASES
 
 SAMPLE = "kube.json.xz"
-STORED_MINOR = 33
-"""The Kubernetes release of the last release's clusters."""
 _PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 _WEB = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web"
-_RUNNING_PODS = 9
 _NODE_BINDING = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:node"
+_NO_PULLS = {"KVSTORE_REGISTRIES": "127.0.0.1"}
+"""All pods are process pods, and no kubelet may turn to a public registry."""
 _WATCHED_S = 10
 """How long the controllers get to do something needless."""
 _until = partial(wait_until, timeout_s=180)
@@ -51,7 +50,7 @@ def running(directory: Path, *flags: str, by: Release | None = None) -> Iterator
         program = [str(by.python) if by else sys.executable, "-m", "kvstore.cli.umbrella"]
         subprocess.run(
             [*program, "local", *arguments, f"--dir={directory}"],
-            env=os.environ | (by.environment if by else {}),
+            env=os.environ | _NO_PULLS | (by.environment if by else {}),
             stdout=subprocess.DEVNULL,
             check=True,
         )
@@ -83,15 +82,15 @@ def _is_running(pod: JsonObject, since: str) -> bool:
     )
 
 
-def _settle(kube: KubeClient, since: str) -> None:
+def _settle(kube: KubeClient, stored: Stored, since: str) -> None:
     """Wait until the workloads are ready, in containers that started at or after a time."""
 
     def is_settled() -> bool:
         pods = kube.get(_PODS)["items"]
         job = kube.get(f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs/done")
         return (
-            len(pods) == _RUNNING_PODS + 3  # two of the Job, and the unschedulable one
-            and sum(_is_running(one, since) for one in pods) == _RUNNING_PODS
+            len(pods) == stored.running_pods + stored.other_pods
+            and sum(_is_running(one, since) for one in pods) == stored.running_pods
             and "completionTime" in job["status"]
         )
 
@@ -132,39 +131,41 @@ def _record(before: Objects, port: int) -> None:
     (RELEASES / RELEASED / SAMPLE).write_bytes(lzma.compress(json.dumps(sample).encode()))
 
 
-def _findings(kube: KubeClient, before: Objects, minor: int, since: str) -> list[str]:
+def _findings(
+    kube: KubeClient, stored: Stored, before: Objects, minor: int, since: str
+) -> list[str]:
     assert kube.get("/version")["minor"] == str(minor)
     assert not kube.get(_NODE_BINDING).get("subjects")
-    _settle(kube, since)
+    _settle(kube, stored, since)
     time.sleep(_WATCHED_S)
     return [
         *objects.losses(kube, before),
         *objects.failed_updates(kube, before),
-        *objects.lapsed_rules(kube),
-        *objects.still_accepted(kube),
+        *objects.lapsed_rules(kube, stored),
+        *(objects.still_accepted(kube) if "invalid" in stored.sections else ()),
     ]
 
 
-def check(directory: Path, last: Release, *, records: bool) -> Iterator[str]:
+def check(directory: Path, by: Release, *, records: bool) -> Iterator[str]:
     """Yield what is wrong."""
-    port = free_base_port(1)
-    with running(directory, "-n1", "--kube", "--nodes=2", f"--base-port={port}", by=last) as kube:
-        objects.create(kube)
+    port, stored = free_base_port(1), STORED[by.commit]
+    with running(directory, "-n1", "--kube", "--nodes=2", f"--base-port={port}", by=by) as kube:
+        objects.create(kube, stored)
         _roll_out(kube, "stored")  # leaves a former ReplicaSet
-        _settle(kube, "")
+        _settle(kube, stored, "")
         before = objects.everything(kube)
         if records:
             _record(before, port)
-    del before[_NODE_BINDING]["subjects"]  # the Node authorizer replaces them
+    before[_NODE_BINDING].pop("subjects", None)  # the Node authorizer replaces them
     since = _now()
     with running(directory) as kube:
-        yield from _findings(kube, before, STORED_MINOR, since)
-        print(f"{len(before)} objects checked in 1.{STORED_MINOR}", flush=True)
+        yield from _findings(kube, stored, before, stored.minor, since)
+        print(f"{len(before)} objects of {by.commit} checked in 1.{stored.minor}", flush=True)
     since, newest = _now(), release.MINORS[-1]
     with running(directory, f"--kube-version=1.{newest}") as kube:
-        yield from _findings(kube, before, newest, since)
+        yield from _findings(kube, stored, before, newest, since)
         _roll_out(kube, "raised")
-        paths = objects.delete(kube)
+        paths = objects.delete(kube, stored)
         _until(
             lambda: all(kube.request("GET", one).code == 404 for one in reversed(paths)),
             what="all objects are gone",
@@ -174,12 +175,14 @@ def check(directory: Path, last: Release, *, records: bool) -> Iterator[str]:
 
 def main() -> int:
     is_whole = True
-    with tempfile.TemporaryDirectory(prefix="kvstore-kube-") as directory:
-        for finding in check(
-            Path(directory) / "cluster", released(), records="--record" in sys.argv
-        ):
-            print(finding, flush=True)
-            is_whole = False
+    records = "--record" in sys.argv
+    if records and (file := RELEASES / RELEASED / SAMPLE).exists():
+        sys.exit(f"{file} is there already: what a release has written is kept as it is")
+    for commit in [RELEASED] if records else UPGRADED_FROM:
+        with tempfile.TemporaryDirectory(prefix="kvstore-kube-") as directory:
+            for finding in check(Path(directory) / "cluster", released(commit), records=records):
+                print(finding, flush=True)
+                is_whole = False
     return 0 if is_whole else 1
 
 
