@@ -69,13 +69,26 @@ class ConsoleFormatter(JsonFormatter):
 
 def _standard_fields(record: logging.LogRecord) -> dict[str, object]:
     time = datetime.fromtimestamp(record.created, UTC)
-    path = PurePath(record.pathname)
     return {
         "level": _NAMES.get(record.levelno, record.levelname.lower()),
         "ts": f"{time:%Y-%m-%dT%H:%M:%S}.{time.microsecond // 1000:03d}Z",
-        "caller": f"{path.parent.name}/{path.name}:{record.lineno}",
+        "caller": _caller(record),
         "msg": record.getMessage(),
     }
+
+
+def _caller(record: logging.LogRecord) -> str:
+    """Return the file and line that logged. Compiled code has no frames, and thus no lines.
+
+    For it, `logging` reports the nearest interpreted frame, such as asyncio's. So a record from
+    outside of the module that its logger is named for gets that module's file.
+    """
+    path = PurePath(record.pathname)
+    module = PurePath(str(record.name).replace(".", "/"))
+    is_in_module = record.pathname.endswith((f"{module}.py", f"{module}/__init__.py"))
+    if module.parts[:1] == ("kvstore",) and not is_in_module:
+        return f"{module.parent.name}/{module.name}.py"
+    return f"{path.parent.name}/{path.name}:{record.lineno}"
 
 
 def _json(content: dict[str, object]) -> str:

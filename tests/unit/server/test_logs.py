@@ -31,6 +31,22 @@ def test_a_line_has_level_time_caller_message_and_fields(tmp_path: Path) -> None
     assert str(line["ts"]).endswith("Z")
 
 
+@pytest.mark.parametrize(
+    ("name", "frame", "caller"),
+    [
+        ("kvstore.transport.link", "/lib/kvstore/transport/link.py", "transport/link.py:7"),
+        ("kvstore.transport.link", "/lib/asyncio/runners.py", "transport/link.py"),
+        ("kvstore.transport.link", "/lib/kvstore/server/link.py", "transport/link.py"),
+        ("asyncio", "/lib/asyncio/base_events.py", "asyncio/base_events.py:7"),
+    ],
+)
+def test_compiled_code_is_the_caller_although_it_has_no_frame(
+    name: str, frame: str, caller: str
+) -> None:
+    record = logging.LogRecord(name, logging.WARNING, frame, 7, "cannot reach peer", (), None)
+    assert json.loads(JsonFormatter().format(record))["caller"] == caller
+
+
 def test_the_console_format_has_only_the_fields_in_json(tmp_path: Path) -> None:
     file = tmp_path / "log"
     config = LogConfig(outputs=(str(file),), format="console")
