@@ -18,6 +18,9 @@ CORRECTED: Mapping[str, str] = {
     "and is '' now": "that is still where it looks, unless kvstorectl's variables say otherwise"
     for command in ("diff", "history")
 } | {
+    "commands: kvstorectl import --nulls: it was 'refuse' unless given, and is '' now": (
+        "it still is, but for YAML's, which 0.1 stored as written"
+    ),
     "flags of kvstored: --stay-awake: it was '500us' unless given, and is '0' now": (
         "busy polling is opt-in since 0.2.0; that changes latency and CPU use, but no response"
     ),

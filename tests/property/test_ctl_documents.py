@@ -15,7 +15,7 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from kvstore.ctl.documents.conversion import read, written
-from kvstore.ctl.documents.entries import InvalidDocument, Options
+from kvstore.ctl.documents.entries import InvalidDocument, Options, old_bytes
 from tests.support.old_exports import old_export
 
 ENCODED = st.binary(max_size=8).map(lambda data: b"base64:" + base64.b64encode(data))
@@ -53,7 +53,20 @@ def test_arbitrary_bytes_round_trip_without_a_guess(format_: str, data: st.DataO
     text = written(sorted(pairs.items()), format_).text
     assert pairs_in(text, format_) == pairs
     assert pairs_in(text.replace("\n", "\r\n"), format_) == pairs
-    assert not [warning for warning in read(text, format_).warnings if "older" in warning]
+    assert not [
+        warning
+        for warning in read(text, format_).warnings
+        if "old-export" in warning and "base64" in warning
+    ]
+
+
+@given(st.dictionaries(KEYS, VALUES), st.sampled_from([None, 2, 4]), st.booleans())
+def test_a_json_export_survives_a_json_library(
+    pairs: dict[bytes, bytes], indent: int | None, sorts: bool
+) -> None:
+    for text in (written(pairs.items(), "json").text, old_export(pairs, "json")[0]):
+        rewritten = json.dumps(json.loads(text), indent=indent, sort_keys=sorts)
+        assert pairs_in(rewritten, "json") == pairs
 
 
 @pytest.mark.slow
@@ -82,7 +95,8 @@ def test_a_document_has_no_terminal_or_bidi_control_characters(format_: str) -> 
 @given(st.dictionaries(NAMES, TEXTS | ENCODED.map(bytes.decode)))
 def test_other_readers_get_the_exported_text(content: dict[str, str]) -> None:
     pairs = as_bytes(content).items()
-    assert json.loads(written(pairs, "json").text) == content
+    if not any(map(old_bytes, content.values())):  # such text is encoded in JSON
+        assert json.loads(written(pairs, "json").text) == content
     assert yaml.safe_load(written(pairs, "yaml").text) == content
     text, warnings = written(pairs, "env")
     assert warnings or dotenv_values(stream=io.StringIO(text), interpolate=False) == content

@@ -88,8 +88,7 @@ def export(context: click.Context, prefix: str, format_: str, moment: str) -> No
 @click.option(
     "--nulls",
     type=click.Choice(("refuse", "skip", "empty")),
-    default="refuse",
-    help="What to do with null values (default: refuse)",
+    help="What to do with null values (default: refuse, but store YAML's as written)",
 )
 @click.option(
     "--interpolate", is_flag=True, help="In .env, replace ${NAME} with an earlier line's value"
@@ -114,7 +113,7 @@ def import_(  # noqa: PLR0913  # one per flag
     prefix: str,
     dry_run: bool,
     encoding: str,
-    nulls: Literal["refuse", "skip", "empty"],
+    nulls: Literal["refuse", "skip", "empty"] | None,
     interpolate: bool,
     exact_names: bool,
     old_export: bool | None,

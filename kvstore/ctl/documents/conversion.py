@@ -3,6 +3,9 @@
 Older versions exported binary data as `base64:...` without a mark, which ordinary text such as
 Laravel's APP_KEY can look like. Such text is decoded only if one of those versions could have
 written the whole file, character for character.
+
+JSON often passes through other programs, which keep its data, but neither its layout nor the marks
+in its escapes. So there it is enough that an export could have had the same data.
 """
 
 from collections.abc import Iterable, Sequence
@@ -19,13 +22,17 @@ from kvstore.ctl.documents.entries import (
     Unmarked,
     decoded,
     field_of,
+    needs_text_mark,
     old_bytes,
+    replaced,
     shown,
     unmarked,
 )
 
 FORMATS: Final = ("json", "yaml", "env")
 _EXTENSIONS: Final = {"json": "json", "yaml": "yaml", "yml": "yaml", "env": "env"}
+_LARAVEL_KEY_BYTES: Final = (16, 32)
+_STORED_AS_WRITTEN: Final = "is stored as written: for binary data from `export`, pass --old-export"
 
 
 class Setting(NamedTuple):
@@ -71,7 +78,34 @@ def written(pairs: Iterable[tuple[bytes, bytes]], format_: str, prefix: bytes = 
     warnings: list[str] = []
     if format_ == "env":
         return Exported(env_format.write(pairs, prefix, warnings), warnings)
-    return Exported(_mapping([(field_of(k), field_of(v)) for k, v in pairs], format_), warnings)
+    fields = [(field_of(key), field_of(value)) for key, value in pairs]
+    return Exported(_mapping(_unambiguous(fields) if format_ == "json" else fields, format_), [])
+
+
+def _unambiguous(pairs: list[tuple[Field, Field]]) -> list[tuple[Field, Field]]:
+    """If an import without marks would decode anything, encode all text that starts alike."""
+
+    def is_decoded(field: Field) -> bool:
+        return isinstance(field, bytes) or needs_text_mark(field)
+
+    def wrapped(field: Field) -> Field:
+        return field.encode() if isinstance(field, str) and field.startswith(BASE64) else field
+
+    others = (pair for pair in pairs if not _is_laravel_key(*pair))
+    if not any(is_decoded(field) for pair in others for field in pair):
+        return pairs
+    return [
+        (name, value) if _is_laravel_key(name, value) else (wrapped(name), wrapped(value))
+        for name, value in pairs
+    ]
+
+
+def _is_laravel_key(name: Field, value: Field) -> bool:
+    """Recognize the one common setting whose text is `base64:` and random bytes."""
+    if isinstance(name, bytes) or isinstance(value, bytes) or name.startswith(BASE64):
+        return False
+    key = old_bytes(value) if name.upper().endswith("APP_KEY") else None
+    return key is not None and len(key) in _LARAVEL_KEY_BYTES and isinstance(field_of(key), bytes)
 
 
 def _mapping(pairs: Iterable[tuple[Field, Field]], format_: str) -> str:
@@ -86,7 +120,7 @@ def read(text: str, format_: str, prefix: bytes = b"", options: Options | None =
     """Parse a document, prepending `prefix` to each key.
 
     Raises:
-        InvalidDocument: it is malformed, or defines a key twice.
+        InvalidDocument: it is malformed.
     """
     options = options or Options()
     text = text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
@@ -94,23 +128,31 @@ def read(text: str, format_: str, prefix: bytes = b"", options: Options | None =
     if format_ == "env":
         entries = env_format.read(text, options, warnings)
     elif format_ == "json":
-        entries = json_format.read(text, options)
+        entries = json_format.read(text, options, warnings)
     else:
         from kvstore.ctl.documents import yaml_format  # slow to load
 
         entries = yaml_format.read(text, options, warnings)
     decodes = options.is_old_export
+    spares_laravel = decodes is None and format_ == "json"
     if decodes is None:
-        decodes = _has_old_binary_data(entries, text, format_, warnings)
+        evidence = [
+            entry
+            for entry in entries
+            if not (spares_laravel and _is_laravel_key(entry.name, entry.value))
+        ]
+        decodes = _has_old_binary_data(evidence, text, format_, warnings)
     settings: dict[bytes, Setting] = {}
     for name, value, line in entries:
         key = prefix + _bytes(name, line, decodes=decodes)
         if not key:
             raise InvalidDocument(line, "a key is empty")
         if key in settings:
-            cause = f"{shown(key)} is already defined on line {settings[key].line}: remove one"
-            raise InvalidDocument(line, cause)
-        settings[key] = Setting(key, _bytes(value, line, decodes=decodes), line)
+            warnings.append(replaced(key, line, settings.pop(key).line))
+        is_spared = spares_laravel and _is_laravel_key(name, value)
+        if is_spared and isinstance(value, Unmarked):
+            warnings.append(f"line {line}: `{BASE64}` in {shown(name)} {_STORED_AS_WRITTEN}")
+        settings[key] = Setting(key, _bytes(value, line, decodes=decodes and not is_spared), line)
     return Document(list(settings.values()), warnings)
 
 
@@ -142,10 +184,9 @@ def _has_old_binary_data(
         return False
     is_old = _is_old_export(entries, text, format_)
     advice = (
-        "is decoded, because the file looks like an export of an older version: "
-        "--no-old-export stores it as written"
+        "is decoded, because the file looks like an export: --no-old-export stores it as written"
         if is_old
-        else "is stored as written: if an older version exported this file, pass --old-export"
+        else _STORED_AS_WRITTEN
     )
     warnings.append(f"line {doubtful.line}: `{BASE64}` in {shown(doubtful.name)} {advice}")
     return is_old
@@ -168,6 +209,8 @@ def _is_old_export(entries: Sequence[Entry], text: str, format_: str) -> bool:
                 return False
     if format_ == "env":
         return env_format.old_export(text) is not None
+    if format_ == "json":
+        return json_format.is_flat(text)
     keys = [_bytes(name, line, decodes=True) for name, _, line in entries]
     pairs = [(unmarked(str(name)), unmarked(str(value))) for name, value, _ in entries]
     return keys == sorted(keys) and _mapping(pairs, format_).rstrip("\n") == text.rstrip("\n")

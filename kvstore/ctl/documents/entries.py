@@ -39,7 +39,8 @@ class Entry(NamedTuple):
 class Options:
     """How to read what a document leaves open."""
 
-    nulls: Literal["refuse", "skip", "empty"] = "refuse"
+    nulls: Literal["refuse", "skip", "empty"] | None = None
+    """None refuses them too, but stores YAML's as they are written, with a warning."""
     interpolates: bool = False
     """Whether `${NAME}` in .env is replaced by the value from an earlier line."""
     is_old_export: bool | None = None
@@ -78,6 +79,11 @@ def shown(name: Field) -> str:
     """Return a name for a message: printable, and of limited length."""
     text = visible(name if isinstance(name, bytes) else name.encode(errors="backslashreplace"))
     return text if len(text) <= _NAME_SHOWN_MAX else f"{text[:_NAME_SHOWN_MAX]}..."
+
+
+def replaced(name: Field, line: int, earlier_line: int) -> str:
+    """Return the warning for a name that is defined again."""
+    return f"line {line}: {shown(name)} replaces its value of line {earlier_line}"
 
 
 def pasted_cause(line: str) -> str:

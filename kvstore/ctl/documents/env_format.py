@@ -24,6 +24,7 @@ from kvstore.ctl.documents.entries import (
     encoded,
     field_of,
     old_bytes,
+    replaced,
     shown,
 )
 
@@ -124,9 +125,7 @@ def read(text: str, options: Options, warnings: list[str]) -> list[Entry]:
     last: dict[Field, Entry] = {}
     for entry in entries:
         if (earlier := last.get(entry.name)) and earlier.value != entry.value:
-            warnings.append(
-                f"line {entry.line}: {shown(entry.name)} replaces its value of line {earlier.line}"
-            )
+            warnings.append(replaced(entry.name, entry.line, earlier.line))
         last[entry.name] = entry
     return list(last.values())
 
@@ -181,7 +180,7 @@ def _dotenv_entries(text: str, options: Options, warnings: list[str]) -> Iterato
         if not name.isprintable():
             raise InvalidDocument(line, f"the name {name[:40]!a} has an invisible character")
         if value is None:
-            if options.nulls == "refuse":
+            if options.nulls in {"refuse", None}:
                 raise InvalidDocument(line, "expected NAME=VALUE, but there is no =")
             if options.nulls == "skip":
                 continue

@@ -46,7 +46,7 @@ def _string(field: Field) -> str:
     return _ENCODER.encode(field)
 
 
-def read(text: str, options: Options) -> list[Entry]:
+def read(text: str, options: Options, warnings: list[str]) -> list[Entry]:
     """Return the entries of a document.
 
     Raises:
@@ -64,7 +64,13 @@ def read(text: str, options: Options) -> list[Entry]:
         raise InvalidDocument(error.lineno, _cause(error)) from error
     except RecursionError as error:
         raise InvalidDocument(1, tree.TOO_DEEP) from error
-    return tree.flattened(_Locator(text).node(content, 0), options, Budget(text))
+    root = _Locator(text, warnings).node(content, 0)
+    return tree.flattened(root, options, Budget(text), warnings)
+
+
+def is_flat(text: str) -> bool:
+    """Whether a valid document has only strings as values, as an export does."""
+    return all(isinstance(value, str) for value in json.loads(text, parse_int=float).values())
 
 
 def _cause(error: json.JSONDecodeError) -> str:
@@ -92,7 +98,8 @@ class _Locator:
     In valid JSON, the nth string of the text is the nth string of a depth-first traversal.
     """
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, warnings: list[str]) -> None:
+        self._warnings = warnings
         self._text = text
         self._strings = _STRING.finditer(text)
         self._position = 0
@@ -113,7 +120,7 @@ class _Locator:
         mapping: tree.Mapping = {}
         for name, value in content:
             field, line = self._field(name), self._line
-            tree.add(mapping, field, tree.Member(self.node(value, depth + 1), line))
+            tree.add(mapping, field, tree.Member(self.node(value, depth + 1), line), self._warnings)
         return mapping
 
     def _field(self, string: str) -> Field:

@@ -8,7 +8,15 @@ import json
 from collections.abc import Iterator
 from typing import Final, NamedTuple, TypeAlias
 
-from kvstore.ctl.documents.entries import Budget, Entry, Field, InvalidDocument, Options, shown
+from kvstore.ctl.documents.entries import (
+    Budget,
+    Entry,
+    Field,
+    InvalidDocument,
+    Options,
+    replaced,
+    shown,
+)
 
 DEPTH_MAX: Final = 100
 TOO_DEEP: Final = f"the document is nested more than {DEPTH_MAX} levels deep"
@@ -26,6 +34,12 @@ class Omitted(str):
     __slots__ = ()
 
 
+class Null(str):
+    """YAML's null, as it is written."""
+
+    __slots__ = ()
+
+
 class Member(NamedTuple):
     """A mapping's value, with the line of its name."""
 
@@ -37,25 +51,20 @@ Mapping: TypeAlias = dict[Field, Member]
 Node: TypeAlias = "Field | list[Node] | Mapping | None"
 
 
-def add(mapping: Mapping, name: Field, member: Member) -> None:
-    """Add a member to a mapping.
-
-    Raises:
-        InvalidDocument: the mapping already has that name.
-    """
+def add(mapping: Mapping, name: Field, member: Member, warnings: list[str]) -> None:
+    """Add a member to a mapping. It replaces one of the same name, with a warning."""
     if name in mapping:
-        cause = f"{shown(name)} is already defined on line {mapping[name].line}: remove one"
-        raise InvalidDocument(member.line, cause)
+        warnings.append(replaced(name, member.line, mapping[name].line))
     mapping[name] = member
 
 
-def flattened(root: Node, options: Options, budget: Budget) -> list[Entry]:
+def flattened(root: Node, options: Options, budget: Budget, warnings: list[str]) -> list[Entry]:
     """Return an entry for each value that is not a mapping, in the document's order.
 
     Raises:
         InvalidDocument: the root is not a mapping, a value is null, or a limit is exceeded.
     """
-    if root is None:
+    if root is None or isinstance(root, Null):
         raise InvalidDocument(1, "the document is empty")
     if not isinstance(root, dict):
         found = "a list" if isinstance(root, list) else "a single value"
@@ -64,11 +73,12 @@ def flattened(root: Node, options: Options, budget: Budget) -> list[Entry]:
         raise InvalidDocument(
             root["kvs"].line, "this is the output of `get -w json`: create the file with `export`"
         )
-    return list(_Flattening(options, budget).entries(root, "", 1))
+    return list(_Flattening(options, budget, warnings).entries(root, "", 1))
 
 
 class _Flattening:
-    def __init__(self, options: Options, budget: Budget) -> None:
+    def __init__(self, options: Options, budget: Budget, warnings: list[str]) -> None:
+        self._warnings = warnings
         self._nulls = options.nulls
         self._budget = budget
 
@@ -80,14 +90,22 @@ class _Flattening:
                 yield from self.entries(node, _joined(path, "/"), depth + 1)
             elif isinstance(node, list):
                 yield Entry(path, self._json(node, line, depth), line)
-            elif node is None and self._nulls == "refuse":
-                raise InvalidDocument(
-                    line,
-                    f"{shown(path)} is null, which a key cannot hold: "
-                    "pass --nulls skip or --nulls empty, or put the value in quotes",
-                )
-            elif self._nulls != "skip" or not (node is None or isinstance(node, Omitted)):
-                yield Entry(path, "" if node is None else node, line)
+            elif node is None or isinstance(node, Null):
+                yield from self._null(path, node, line)
+            elif self._nulls != "skip" or not isinstance(node, Omitted):
+                yield Entry(path, node, line)
+
+    def _null(self, path: Field, spelling: Null | None, line: int) -> Iterator[Entry]:
+        advice = "pass --nulls skip or --nulls empty, or put the value in quotes"
+        if self._nulls == "empty":
+            yield Entry(path, "", line)
+        elif self._nulls is None and spelling is not None:
+            self._warnings.append(
+                f"line {line}: {shown(path)} is null, and is stored as written: {advice}"
+            )
+            yield Entry(path, str(spelling), line)
+        elif self._nulls != "skip":
+            raise InvalidDocument(line, f"{shown(path)} is null, which a key cannot hold: {advice}")
 
     def _json(self, node: Node, line: int, depth: int) -> str:
         self._visit(node, line, depth)
@@ -101,7 +119,7 @@ class _Flattening:
             return f"[{', '.join([self._json(item, line, depth + 1) for item in node])}]"
         if isinstance(node, bytes):
             raise InvalidDocument(line, "a list is stored as JSON, and cannot hold binary data")
-        if node is None or isinstance(node, Omitted):
+        if node is None or isinstance(node, Omitted | Null):
             return "null"
         return node if isinstance(node, Verbatim) else json.dumps(node, ensure_ascii=False)
 

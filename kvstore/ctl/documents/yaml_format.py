@@ -63,7 +63,7 @@ def read(text: str, options: Options, warnings: list[str]) -> list[Entry]:
     """
     budget = Budget(text)
     try:
-        composer = _Composer(yaml.parse(text, Loader=_PARSER), budget)
+        composer = _Composer(yaml.parse(text, Loader=_PARSER), budget, warnings)
         root = composer.document()
     except yaml.MarkedYAMLError as error:
         raise _syntax_error(error, text) from error
@@ -77,7 +77,7 @@ def read(text: str, options: Options, warnings: list[str]) -> list[Entry]:
     if found := _NO_BREAK_INDENT.search(text):
         line = text.count("\n", 0, found.start()) + 1
         warnings.append(f"line {line} starts with a no-break space, which is text, not indentation")
-    return tree.flattened(root, options, budget)
+    return tree.flattened(root, options, budget, warnings)
 
 
 def _syntax_error(error: yaml.MarkedYAMLError, text: str) -> InvalidDocument:
@@ -106,7 +106,8 @@ def _line(event: yaml.Event) -> int:
 class _Composer:
     """Builds a tree from the parser's events. An alias shares the node of its anchor."""
 
-    def __init__(self, events: Iterator[yaml.Event], budget: Budget) -> None:
+    def __init__(self, events: Iterator[yaml.Event], budget: Budget, warnings: list[str]) -> None:
+        self._warnings = warnings
         self._events = events
         self._budget = budget
         self._anchors: dict[str, tree.Node] = {}
@@ -122,7 +123,7 @@ class _Composer:
             node = self._node(next(self._events), 0)
             if isinstance(node, tree.Omitted):
                 continue
-            if root is not None:
+            if not (root is None or isinstance(root, tree.Null)):
                 raise InvalidDocument(
                     _line(event), "a second document starts here: import one at a time"
                 )
@@ -162,15 +163,13 @@ class _Composer:
             line = _line(event)
             name = self._node(event, depth + 1)
             value = self._node(next(self._events), depth + 1)
-            if isinstance(event, yaml.ScalarEvent):
-                if event.value == "<<" and event.implicit[0]:
-                    merged |= self._merged(value, line)
-                    continue
-                name = event.value if name is None else name
+            if isinstance(event, yaml.ScalarEvent) and event.value == "<<" and event.implicit[0]:
+                merged |= self._merged(value, line)
+                continue
             if not isinstance(name, str | bytes):
                 raise InvalidDocument(line, "a name must be text: put it in quotes")
-            name = str(name) if isinstance(name, tree.Verbatim | tree.Omitted) else name
-            tree.add(own, name, tree.Member(value, line))
+            name = str(name) if isinstance(name, tree.Verbatim | tree.Omitted | tree.Null) else name
+            tree.add(own, name, tree.Member(value, line), self._warnings)
         return merged | own if merged else own
 
     def _merged(self, value: tree.Node, line: int) -> tree.Mapping:
@@ -184,16 +183,16 @@ class _Composer:
         return merged
 
 
-def _scalar(event: yaml.ScalarEvent) -> Field | None:
+def _scalar(event: yaml.ScalarEvent) -> Field:
     text = event.value
     if event.tag == f"{_STANDARD}binary":
         return decoded("".join(text.split()), _line(event))
     if event.tag == f"{_STANDARD}null":
-        return None
+        return tree.Null(text)
     if event.style or event.tag == f"{_STANDARD}str":
         return text
     if not text:
         return tree.Omitted()
     if text in _NULLS:
-        return None
+        return tree.Null(text)
     return tree.Verbatim(text) if _JSON_LITERAL.fullmatch(text) else unmarked(text)

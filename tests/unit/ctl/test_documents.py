@@ -1,5 +1,6 @@
 """What JSON, YAML and .env files, as people write them, are read as."""
 
+import json
 from typing import Any
 
 import pytest
@@ -67,8 +68,6 @@ def test_an_ordinary_file_is_read_as_its_author_meant(
         ("A=1", "json", "pass --format"),
         ('{\n"a": 1,\n// note\n"b": 2}', "json", "line 3: .* comments are not allowed"),
         ('{"a": 1,\n"b": {\n"c": null}}', "json", "line 3: b/c is null.* --nulls"),
-        ('{"a": "\\"",\n"a": 2}', "json", "line 2: a is already defined on line 1"),
-        ('{"a/b": 1,\n"a": {"b": 2}}', "json", "line 2: a/b is already defined on line 1"),
         ('{\n"": 1}', "json", "line 2: a key is empty"),
         ('{\n"a": "\\ud800"}', "json", "line 2: .* surrogate"),
         ('{"header": {}, "kvs": []}', "json", "create the file with `export`"),
@@ -79,8 +78,7 @@ def test_an_ordinary_file_is_read_as_its_author_meant(
         ("{\u201ca\u201d: 1}", "json", "line 1: .* typographic quotes"),
         ("a:\n  b:\xa01\n  c: 2", "yaml", "line 2: the line has a no-break space"),
         ("# nothing", "yaml", "the document is empty"),
-        ("a: 1\nb: ~", "yaml", "line 2: b is null"),
-        ("a: 1\nb: 2\na: 3", "yaml", "line 3: a is already defined on line 1"),
+        ("null", "yaml", "the document is empty"),
         ("a:\n\tb: 1", "yaml", "line 2: .* not tabs"),
         ("a: 1\nb: [1\nc: 2", "yaml", "line 3: invalid YAML .* on line 2"),
         ("a: 1\n---\nb: 2", "yaml", "line 2: a second document"),
@@ -121,6 +119,15 @@ def test_a_chain_of_merges_is_limited() -> None:
 def test_nulls_can_be_skipped_or_stored_as_empty(text: str, format_: str) -> None:
     assert values(text, format_, nulls="skip") == {"b": "1"}
     assert values(text, format_, nulls="empty") == {"a": "", "b": "1"}
+    with pytest.raises(InvalidDocument, match="line 1: "):
+        values(text, format_, nulls="refuse")
+
+
+def test_yamls_null_is_stored_as_written_with_a_warning() -> None:
+    text = "a: ~\nb: null\nc: [null]"
+    assert values(text, "yaml") == {"a": "~", "b": "null", "c": "[null]"}
+    first, _ = read(text, "yaml").warnings
+    assert first.startswith("line 1: a is null, and is stored as written: pass --nulls")
 
 
 def test_interpolation_reads_earlier_lines_and_never_the_environment(
@@ -136,9 +143,18 @@ def test_interpolation_reads_earlier_lines_and_never_the_environment(
         values("A=x\n" + "A=${A}${A}\n" * 60, "env", interpolates=True)
 
 
-def test_the_last_assignment_wins_with_a_warning() -> None:
-    assert values("A=1\nA=2", "env") == {"A": "2"}
-    assert read("A=1\nA=2", "env").warnings == ["line 2: A replaces its value of line 1"]
+@pytest.mark.parametrize(
+    ("text", "format_", "name"),
+    [
+        ("A=1\nA=2", "env", "A"),
+        ("a: 1\na: 2", "yaml", "a"),
+        ('{"a": "\\"",\n"a": 2}', "json", "a"),
+        ('{"a/b": 1,\n"a": {"b": 2}}', "json", "a/b"),
+    ],
+)
+def test_the_last_assignment_wins_with_a_warning(text: str, format_: str, name: str) -> None:
+    assert values(text, format_) == {name: "2"}
+    assert read(text, format_).warnings == [f"line 2: {name} replaces its value of line 1"]
 
 
 @pytest.mark.parametrize(
@@ -165,10 +181,25 @@ def test_a_doubt_about_base64_gets_a_warning_and_a_flag(text: str, format_: str)
     assert values(text, format_) == {"a": "caf\xe9"}
     assert "--no-old-export stores it as written" in read(text, format_).warnings[0]
     assert values(text, format_, is_old_export=False) == {"a": LATIN}
-    edited = f"\n{text}"
+    edited = text.replace("{", '{"b": {},') if format_ == "json" else f"\n{text}"
     assert values(edited, format_) == {"a": LATIN}
     assert "pass --old-export" in read(edited, format_).warnings[0]
     assert values(edited, format_, is_old_export=True) == {"a": "caf\xe9"}
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+def test_a_laravel_key_in_json_is_text(indent: int | None) -> None:
+    content = {"app/APP_KEY": APP_KEY, "app/logo": LATIN}
+    text = json.dumps(content, indent=indent)
+    assert values(text, "json") == {"app/APP_KEY": APP_KEY, "app/logo": "caf\xe9"}
+    pairs = [(key, value) for key, value, _ in read(text, "json").settings]
+    assert json.loads(written(pairs, "json").text) == content
+
+
+def test_the_marks_in_a_json_export_of_0_2_0_still_decide() -> None:
+    text = '{"a": "\\u0062ase64:Y2Fm6Q==", "b": "base64:aGk=", "c": "base64\\u003a/wA="}'
+    assert values(text, "json") == {"a": LATIN, "b": "base64:aGk=", "c": "\xff\x00"}
+    assert values(text.partition(",")[0] + "}", "json") == {"a": LATIN}
 
 
 def test_a_doubt_about_backslashes_gets_a_warning_and_a_flag() -> None:
