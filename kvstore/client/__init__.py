@@ -30,7 +30,8 @@ counterpart, except for two pairs that are written by hand: `*_channel` (sockets
 (tasks or threads). `sync_channel` chooses between `grpcio_channel` and `socket_channel`.
 
 `past` and `async_history` read the history. `settings` finds the cluster for `from_env` and for
-kvstorectl, in flags, variables, `profiles` and `contexts`.
+kvstorectl, in flags, variables, `profiles` and `contexts`. `compatibility` warns of calls that
+are accepted only for the sake of older programs.
 """
 
 from importlib import import_module
@@ -73,6 +74,7 @@ from kvstore.base.errors import (
 )
 from kvstore.client.errors import (
     ClientClosed,
+    ClientClosedWarning,
     ConnectionFailed,
     TimeNotInHistory,
     TimesNotRecorded,
@@ -179,6 +181,7 @@ __all__ = [
     "ClaimLost",
     "Client",
     "ClientClosed",
+    "ClientClosedWarning",
     "ClusterMember",
     "Compacted",
     "Comparison",

@@ -35,7 +35,7 @@ class AsyncAdmin(AsyncKeyspace):
             Compacted: `since` or `until` has been compacted, or a compaction overtook it.
             FutureRevision: `until` is greater than the current revision.
         """
-        return async_history.history(self, keys, since, until)
+        return async_history.history(self._for_recipes(), keys, since, until)
 
     def diff(self, keys: Keys, *, since: int, until: int = 0) -> AsyncGenerator[Change, None]:
         """Iterate over the keys whose values differ between two revisions, in key order.
@@ -165,7 +165,7 @@ class AsyncAdmin(AsyncKeyspace):
         Yields:
             The next chunk of the snapshot file, and the member's storage version.
         """
-        async for message in self._connection.snapshot():
+        async for message in self._usable_connection().snapshot():
             yield message.blob, message.version
 
     async def status(self) -> values.MemberStatus:

@@ -91,10 +91,11 @@ class AsyncClient(AsyncAdmin):
         """Cancel all calls and watches and close the connections. Your leases are left to expire.
 
         On the result of `within` or `namespace` it does nothing while the original client exists.
+        A later call connects again, with a `ClientClosedWarning`; see also `until_closed`.
         """
         try:
             if self._owns_connection and (leases := _marker_leases.pop(self._connection, None)):
-                await leases.get().revoke(self)
+                await leases.get().revoke(self._for_recipes())
         finally:
             await super().close()
 
@@ -115,7 +116,9 @@ class AsyncClient(AsyncAdmin):
             timeout: the seconds to wait for other holders; 0 tries once, and None waits forever.
             on_lost: called once, in the background, if the lock is lost while it is held.
         """
-        return AsyncLock(self, Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return AsyncLock(
+            self._for_recipes(), Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost
+        )
 
     def read_write_lock(
         self,
@@ -125,7 +128,9 @@ class AsyncClient(AsyncAdmin):
         on_lost: Callable[[], object] | None = None,
     ) -> AsyncReadWriteLock:
         """Return a fair lock for many readers or one writer. The arguments are those of `lock`."""
-        return AsyncReadWriteLock(self, name, ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return AsyncReadWriteLock(
+            self._for_recipes(), name, ttl=ttl, timeout=timeout, on_lost=on_lost
+        )
 
     def semaphore(
         self,
@@ -136,25 +141,27 @@ class AsyncClient(AsyncAdmin):
         on_lost: Callable[[], object] | None = None,
     ) -> AsyncLock:
         """Return a lock on one of `limit` permits. The other arguments are those of `lock`."""
-        return AsyncLock(self, Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return AsyncLock(
+            self._for_recipes(), Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost
+        )
 
     def election(
         self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
     ) -> AsyncElection:
         """Return an election to campaign in or to observe. The arguments are those of `lock`."""
-        return AsyncElection(self, name, ttl=ttl, on_lost=on_lost)
+        return AsyncElection(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
 
     def gate(
         self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
     ) -> AsyncGate:
         """Return a barrier to `hold`, `release` and `wait` for. See `lock` for the arguments."""
-        return AsyncGate(self, name, ttl=ttl, on_lost=on_lost)
+        return AsyncGate(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
 
     def barrier(
         self, name: Text, parties: int, ttl: int = 10, timeout: float | None = None
     ) -> AsyncBarrier:
         """Return a barrier that lets `parties` callers of `wait` pass together."""
-        return AsyncBarrier(self, name, parties, ttl=ttl, timeout=timeout)
+        return AsyncBarrier(self._for_recipes(), name, parties, ttl=ttl, timeout=timeout)
 
     # --- shared state ---
 
@@ -186,7 +193,7 @@ class AsyncClient(AsyncAdmin):
             OutcomeUnknown: it was unreachable from the commit until the time was up, or for over a
                 minute. This is the only error after which the writes may have been applied.
         """
-        retries = AsyncRetries(self.clock, timeout)
+        retries = AsyncRetries(self._connection.clock, timeout)
         committer = self._committer(markers)
         conditions = tuple(listed(conditions, "conditions"))
         return await AsyncTransaction.run(committer, function, conditions, retries)
@@ -216,8 +223,8 @@ class AsyncClient(AsyncAdmin):
         order, after the cache shows it. It must not wait for the cache. If it raises, the cache
         fails.
         """
-        return AsyncCache(self, prefix, on_change)
+        return AsyncCache(self._for_recipes(), prefix, on_change)
 
     def _committer(self, markers: Text) -> AsyncCommitter:
         leases = _marker_leases.setdefault(self._connection, PerProcess(AsyncMarkerLeases))
-        return AsyncCommitter(self, leases, markers)
+        return AsyncCommitter(self._for_recipes(), leases, markers)

@@ -3,8 +3,8 @@
 import contextlib
 import os
 import weakref
-from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from google.protobuf.message import Message
@@ -56,6 +56,15 @@ class AsyncConnection(AsyncBaseConnection):
         self._closed = AsyncSignal()
         self._follower: dict[None, AsyncBackground] = {}
         """At most one entry. A dict, because `setdefault` is atomic."""
+        self._replacement: dict[None, AsyncConnection] = {}
+        self._new_replacement: Callable[[], AsyncConnection] = lambda: AsyncConnection(
+            endpoints,
+            tls=tls,
+            credentials=credentials,
+            timing=replace(timing, member_list_interval_s=None),  # it may never be closed
+            clock=clock,
+            use_grpcio=use_grpcio,
+        )
         _CONNECTIONS.add(self)
 
     # --- calls ---
@@ -242,6 +251,17 @@ class AsyncConnection(AsyncBaseConnection):
             channel.close()
         if (follower := self._follower.pop(None, None)) is not None:
             await follower.stop()
+        if (replacement := self._replacement.pop(None, None)) is not None:
+            await replacement.close()
+
+    def replacement(self) -> "AsyncConnection":
+        """Return the connection for calls after `close`, which the next `close` closes.
+
+        This one stays closed, so that its watches, leases and calls in progress still end.
+        """
+        return self._replacement.get(None) or self._replacement.setdefault(
+            None, self._new_replacement()
+        )
 
     def reopen(self) -> None:
         """Allow calls again after `close`."""

@@ -5,7 +5,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from types import TracebackType
-from typing import NoReturn, Self, TypeVar
+from typing import Any, NoReturn, Self, TypeVar
 
 from google.protobuf.message import Message
 
@@ -19,7 +19,9 @@ from kvstore.client.async_runtime import finish
 from kvstore.client.async_scan import AsyncScan
 from kvstore.client.async_watch import AsyncWatch
 from kvstore.client.calls import Call
+from kvstore.client.compatibility import Overridable, warn_caller
 from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, require_seconds, split_endpoints
+from kvstore.client.errors import ClientClosedWarning
 from kvstore.client.keys import Keys, Text, encoded
 from kvstore.client.operations import (
     Comparison,
@@ -39,6 +41,8 @@ from kvstore.client.watching import WatchOptions
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
+_STATE = ("_connection", "_timeout_s", "_key_prefix", "_reconnects", "_before_close", "_origin")
+_READ_BY_RECIPES = ("clock", "key_prefix", "timeout_s")
 
 
 class AsyncKeyspace:
@@ -70,6 +74,8 @@ class AsyncKeyspace:
         )
         self._timeout_s = timing.timeout_s
         self._key_prefix = b""
+        self._reconnects = True
+        """Whether a call after `close` connects again."""
         self._before_close: dict[Callable[[float], Awaitable[None]], None] = {}
         """Cleanups that take a timeout, in the order of registration. Copies share them."""
         self._origin = weakref.ref(self)
@@ -105,14 +111,16 @@ class AsyncKeyspace:
 
         Callers that wait for a lock or another recipe are taken out of their queues first.
         On the result of `within` or `namespace` it does nothing while the original client exists.
+        A later call connects again, with a `ClientClosedWarning`; see also `until_closed`.
         """
         if not self._owns_connection:
             return
-        deadline = self.clock.monotonic() + self._connection.timing.connect_timeout_s
+        now = self._connection.clock.monotonic
+        deadline = now() + self._connection.timing.connect_timeout_s
         try:
             # Newest first, so that no waiter is admitted because an older one has left.
             for cleanup in reversed(list(self._before_close)):
-                if (left_s := deadline - self.clock.monotonic()) > 0:
+                if (left_s := deadline - now()) > 0:
                     await cleanup(left_s)
         finally:
             await self._connection.close()
@@ -135,24 +143,46 @@ class AsyncKeyspace:
 
     @property
     def _owns_connection(self) -> bool:
-        return self._origin() in {self, None}
+        origin = self._origin()
+        return origin is self or origin is None
 
     @property
+    def _state(self) -> dict[str, Any]:
+        """The attributes that make a client, without those that a subclass adds."""
+        return {name: getattr(self, name) for name in _STATE}
+
+    def _usable_connection(self) -> AsyncConnection:
+        connection = self._connection
+        if not (connection.is_closed and self._reconnects):
+            return connection
+        warn_caller(ClientClosedWarning())
+        return connection.replacement()
+
+    def _for_recipes(self) -> "AsyncKeyspace":
+        """Return the client for code that runs in the background, and has to end with `close`."""
+        other = self.until_closed()
+        if vars(other).keys().isdisjoint(_READ_BY_RECIPES):
+            return other
+        plain = object.__new__(AsyncKeyspace)  # the subclass means something else by such a name
+        vars(plain).update(other._state)  # noqa: SLF001  # the same class
+        return plain
+
+    @Overridable
     def endpoints(self) -> tuple[str, ...]:
         """The endpoints that the client fails over between."""
-        return tuple(endpoint.name for endpoint in self._connection.rotation.endpoints)
+        return self._connection.rotation.names
 
-    @property
+    @Overridable
     def key_prefix(self) -> bytes:
         """The prefix of this client's namespace; empty outside of one."""
         return self._key_prefix
 
-    @property
+    @Overridable
     def clock(self) -> Clock:
         """The clock that timeouts and leases are measured with."""
         return self._connection.clock
 
-    @property
+    @Overridable
     def timeout_s(self) -> float:
         """The timeout of one call, including its retries."""
         return self._timeout_s
@@ -177,13 +207,23 @@ class AsyncKeyspace:
         other._key_prefix += encoded(prefix)  # noqa: SLF001  # the same class
         return other
 
+    def until_closed(self) -> Self:
+        """Return a client that shares these connections, and raises `ClientClosed` after `close`.
+
+        Give it to threads or tasks that should end when this client is closed.
+        """
+        other = copy.copy(self)
+        other._reconnects = False  # noqa: SLF001  # the same class
+        return other
+
     async def sync_endpoints(self) -> tuple[str, ...]:
         """Add the voting members' client URLs to the given endpoints, and return `endpoints`.
 
         `Timing(member_list_interval_s=...)` does this in the background.
         """
-        await self._connection.sync_endpoints(self._timeout_s)
-        return self.endpoints
+        connection = self._usable_connection()
+        await connection.sync_endpoints(self._timeout_s)
+        return connection.rotation.names
 
     async def _run(self, call: Call[Reply, Result]) -> Result:
         return call.decode(await self.exchange(call))
@@ -191,11 +231,11 @@ class AsyncKeyspace:
     async def exchange(self, call: Call[Reply, Result]) -> Reply:
         """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
         if not self._key_prefix:
-            return await self._connection.exchange(call, self._timeout_s)
+            return await self._usable_connection().exchange(call, self._timeout_s)
         return await self._exchange_prefixed(calls.prefixed(call, self._key_prefix))
 
     async def _exchange_prefixed(self, call: Call[Reply, Result]) -> Reply:
-        reply = await self._connection.exchange(call, self._timeout_s)
+        reply = await self._usable_connection().exchange(call, self._timeout_s)
         if self._key_prefix:
             namespacing.remove_prefix(reply, self._key_prefix)
         return reply
@@ -216,9 +256,8 @@ class AsyncKeyspace:
         Raises:
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
-            TypeError: `key` is a range.
         """
-        _require_one_key(key)
+        _warn_of_range(key)
         return await self._run(calls.get(key, revision=revision, serializable=serializable))
 
     async def range(  # noqa: PLR0913  # keyword-only options
@@ -323,7 +362,7 @@ class AsyncKeyspace:
             raise ValueError("put takes either lease or ttl, not both")
         if integer(ttl, "ttl") < 1:
             raise ValueError(f"ttl must be at least 1 second, not {ttl}; None keeps the key")
-        connection = self._connection
+        connection = self._usable_connection()
         request.lease = (await grant(connection, ttl, 0, self._timeout_s)).lease_id
         try:
             return await self._run(calls.put_call(request))
@@ -424,7 +463,7 @@ class AsyncKeyspace:
             timeout_s=timeout,
             key_prefix=self._key_prefix,
         )
-        return AsyncWatch(self._connection, keys, options, open_timeout_s=self._timeout_s)
+        return AsyncWatch(self._usable_connection(), keys, options, open_timeout_s=self._timeout_s)
 
     # --- leases ---
 
@@ -437,7 +476,7 @@ class AsyncKeyspace:
         entry, are those of `grant`.
         """
         lease = AsyncLease(
-            self._connection,
+            self._usable_connection(),
             integer(ttl_s, "a TTL in seconds"),
             lease_id=lease_id_of(lease_id),
             timeout_s=self._timeout_s,
@@ -484,6 +523,6 @@ class AsyncKeyspace:
         return await self._run(calls.leases())
 
 
-def _require_one_key(key: Keys) -> None:
+def _warn_of_range(key: Keys) -> None:
     if isinstance(key, KeyRange) and not key.is_single:
-        raise TypeError("get reads one key: use range() or scan() for a prefix or another range")
+        warn_caller(RuntimeWarning("get returns only the first key: use range() or scan() for all"))

@@ -11,7 +11,14 @@ from kvstore.base.errors import (
 )
 from kvstore.client import calls
 from kvstore.client.async_connection import AsyncConnection
-from kvstore.client.async_runtime import AsyncBackground, AsyncSignal, finish, monotonic
+from kvstore.client.async_runtime import (
+    AsyncBackground,
+    AsyncSignal,
+    current_caller,
+    finish,
+    monotonic,
+)
+from kvstore.client.compatibility import warn_caller
 from kvstore.client.errors import ClientClosed
 from kvstore.client.leasing import LOST_EARLY_S, BaseLease, Renewal, new_lease_id
 from kvstore.client.values import GrantedLease
@@ -35,6 +42,8 @@ class AsyncLease(BaseLease):
         self._keeper: AsyncBackground | None = None
         self._owner = 0
         """The process that is inside the block; 0 outside of it."""
+        self._left: tuple[object, float] | None = None
+        """Who left the block, and until when the lease would have lasted."""
 
     async def __aenter__(self) -> Self:
         """Grant the lease and start renewing it.
@@ -67,7 +76,23 @@ class AsyncLease(BaseLease):
         """
         if self._owner == os.getpid():
             self._owner = 0
+            self._left = current_caller(), self._clock.monotonic() + self.remaining_s
             await finish(self._release)
+
+    def check(self) -> None:
+        """Check that the lease is still alive, without contacting the server.
+
+        Right after the block, its own thread or task only gets a warning if the lease lasted to
+        the end. Any other might go on working under a revoked lease, so it gets the error.
+
+        Raises:
+            LeaseNotFound: `is_lost` is true.
+        """
+        left = self._left
+        if left is not None and left[0] is current_caller() and self._clock.monotonic() < left[1]:
+            warn_caller(RuntimeWarning("the lease was revoked after its block: check it inside"))
+        else:
+            super().check()
 
     async def wait_lost(self, timeout_s: float | None = None) -> bool:
         """Wait until the lease is lost or its block has ended. Return False on a timeout."""

@@ -134,6 +134,14 @@ class AsyncHome:
             self._loop.call_soon_threadsafe(function)
 
 
+def current_caller() -> object:
+    """Return what identifies the running task; None outside of one."""
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
+
+
 def monotonic() -> float:
     """Return the time by the clock that measures timeouts: the event loop's."""
     return asyncio.get_running_loop().time()

@@ -37,12 +37,11 @@ def event(message: kv_pb2.Event) -> values.Event:
 def range_result(
     message: rpc_pb2.RangeResponse, *, is_count_only: bool = False
 ) -> values.RangeResult:
-    return values.RangeResult(
+    return (values.CountResult if is_count_only else values.RangeResult)(
         header(message.header),
         tuple(map(key_value, message.kvs)),
         message.more,
         message.count,
-        is_count_only,
     )
 
 

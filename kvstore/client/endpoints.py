@@ -39,6 +39,9 @@ DEFAULT_PORT = 2379
 _HTTPS_PORT = 443
 _PORT_MAX = 65_535
 _ADDRESS = re.compile(r"(\[[^][/\s]+\]|[^][:/@\s]*)(?::([0-9]{1,5}))?")
+_GRPC_RESOLVER = re.compile(r"(?:ipv4|ipv6|dns):(?![0-9]*$|//)")
+"""The prefix of a gRPC target such as `ipv4:HOST:PORT`, but not the host of `dns:2379`."""
+_ABSTRACT = "unix-abstract:"
 _WILDCARD_HOSTS = frozenset(("0.0.0.0", "::"))  # noqa: S104  # never dialed
 _INTERRUPTIONS = frozenset(("raft proposal dropped", "context deadline exceeded"))
 """What etcd reports with the code UNKNOWN if its leader changes or does not respond."""
@@ -137,8 +140,9 @@ class Timing:
             raise ValueError("member_list_interval_s must be positive, or None to turn it off")
 
 
-DEFAULT_TIMING = Timing(first_connect_timeout_s=3.0)
-"""For a caller who chose no timeout. If nothing listens, the address is probably wrong."""
+DEFAULT_TIMING = Timing()
+UNREACHED_WARNING_S = 2.0
+"""When a caller who chose no timing is warned that nothing listens: the address may be wrong."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,13 +150,14 @@ class Endpoint:
     name: str
     """The endpoint as the caller wrote it."""
     target: str
-    """`host:port` or `unix:path`."""
+    """`host:port`, `unix:path` or `unix-abstract:name`."""
     is_tls: bool
 
     @classmethod
     def parse(cls, text: str, *, tls: bool) -> Self:
         """Parse `host`, `host:port`, or a URL with the scheme http, https, unix or unixs.
 
+        gRPC's `ipv4:`, `ipv6:`, `dns:` and `unix-abstract:` targets are accepted as well.
         Without a scheme, `tls` decides whether the endpoint uses TLS. The default port is 2379,
         except in an https URL, where it is 443.
 
@@ -165,7 +170,10 @@ class Endpoint:
         if text.startswith(("unix:", "unixs:")):
             scheme, _, path = text.partition(":")
             return cls(text, f"unix:{path.removeprefix('//')}", scheme == "unixs")
-        scheme, separator, address = text.rpartition("://")
+        if text.startswith(_ABSTRACT):
+            return cls(text, text, tls)
+        resolver = _GRPC_RESOLVER.match(text)
+        scheme, separator, address = text[resolver.end() if resolver else 0 :].rpartition("://")
         address = address.rstrip("/")
         if "::" in address and "[" not in address:
             address = f"[{address}]"
@@ -179,6 +187,8 @@ class Endpoint:
     @property
     def path(self) -> str | None:
         """The path of a Unix socket; None for a TCP endpoint."""
+        if self.target.startswith(_ABSTRACT):
+            return "\0" + self.target.removeprefix(_ABSTRACT)
         return self.target.removeprefix("unix:") if self.target.startswith("unix:") else None
 
     @property
@@ -199,7 +209,11 @@ def split_endpoints(endpoints: str | Sequence[str]) -> Sequence[str]:
     endpoints = list(endpoints)
     for one in endpoints:
         _require_type(one, str, 'an endpoint is a string such as "host:2379"')
-    return endpoints
+    return [
+        address
+        for endpoint in endpoints  # gRPC's `ipv4:` and `ipv6:` targets are lists themselves
+        for address in (endpoint.split(",") if _GRPC_RESOLVER.match(endpoint) else [endpoint])
+    ]
 
 
 def _require_type(value: object, kind: type, rule: str) -> None:
@@ -217,6 +231,11 @@ class Rotation:
         self.current = self.endpoints[0]
         """The endpoint in use."""
         self._given = self.endpoints
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The endpoints as they were written."""
+        return tuple(endpoint.name for endpoint in self.endpoints)
 
     def leave(self, failed: Endpoint) -> bool:
         """Advance past `failed`. Return False if another call already has."""
@@ -424,6 +443,7 @@ class ConnectionState:
         self.rotation = Rotation([Endpoint.parse(e, tls=tls is not None) for e in endpoints])
         self.has_connected = False
         """Whether any endpoint has ever been reached."""
+        self._may_warn = timing is DEFAULT_TIMING
         self._is_tls = tls is not None
         self._tls = tls or Tls()
         self._credentials = credentials if isinstance(credentials, tuple) else None
@@ -445,6 +465,17 @@ class ConnectionState:
         if short_s is None or may_wait or not could_not_connect(failure):
             return timeout_s
         return min(short_s, timeout_s)
+
+    def unreached_warning(self, failure: str, *, waited_s: float, timeout_s: float) -> str:
+        """Return a warning, once, if a call keeps waiting for a cluster that was never reached."""
+        is_due = self._may_warn and UNREACHED_WARNING_S <= waited_s < timeout_s
+        if not is_due or self.has_connected or not could_not_connect(failure):
+            return ""
+        self._may_warn = False
+        return (
+            f"cannot connect to {', '.join(self.rotation.names)} yet; retrying for up to "
+            f"{timeout_s:g} s (check that a member is running there): {failure}"
+        )
 
     def forget_token(self, refused: Metadata) -> None:
         """Discard the token `refused`, unless another call has already replaced it."""

@@ -115,6 +115,10 @@ class ClientClosed(KvstoreError, RuntimeError):
         super().__init__("the client is closed: create a new one, or stay inside its `with` block")
 
 
+class ClientClosedWarning(ClientClosed, RuntimeWarning):
+    """A call after `close` connects again. A warnings filter can make it raise instead."""
+
+
 _NOT_CONNECTED = "failed to connect to all addresses"
 _NEVER_SENT = (
     _NOT_CONNECTED,

@@ -1,5 +1,6 @@
 """Reads profiles: JSON objects whose keys are the names of kvstorectl's global flags."""
 
+import functools
 import json
 from pathlib import Path
 
@@ -7,6 +8,7 @@ from kvstore.base import go_values
 from kvstore.base.client_flags import BOOLEANS, STRINGS
 from kvstore.base.errors import KvstoreError
 from kvstore.base.saved_text import text_of
+from kvstore.client.compatibility import log_warning
 
 
 class InvalidSettings(KvstoreError, ValueError):
@@ -21,26 +23,39 @@ class InvalidSettings(KvstoreError, ValueError):
 def read_profile(file: Path) -> dict[str, str]:
     """Return a profile's settings as they would be written on a command line.
 
-    A null leaves its setting unset, and `endpoints` may be a list.
+    A null leaves its setting unset, and `endpoints` may be a list. An unknown key is ignored,
+    with a warning.
 
     Raises:
-        InvalidSettings: the file is unreadable, or has an unknown key or a value of the wrong type.
+        InvalidSettings: the file is unreadable, or has a value of the wrong type.
     """
     try:
         # Numbers keep their text, because a password may look like one.
-        return _settings(json.loads(text_of(file.read_bytes()), parse_int=str, parse_float=str))
+        content = json.loads(text_of(file.read_bytes()), parse_int=str, parse_float=str)
+        return _settings(content, file)
     except (OSError, ValueError, TypeError, RecursionError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise InvalidSettings(f"the profile {file} cannot be read: {reason}") from error
 
 
-def _settings(content: object) -> dict[str, str]:
+def _settings(content: object, file: Path) -> dict[str, str]:
     if not isinstance(content, dict):
         raise TypeError('it must be a JSON object, such as {"endpoints": "HOST:PORT"}')
-    for name in content:
+    settings = {}
+    for name, value in content.items():
         if name not in STRINGS and name not in BOOLEANS:
-            raise ValueError(f"unknown key {json.dumps(name)}; {_suggestion(name)}")
-    return {name: _text(name, value) for name, value in content.items() if value is not None}
+            _warn_of_unknown_key(file, name)
+        elif value is not None:
+            settings[name] = _text(name, value)
+    return settings
+
+
+@functools.cache  # once, although a command may read a profile several times
+def _warn_of_unknown_key(file: Path, name: str) -> None:
+    log_warning(
+        f"Warning: the profile {file} has the unknown key {json.dumps(name)}, which is ignored; "
+        f"{_suggestion(name)}"
+    )
 
 
 def _text(name: str, value: object) -> str:
@@ -59,7 +74,7 @@ def _text(name: str, value: object) -> str:
 
 
 def _suggestion(name: str) -> str:
-    import difflib  # noqa: PLC0415  # only needed for this error
+    import difflib  # noqa: PLC0415  # only needed for this warning
 
     known = [*STRINGS, *BOOLEANS]
     spelled = name.lower().replace("_", "-").removeprefix("etcdctl-")

@@ -36,7 +36,7 @@ class Admin(Keyspace):
             Compacted: `since` or `until` has been compacted, or a compaction overtook it.
             FutureRevision: `until` is greater than the current revision.
         """
-        return sync_history.history(self, keys, since, until)
+        return sync_history.history(self._for_recipes(), keys, since, until)
 
     def diff(self, keys: Keys, *, since: int, until: int = 0) -> Generator[Change, None]:
         """Iterate over the keys whose values differ between two revisions, in key order.
@@ -164,7 +164,7 @@ class Admin(Keyspace):
         Yields:
             The next chunk of the snapshot file, and the member's storage version.
         """
-        for message in self._connection.snapshot():
+        for message in self._usable_connection().snapshot():
             yield message.blob, message.version
 
     def status(self) -> values.MemberStatus:

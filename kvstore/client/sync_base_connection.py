@@ -12,6 +12,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.errors import Code
 from kvstore.client import calls
 from kvstore.client.calls import Call
+from kvstore.client.compatibility import log_warning
 from kvstore.client.endpoints import (
     Attempts,
     ConnectionState,
@@ -76,10 +77,11 @@ class BaseConnection(ConnectionState, ABC):
         if timeout_s <= 0:
             raise Failed(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
         now = self.clock.monotonic
+        began = now()
         attempts = Attempts(
             call.effect,
             self.rotation_for(call.endpoint),
-            now=now(),
+            now=began,
             timeout_s=timeout_s,
             needs_leader=call.needs_leader,
         )
@@ -91,10 +93,16 @@ class BaseConnection(ConnectionState, ABC):
                 attempts.may_be_applied |= failure.was_sent_elsewhere and not attempts.is_logging_in
                 limit_s = self.timeout_after(failure.text, timeout_s)
                 pause_s = attempts.failed(failure.code, failure.text, now=now(), timeout_s=limit_s)
+                self.warn_if_unreached(failure.text, waited_s=now() - began, timeout_s=timeout_s)
             else:
                 self.has_connected = True
                 return reply
             self.pause(pause_s)
+
+    def warn_if_unreached(self, failure: str, *, waited_s: float, timeout_s: float) -> None:
+        """Log the `unreached_warning`, if it is due."""
+        if warning := self.unreached_warning(failure, waited_s=waited_s, timeout_s=timeout_s):
+            log_warning(warning)
 
     def _attempt(self, call: Call[Reply, Result], attempts: Attempts) -> Reply:
         if attempts.needs_token:

@@ -92,10 +92,11 @@ class Client(Admin):
         """Cancel all calls and watches and close the connections. Your leases are left to expire.
 
         On the result of `within` or `namespace` it does nothing while the original client exists.
+        A later call connects again, with a `ClientClosedWarning`; see also `until_closed`.
         """
         try:
             if self._owns_connection and (leases := _marker_leases.pop(self._connection, None)):
-                leases.get().revoke(self)
+                leases.get().revoke(self._for_recipes())
         finally:
             super().close()
 
@@ -116,7 +117,7 @@ class Client(Admin):
             timeout: the seconds to wait for other holders; 0 tries once, and None waits forever.
             on_lost: called once, in the background, if the lock is lost while it is held.
         """
-        return Lock(self, Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return Lock(self._for_recipes(), Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
 
     def read_write_lock(
         self,
@@ -126,7 +127,7 @@ class Client(Admin):
         on_lost: Callable[[], object] | None = None,
     ) -> ReadWriteLock:
         """Return a fair lock for many readers or one writer. The arguments are those of `lock`."""
-        return ReadWriteLock(self, name, ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return ReadWriteLock(self._for_recipes(), name, ttl=ttl, timeout=timeout, on_lost=on_lost)
 
     def semaphore(
         self,
@@ -137,23 +138,25 @@ class Client(Admin):
         on_lost: Callable[[], object] | None = None,
     ) -> Lock:
         """Return a lock on one of `limit` permits. The other arguments are those of `lock`."""
-        return Lock(self, Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return Lock(
+            self._for_recipes(), Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost
+        )
 
     def election(
         self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
     ) -> Election:
         """Return an election to campaign in or to observe. The arguments are those of `lock`."""
-        return Election(self, name, ttl=ttl, on_lost=on_lost)
+        return Election(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
 
     def gate(self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None) -> Gate:
         """Return a barrier to `hold`, `release` and `wait` for. See `lock` for the arguments."""
-        return Gate(self, name, ttl=ttl, on_lost=on_lost)
+        return Gate(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
 
     def barrier(
         self, name: Text, parties: int, ttl: int = 10, timeout: float | None = None
     ) -> Barrier:
         """Return a barrier that lets `parties` callers of `wait` pass together."""
-        return Barrier(self, name, parties, ttl=ttl, timeout=timeout)
+        return Barrier(self._for_recipes(), name, parties, ttl=ttl, timeout=timeout)
 
     # --- shared state ---
 
@@ -185,7 +188,7 @@ class Client(Admin):
             OutcomeUnknown: it was unreachable from the commit until the time was up, or for over a
                 minute. This is the only error after which the writes may have been applied.
         """
-        retries = Retries(self.clock, timeout)
+        retries = Retries(self._connection.clock, timeout)
         committer = self._committer(markers)
         conditions = tuple(listed(conditions, "conditions"))
         return Transaction.run(committer, function, conditions, retries)
@@ -215,8 +218,8 @@ class Client(Admin):
         order, after the cache shows it. It must not wait for the cache. If it raises, the cache
         fails.
         """
-        return Cache(self, prefix, on_change)
+        return Cache(self._for_recipes(), prefix, on_change)
 
     def _committer(self, markers: Text) -> Committer:
         leases = _marker_leases.setdefault(self._connection, PerProcess(MarkerLeases))
-        return Committer(self, leases, markers)
+        return Committer(self._for_recipes(), leases, markers)

@@ -4,8 +4,8 @@
 import contextlib
 import os
 import weakref
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from google.protobuf.message import Message
@@ -57,6 +57,15 @@ class Connection(BaseConnection):
         self._closed = Signal()
         self._follower: dict[None, Background] = {}
         """At most one entry. A dict, because `setdefault` is atomic."""
+        self._replacement: dict[None, Connection] = {}
+        self._new_replacement: Callable[[], Connection] = lambda: Connection(
+            endpoints,
+            tls=tls,
+            credentials=credentials,
+            timing=replace(timing, member_list_interval_s=None),  # it may never be closed
+            clock=clock,
+            use_grpcio=use_grpcio,
+        )
         _CONNECTIONS.add(self)
 
     # --- calls ---
@@ -243,6 +252,17 @@ class Connection(BaseConnection):
             channel.close()
         if (follower := self._follower.pop(None, None)) is not None:
             follower.stop()
+        if (replacement := self._replacement.pop(None, None)) is not None:
+            replacement.close()
+
+    def replacement(self) -> "Connection":
+        """Return the connection for calls after `close`, which the next `close` closes.
+
+        This one stays closed, so that its watches, leases and calls in progress still end.
+        """
+        return self._replacement.get(None) or self._replacement.setdefault(
+            None, self._new_replacement()
+        )
 
     def reopen(self) -> None:
         """Allow calls again after `close`."""

@@ -11,10 +11,17 @@ from kvstore.base.errors import (
     RpcError,
 )
 from kvstore.client import calls
+from kvstore.client.compatibility import warn_caller
 from kvstore.client.errors import ClientClosed
 from kvstore.client.leasing import LOST_EARLY_S, BaseLease, Renewal, new_lease_id
 from kvstore.client.sync_connection import Connection
-from kvstore.client.sync_runtime import Background, Signal, finish, monotonic
+from kvstore.client.sync_runtime import (
+    Background,
+    Signal,
+    current_caller,
+    finish,
+    monotonic,
+)
 from kvstore.client.values import GrantedLease
 
 
@@ -36,6 +43,8 @@ class Lease(BaseLease):
         self._keeper: Background | None = None
         self._owner = 0
         """The process that is inside the block; 0 outside of it."""
+        self._left: tuple[object, float] | None = None
+        """Who left the block, and until when the lease would have lasted."""
 
     def __enter__(self) -> Self:
         """Grant the lease and start renewing it.
@@ -68,7 +77,23 @@ class Lease(BaseLease):
         """
         if self._owner == os.getpid():
             self._owner = 0
+            self._left = current_caller(), self._clock.monotonic() + self.remaining_s
             finish(self._release)
+
+    def check(self) -> None:
+        """Check that the lease is still alive, without contacting the server.
+
+        Right after the block, its own thread or task only gets a warning if the lease lasted to
+        the end. Any other might go on working under a revoked lease, so it gets the error.
+
+        Raises:
+            LeaseNotFound: `is_lost` is true.
+        """
+        left = self._left
+        if left is not None and left[0] is current_caller() and self._clock.monotonic() < left[1]:
+            warn_caller(RuntimeWarning("the lease was revoked after its block: check it inside"))
+        else:
+            super().check()
 
     def wait_lost(self, timeout_s: float | None = None) -> bool:
         """Wait until the lease is lost or its block has ended. Return False on a timeout."""

@@ -113,6 +113,11 @@ class Home:
         function()
 
 
+def current_caller() -> object:
+    """Return what identifies the running thread."""
+    return threading.current_thread()
+
+
 def monotonic() -> float:
     """Return the time by the clock that measures timeouts."""
     return SystemClock.monotonic()

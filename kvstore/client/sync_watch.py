@@ -261,6 +261,10 @@ class Watch:
                 deadline += self._connection.timeout_after(text, timeout_s) - timeout_s
             if monotonic() + pause_s >= deadline:
                 raise error_of(Code.UNAVAILABLE, text, is_write=False) from failure
+            waited_s = self._open_timeout_s - (deadline - monotonic())
+            self._connection.warn_if_unreached(
+                text, waited_s=waited_s, timeout_s=self._open_timeout_s
+            )
         self._connection.pause(pause_s)
 
     def _stop(self) -> None:

@@ -1,7 +1,7 @@
 """Result types. All are immutable, and hold keys and values as `bytes`."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,6 @@ class RangeResult:
     """Whether `limit` truncated the result."""
     count: int
     """The number of keys in the range, regardless of `limit` and of revision filters."""
-    _is_count_only: bool = field(default=False, repr=False, compare=False)
 
     def __iter__(self) -> Iterator[KeyValue]:
         """Iterate over `kvs`."""
@@ -53,7 +52,30 @@ class RangeResult:
 
     def __bool__(self) -> bool:
         """Return whether a key was found or, with `count_only`, counted."""
-        return self.count > 0 if self._is_count_only else bool(self.kvs)
+        return bool(self.kvs)
+
+
+class CountResult(RangeResult):
+    """A `RangeResult` of `count_only`. A field for that would show in `astuple` and `asdict`."""
+
+    __slots__ = ()
+    __hash__ = RangeResult.__hash__
+
+    def __bool__(self) -> bool:
+        """Return whether a key was counted."""
+        return self.count > 0
+
+    def __eq__(self, other: object) -> bool:
+        """Compare the fields with those of any `RangeResult`."""
+        return _plain(self) == _plain(other) if isinstance(other, RangeResult) else NotImplemented
+
+    def __repr__(self) -> str:
+        """Return that of a `RangeResult`."""
+        return repr(_plain(self))
+
+
+def _plain(result: RangeResult) -> RangeResult:
+    return RangeResult(result.header, result.kvs, result.more, result.count)
 
 
 @dataclass(frozen=True, slots=True)

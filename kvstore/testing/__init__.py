@@ -17,8 +17,9 @@ Start with `program`, `member` (one process and its faults) and `cluster`. The f
 `chaos` implements `kvstore chaos`.
 
 `recording` has the clients that record histories. They are real clients on a tapped connection,
-which shows each stream to `taps`; `history_fields` translates the messages. `recorded_watch` is a
-watch that chaos runs can move between members.
+which shows each stream to `taps`; `history_fields` translates the messages. For a subclass or
+wrapper, `async_recorded_client` chooses `async_recorded_calls` instead, which records its results
+through `responses`. `recorded_watch` is a watch that chaos runs can move between members.
 
 `stateful`, the base class for property tests, needs Hypothesis and must be imported explicitly. It
 runs `workers` within a `session`, which checks each example. A `witness` finds the changes that no

@@ -25,6 +25,10 @@ class AsyncTappedConnection(AsyncConnection):
         """Return the shared channel, behind a proxy that taps new streams."""
         return cast("AsyncChannel", _Channel(super().channel(endpoint), self._taps, endpoint))
 
+    def replacement(self) -> AsyncConnection:
+        """Return a view of the original's replacement."""
+        return AsyncTappedConnection(super().replacement(), self._taps)
+
 
 class _Channel:
     def __init__(self, channel: AsyncChannel, taps: Taps, endpoint: Endpoint) -> None:

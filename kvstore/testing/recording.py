@@ -1,7 +1,6 @@
 """Clients that record their requests and the responses for `kvstore.check`."""
 
 import threading
-import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Self, TypeVar, overload
 
@@ -12,10 +11,9 @@ from kvstore.check.history import Operation as Recorded
 from kvstore.check.json_value import Fields, Json
 from kvstore.check.recorder import Call, OpenBand
 from kvstore.client import AsyncClient, Client, Lock, Text, Timing
-from kvstore.testing.async_tapped_connection import AsyncTappedConnection
+from kvstore.testing.async_recorded_client import AsyncRecordedClient
 from kvstore.testing.history_fields import options_set
-from kvstore.testing.sync_tapped_connection import TappedConnection
-from kvstore.testing.taps import Taps
+from kvstore.testing.sync_recorded_client import RecordedClient
 
 Result = TypeVar("Result")
 
@@ -73,11 +71,15 @@ class SharedRecorder(Recorder):
             return super().history()
 
 
-class RecordingClient(Client):
+class RecordingClient(RecordedClient):
     """A `Client` that records its requests on keys and leases, and its watches, under one name.
 
     That includes the requests of recipes, of leases, and of the results of `within` and
     `namespace`. Threads and recipes need a `SharedRecorder`.
+
+    If `client` is a wrapper, or a subclass that overrides a method for keys or leases, those
+    methods are called on it, and each call is recorded with its result. Recipes, watches, `scan`
+    and `lease` still use its connection directly.
 
     Args:
         client: provides the connections and settings. Its own calls are not recorded, and closing
@@ -88,23 +90,6 @@ class RecordingClient(Client):
         has_revisions: if false, neither revisions nor watches are recorded, and the checker
             verifies keys by their values alone. For stores that others write to as well.
     """
-
-    def __init__(
-        self,
-        client: Client,
-        recorder: Recorder,
-        name: str,
-        *,
-        endpoint: str = "",
-        has_revisions: bool = True,
-    ) -> None:
-        vars(self).update(vars(client))
-        self.name = name
-        self.recorder = recorder
-        self._taps = Taps(recorder, name, endpoint, has_revisions)
-        self._connection = TappedConnection(client._connection, self._taps)  # noqa: SLF001
-        if client._owns_connection:  # noqa: SLF001
-            self._origin = weakref.ref(self)
 
     @classmethod
     def from_env(
@@ -122,8 +107,8 @@ class RecordingClient(Client):
 
     @property
     def client(self) -> Self:
-        """This client. Up to 0.1.1, it had only some of `Client`'s methods."""
-        return self
+        """This client, which up to 0.1.1 had only some of `Client`'s methods; or the wrapper."""
+        return self if isinstance(self._given, Client) else self._given
 
     @overload
     def lock(
@@ -186,25 +171,8 @@ class RecordingClient(Client):
         return made
 
 
-class AsyncRecordingClient(AsyncClient):
+class AsyncRecordingClient(AsyncRecordedClient):
     """An `AsyncClient` that records its requests; see `RecordingClient`."""
-
-    def __init__(
-        self,
-        client: AsyncClient,
-        recorder: Recorder,
-        name: str,
-        *,
-        endpoint: str = "",
-        has_revisions: bool = True,
-    ) -> None:
-        vars(self).update(vars(client))
-        self.name = name
-        self.recorder = recorder
-        self._taps = Taps(recorder, name, endpoint, has_revisions)
-        self._connection = AsyncTappedConnection(client._connection, self._taps)  # noqa: SLF001
-        if client._owns_connection:  # noqa: SLF001
-            self._origin = weakref.ref(self)
 
     @classmethod
     def from_env(

@@ -26,6 +26,10 @@ class TappedConnection(Connection):
         """Return the shared channel, behind a proxy that taps new streams."""
         return cast("Channel", _Channel(super().channel(endpoint), self._taps, endpoint))
 
+    def replacement(self) -> Connection:
+        """Return a view of the original's replacement."""
+        return TappedConnection(super().replacement(), self._taps)
+
 
 class _Channel:
     def __init__(self, channel: Channel, taps: Taps, endpoint: Endpoint) -> None:

@@ -154,6 +154,22 @@ class RequestTap:
         else:
             call.ok(result_of(self._request, response, has_revisions=self._taps.has_revisions))
 
+    def returned(self, response: Message) -> None:
+        """Record the result of a method that stands for the request. It may lack a header."""
+        assert self._call is not None
+        result = result_of(self._request, response, has_revisions=self._taps.has_revisions)
+        self._call.ok(
+            {name: value for name, value in result.items() if value or name != "revision"}
+        )
+
+    def raised(self, error: BaseException) -> None:
+        """Record the error of a method that stands for the request."""
+        assert self._call is not None
+        if is_rejected := _had_no_effect(error):
+            self._count_writes(-1)
+        end = self._without_response(self._call, is_rejected=is_rejected)
+        end(str(error) or type(error).__name__)
+
     def received(self, message: bytes) -> None:
         """Do nothing: `ready` has seen the response."""
 

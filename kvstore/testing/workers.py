@@ -30,7 +30,8 @@ class Workers:
     def begin(self, name: str, action: Callable[[RecordingClient], Result]) -> Future[Result]:
         """Queue an action that takes the worker's blocking client."""
         if name not in self._clients:
-            self._clients[name] = RecordingClient(Client(**self._options), self._recorder, name)
+            plain = Client(**self._options).until_closed()
+            self._clients[name] = RecordingClient(plain, self._recorder, name)
         client = self._clients[name]
 
         def run() -> Result:
@@ -50,7 +51,7 @@ class Workers:
 
         async def run() -> Result:
             if name not in self._async_clients:
-                client = AsyncClient(**self._options)
+                client = AsyncClient(**self._options).until_closed()
                 self._async_clients[name] = AsyncRecordingClient(client, self._recorder, name)
             result = action(self._async_clients[name])
             if not inspect.isawaitable(result):

@@ -50,7 +50,7 @@ class Job:
         if not name:
             raise ValueError("the job's ID is empty")
         self.prefix = f"{prefix.removesuffix('/')}/{quote(name, safe='')}/"
-        self._client = client.namespace(self.prefix)
+        self._client = client.namespace(self.prefix).until_closed()
         self._ttl_s = ttl_s
         # Derived from the name, so that nodes share the lease without having to agree on one.
         digest = hashlib.sha256(f"torchrun {self.prefix}".encode()).digest()

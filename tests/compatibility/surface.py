@@ -152,7 +152,7 @@ def _described(found: object) -> Described:
             found, Enum
         )
         return {"is": "class", "bases": bases} | (_parameters(found) if is_called else {})
-    if inspect.isroutine(found):
+    if inspect.isroutine(found) and callable(found):  # other descriptors count as routines too
         is_coroutine = inspect.iscoroutinefunction(found)
         return {"is": "coroutine function" if is_coroutine else "function"} | _parameters(found)
     return {"is": "value"}

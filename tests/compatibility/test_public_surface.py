@@ -18,6 +18,9 @@ CORRECTED: Mapping[str, str] = {
     "and is '' now": "that is still where it looks, unless kvstorectl's variables say otherwise"
     for command in ("diff", "history")
 } | {
+    "python: kvstore.client.RangeResult: it takes no '_is_count_only' any more": (
+        "it was private, and as a field it broke `astuple` and `asdict` for programs of 0.1"
+    ),
     "commands: kvstorectl import --nulls: it was 'refuse' unless given, and is '' now": (
         "it still is, but for YAML's, which 0.1 stored as written"
     ),

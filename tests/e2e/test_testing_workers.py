@@ -113,7 +113,7 @@ def test_the_wrapped_client_is_not_recorded_but_is_closed_with_it(store: Cluster
         client.namespace("inside/").within(30).put("k", "")
     assert [o.arguments["key"] for o in recorder.history().operations] == ["inside/k"]
     with pytest.raises(ClientClosed):
-        plain.get("plain")
+        plain.until_closed().get("plain")
 
 
 def test_only_the_named_checks_run(store: Cluster) -> None:

@@ -165,3 +165,18 @@ def test_blanks_in_a_list_of_endpoints_are_ignored() -> None:
 
 def test_a_membership_change_that_an_unhealthy_cluster_rejects_had_no_effect() -> None:
     assert type(error_of(Code.UNAVAILABLE, Unhealthy.message, is_write=True)) is Unhealthy
+
+
+@pytest.mark.parametrize(
+    ("text", "target", "path"),
+    [
+        ("ipv4:10.0.0.1:7", "10.0.0.1:7", None),
+        ("ipv6:[::1]:7", "[::1]:7", None),
+        ("dns:db:7", "db:7", None),
+        ("dns:7", "dns:7", None),
+        ("unix-abstract:db", "unix-abstract:db", "\0db"),
+    ],
+)
+def test_a_grpc_target_is_an_endpoint(text: str, target: str, path: str | None) -> None:
+    endpoint = Endpoint.parse(text, tls=False)
+    assert (endpoint.name, endpoint.target, endpoint.path) == (text, target, path)

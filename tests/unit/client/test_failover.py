@@ -141,11 +141,13 @@ def test_an_idempotent_transaction_is_retried_and_never_claims_to_have_had_no_ef
 
 @pytest.mark.parametrize("use", ["get", "watch"])
 @pytest.mark.parametrize("reason_to_wait", [None, "timing", "within", "it was up"])
-def test_a_refused_connection_fails_early_unless_there_is_a_reason_to_wait(
+def test_a_first_connect_timeout_applies_unless_there_is_a_reason_to_wait(
     use: str, reason_to_wait: str | None
 ) -> None:
     async def scenario(store: VirtualStore) -> None:
-        client = store.client(timing=Timing() if reason_to_wait == "timing" else None)
+        client = store.client(
+            timing=Timing(first_connect_timeout_s=None if reason_to_wait == "timing" else 3)
+        )
         if reason_to_wait == "it was up":
             await client.get("k")
         store.cut_off(client)
@@ -163,6 +165,29 @@ def test_a_refused_connection_fails_early_unless_there_is_a_reason_to_wait(
         return
     with pytest.raises(ConnectionFailed, match=r"invalid:1: connect: connection refused \(check"):
         simulate(scenario)
+
+
+@pytest.mark.parametrize("use", ["get", "watch"])
+@pytest.mark.parametrize(("late_s", "warnings"), [(1, 0), (5, 1), (8, 1)])
+def test_a_default_client_waits_for_a_late_store_and_warns_early(
+    use: str, late_s: float, warnings: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client, loop = store.client(), asyncio.get_running_loop()
+        store.cut_off(client)
+        loop.call_later(late_s, store.reconnect, client)
+        early: list[str] = []
+        loop.call_later(3, lambda: early.extend(caplog.messages))
+        if use == "get":
+            await client.get("k")
+        else:
+            async with client.watch("k"):
+                pass
+        assert early == caplog.messages
+
+    simulate(scenario)
+    assert len(caplog.messages) == warnings
+    assert all(text.startswith("cannot connect to host0.invalid:1 yet") for text in caplog.messages)
 
 
 def member(*urls: str, is_learner: bool = False) -> ClusterMember:

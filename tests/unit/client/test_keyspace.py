@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import warnings
 from typing import Any
 
 import pytest
@@ -11,9 +12,11 @@ from kvstore.client import (
     AsyncClient,
     AsyncTransaction,
     ClientClosed,
+    ClientClosedWarning,
     Compacted,
     Delete,
     Get,
+    LeaseNotFound,
     Put,
     RequestRefused,
     Txn,
@@ -57,8 +60,8 @@ def test_a_result_is_true_if_something_was_found_or_done() -> None:
         assert (bool(counted), bool(filtered), keys(nested[0])) == (True, False, [b"b"])
         assert await client.delete("a")
         assert not await client.delete("a")
-        with pytest.raises(TypeError, match=r"use range\(\)"):
-            await client.get(prefix("b"))
+        with pytest.warns(RuntimeWarning, match=r"use range\(\)"):
+            assert await client.get(prefix("b")) == found[-1]
 
     simulate(scenario)
 
@@ -185,17 +188,75 @@ def test_closing_ends_an_iteration(closed: str, is_reconnecting: bool) -> None:
     simulate(scenario)
 
 
-def test_a_closed_client_raises_until_it_is_entered_again() -> None:
+def test_until_closed_raises_until_it_is_entered_again() -> None:
     async def scenario(store: VirtualStore) -> None:
         async with contextlib.aclosing(store.client()) as client:
             async with client.namespace("n/") as view:
                 await fill(view, "a")
             await fill(client, "a")
-        for use in (client.get("a"), view.put("a", ""), anext(client.watch("a"))):
-            with pytest.raises(ClientClosed):
+        strict, view = client.until_closed(), view.until_closed()
+        for use in (strict.get("a"), view.put("a", ""), anext(strict.watch("a"))):
+            with pytest.raises(ClientClosed) as raised:
                 await use
+            assert raised.type is ClientClosed
         async with client:
             assert await view.get("a") is not None
+
+    simulate(scenario)
+
+
+def test_a_call_after_close_warns_and_revives_nothing_else() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        counter, lock = client.counter("count"), client.lock("lock", ttl=3)
+        await lock.acquire()
+        async with client.lease(3) as lease:
+            await client.close()
+            with pytest.warns(ClientClosedWarning) as warned:
+                await client.namespace("n/").put("a", "")
+            assert [warning.filename for warning in warned] == [__file__]
+            with warnings.catch_warnings(action="ignore"), pytest.raises(ClientClosed):
+                await counter.add(1)
+            await asyncio.sleep(2)
+            assert (lease.is_lost, lock.is_lost) == (True, True)
+            with warnings.catch_warnings(action="error"), pytest.raises(ClientClosed):
+                await client.get("a")
+
+    simulate(scenario)
+
+
+def test_check_after_the_block_passes_only_for_a_lease_that_would_still_last() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        async with client.lease(3) as lost:
+            await client.revoke(lost)
+            await lost.wait_lost()
+        with pytest.raises(LeaseNotFound):
+            lost.check()
+        async with client.lease(3) as lease:
+            pass
+        with pytest.warns(RuntimeWarning, match="check it inside"):
+            lease.check()
+
+        async def check() -> None:
+            lease.check()
+
+        with pytest.raises(LeaseNotFound):
+            await asyncio.create_task(check())
+        await asyncio.sleep(3)
+        with pytest.raises(LeaseNotFound):
+            lease.check()
+
+    simulate(scenario)
+
+
+def test_recipes_ignore_the_attributes_of_a_subclass() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client: Any = store.client().namespace("n/")
+        client.clock, client.timeout_s, client.key_prefix = None, None, b"other/"
+        async with client.lock("lock") as lock:
+            assert await client.txn([lock.held])
+        assert await client.counter("count").add(1) == 1
 
     simulate(scenario)
 

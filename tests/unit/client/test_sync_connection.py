@@ -81,7 +81,7 @@ def test_a_server_that_falls_silent_fails_the_keepalive(use_grpcio: bool) -> Non
                 with pytest.raises(OutcomeUnknown, match=r"keepalive|ping timeout"):
                     put.result()
         with pytest.raises(ClientClosed):
-            client.get("k")
+            client.until_closed().get("k")
 
 
 @pytest.fixture

@@ -134,10 +134,6 @@ def profile_of(folder: Path, content: object) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("content", "reason"),
     [
-        ({"endpoint": "db:1"}, 'unknown key "endpoint"; did you mean "endpoints"'),
-        ({"username": "ann"}, 'unknown key "username"; did you mean "user"'),
-        ({"ETCDCTL_DIAL_TIMEOUT": "1s"}, 'did you mean "dial-timeout"'),
-        ({"zzz": None}, 'unknown key "zzz"; the keys are: endpoints, '),
         ({"endpoints": []}, '"endpoints" must be a string, or a list'),
         ({"endpoints": ["db:1", None]}, '"endpoints" must be a string, or a list'),
         ({"user": ["ann"]}, '"user" must be a string'),
@@ -153,6 +149,26 @@ def test_an_invalid_profile_is_refused_with_its_name_and_the_reason(
     with pytest.raises(Stop, match=reason) as refusal:
         settings_from({}, profile_of(tmp_path, content))
     assert "profile.json" in refusal.value.message
+
+
+@pytest.mark.parametrize(
+    ("content", "warning"),
+    [
+        ({"endpoint": "db:1"}, 'key "endpoint", which is ignored; did you mean "endpoints"'),
+        ({"username": "ann"}, 'did you mean "user"'),
+        ({"ETCDCTL_DIAL_TIMEOUT": "1s"}, 'did you mean "dial-timeout"'),
+        ({"zzz": None}, "the keys are: endpoints, "),
+    ],
+)
+def test_an_unknown_key_is_ignored_with_one_warning(
+    content: dict[str, object], warning: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    environment = profile_of(tmp_path, content | {"endpoints": "db:2"})
+    for _ in range(2):
+        assert settings_from({}, environment).endpoints == ("db:2",)
+    (message,) = caplog.messages
+    assert warning in message
+    assert "profile.json" in message
 
 
 def test_a_profile_takes_lists_nulls_numbers_and_booleans(tmp_path: Path) -> None:
