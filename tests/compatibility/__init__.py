@@ -18,6 +18,8 @@ upgrade` (`upgrade`) does a rolling upgrade of a cluster, a rolling downgrade, a
 that ends with the rise of the cluster version, if it can rise. It starts from the last release,
 and from the last one without a cluster version.
 
+`programs/` has programs in the style of each release's users.
+
 `backups/` has a continuous backup in each format version, which `test_backups` restores.
 
 After a release, put its commit into `released.py` and `kube/objects.py`, and the modules that it
