@@ -205,7 +205,7 @@ backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back 
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.backups $(if $(SEED),--seed $(SEED))
 
-upgrade: $(READY) ## Test a rolling upgrade from the last release, and the rollback
+upgrade: $(READY) ## Test a rolling upgrade from the last two releases, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
 	@$(BIN)/python -m tests.compatibility.wedged
 	@$(BIN)/python -m tests.compatibility.repairs

@@ -36,6 +36,7 @@ SAMPLES = [*Path(__file__).with_name("backups").iterdir(), *RELEASES.glob(f"*/{S
 @pytest.mark.parametrize(
     "sample", sorted(SAMPLES), ids=lambda file: f"{file.parent.name}/{file.name}"
 )
+@pytest.mark.needs("tar", "xz")
 def test_a_stored_backup_restores_every_recorded_state(sample: Path, tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", sample, "-C", tmp_path], check=True)
     target, key = DirectoryTarget(tmp_path / "target"), read_key(str(tmp_path / "backup.key"))
