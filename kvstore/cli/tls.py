@@ -140,10 +140,11 @@ def list_certificates(directory: TlsDirectory) -> None:
     """List the certificates that were issued, including those that renewals have replaced."""
     if not directory.ca.exists():
         raise click.ClickException(f"no CA in {directory.path}; specify its directory with --dir")
-    now = datetime.now(UTC)
+    now, index = datetime.now(UTC), directory.index()
     rows = [("NAME", "SERIAL", "EXPIRES", "STATE")]
-    for entry in sorted(directory.index().entries, key=lambda entry: entry.name):
-        state = "revoked" if entry.is_revoked else "expired" if entry.expires < now else "valid"
+    for entry in sorted(index.entries, key=lambda entry: entry.name):
+        is_revoked = entry.serial in index.revoked
+        state = "revoked" if is_revoked else "expired" if entry.expires < now else "valid"
         rows.append((entry.name, f"{entry.serial:040X}", f"{entry.expires:%Y-%m-%d}", state))
     width = max(len(name) for name, *_ in rows)
     for name, serial, expires, state in rows:

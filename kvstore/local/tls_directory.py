@@ -144,7 +144,7 @@ class TlsDirectory:
                 certificate = x509.load_pem_x509_certificate(file.read_bytes())
                 if not is_ca(certificate):
                     index.add(Issued.of(file.stem, certificate, is_adopted=True))
-        index.revoke(index.revoked | self._listed_in_crl())
+        index.revoked |= self._listed_in_crl()
         return index
 
     def revoke(self, name: str, *, now: datetime, keeps_current: bool = False) -> list[Issued]:
@@ -167,7 +167,7 @@ class TlsDirectory:
                         f"there is no {self.pair(name)[0]} to keep; renew the certificate first"
                     )
                 found = [entry for entry in found if entry.serial != current.serial_number]
-            index.revoke({entry.serial for entry in found})
+            index.revoked |= {entry.serial for entry in found}
             self._publish(index, by, now)
         return found
 
@@ -261,8 +261,7 @@ class TlsDirectory:
 
         from kvstore.server.tls.certificates import revocations
 
-        serials = sorted(index.revoked | self._listed_in_crl())
-        crl = revocations(by, serials, now=now, days=_CRL_DAYS)
+        crl = revocations(by, sorted(index.revoked), now=now, days=_CRL_DAYS)
         self._write_index(index)
         write_atomically(self.crl, crl.public_bytes(Encoding.PEM))
         self.crl.chmod(0o644)  # members run as another user, whatever the umask is

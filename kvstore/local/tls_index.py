@@ -5,8 +5,8 @@ still has its serial number, which a revocation needs.
 """
 
 import json
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
 
@@ -26,7 +26,6 @@ class Issued:
     expires: datetime
     is_adopted: bool = False
     """Whether it was found in the directory, so that it may have unrecorded predecessors."""
-    is_revoked: bool = False
 
     @classmethod
     def of(cls, name: str, certificate: "x509.Certificate", *, is_adopted: bool = False) -> Self:
@@ -46,18 +45,15 @@ class Issued:
 class TlsIndex:
     """All known certificates, in the order in which they were recorded."""
 
-    def __init__(self, entries: Iterable[Issued] = ()) -> None:
+    def __init__(self, entries: Iterable[Issued] = (), revoked: Iterable[int] = ()) -> None:
         self._entries = {(entry.name, entry.serial): entry for entry in entries}
+        self.revoked = set(revoked)
+        """Serial numbers. One that was revoked and replaced before the index began has no entry."""
 
     @property
     def entries(self) -> list[Issued]:
         """All certificates. One that was found under two file names has two entries."""
         return list(self._entries.values())
-
-    @property
-    def revoked(self) -> set[int]:
-        """The serial numbers of the revoked certificates."""
-        return {entry.serial for entry in self.entries if entry.is_revoked}
 
     def add(self, entry: Issued) -> None:
         """Record a certificate, unless it is already recorded."""
@@ -66,12 +62,6 @@ class TlsIndex:
     def named(self, name: str) -> list[Issued]:
         """Return the certificates with this file name, and those that log in as this user."""
         return [entry for entry in self.entries if name and name in (entry.name, entry.user)]
-
-    def revoke(self, serials: Collection[int]) -> None:
-        """Mark the certificates with these serial numbers as revoked."""
-        for key, entry in self._entries.items():
-            if entry.serial in serials:
-                self._entries[key] = replace(entry, is_revoked=True)
 
     def to_json(self) -> str:
         """Return the text of the index file."""
@@ -82,11 +72,11 @@ class TlsIndex:
                 "serial": f"{entry.serial:X}",
                 "expires": entry.expires.isoformat(),
                 "adopted": entry.is_adopted,
-                "revoked": entry.is_revoked,
             }
             for entry in self.entries
         ]
-        return json.dumps({"certificates": stored}, indent=2) + "\n"
+        revoked = [f"{serial:X}" for serial in sorted(self.revoked)]
+        return json.dumps({"certificates": stored, "revoked": revoked}, indent=2) + "\n"
 
     @classmethod
     def from_json(cls, text: str) -> Self:
@@ -96,16 +86,17 @@ class TlsIndex:
             ValueError: it is malformed.
         """
         try:
-            return cls(
+            content = json.loads(text)
+            entries = (
                 Issued(
                     name=str(stored["name"]),
                     user=str(stored["user"]),
                     serial=int(stored["serial"], 16),
                     expires=datetime.fromisoformat(stored["expires"]).astimezone(UTC),
                     is_adopted=bool(stored["adopted"]),
-                    is_revoked=bool(stored["revoked"]),
                 )
-                for stored in json.loads(text)["certificates"]
+                for stored in content["certificates"]
             )
+            return cls(entries, (int(serial, 16) for serial in content["revoked"]))
         except (KeyError, TypeError) as problem:
             raise ValueError(f"a field is missing or malformed: {problem}") from problem

@@ -263,3 +263,16 @@ def test_a_new_ca_never_replaces_the_key_of_another(tmp_path: Path) -> None:
     (tmp_path / "ca-key.pem").write_text("the only copy")
     assert "copy the CA's certificate back" in run(tmp_path, "init", status=1)
     assert contents(tmp_path) == {"ca-key.pem": b"the only copy"}
+
+
+def test_a_rebuilt_crl_keeps_a_revocation_that_is_older_than_the_index(tmp_path: Path) -> None:
+    for words in (["init"], ["client", "app"], ["revoke", "app"], ["client", "app"]):
+        run(tmp_path, *words)
+    (tmp_path / "issued.json").unlink()  # as a release left it: only the CRL has the serial number
+    (leaked,) = listed(tmp_path)
+    run(tmp_path, "init")
+    (tmp_path / "crl.pem").unlink()
+
+    run(tmp_path, "init")
+
+    assert listed(tmp_path) == {leaked}
