@@ -194,10 +194,8 @@ def restore(  # noqa: PLR0913
     def load(backend: "Backend") -> Loaded:
         with _progress("restoring", recipe.size_bytes) as progress:
             reached.append(state := replay(archive, recipe, backend, progress))
-        source, bump = (
-            Source(recipe.base.full.chain, state.head.index, state.revision),
-            bump_revision,
-        )
+        source = Source(recipe.base.full.chain, state.head.index, state.revision)
+        bump = bump_revision
         if bump and not exact_bump:
             ancestry = Ancestry(listings(archive.target))
             bump = sufficient_bump(ancestry, source.chain, state.revision, bump)
