@@ -23,6 +23,7 @@ from kvstore.client.errors import CANCELED, CLOSED, FORKED
 from kvstore.client.http2_calls import Responses, Status
 from kvstore.client.socket_channel import SocketChannel
 from kvstore.client.sync_runtime import monotonic
+from kvstore.wire.grpc.metadata import OWN_USER_AGENT
 
 _CALLS_MAX = 32
 _CLOSING_S_MAX = 2.0
@@ -251,6 +252,9 @@ def _channel_options(timing: Timing, tls: Tls) -> list[tuple[str, int | str]]:
         ("grpc.max_reconnect_backoff_ms", 2000),
         # Ignore proxy environment variables: endpoints are often on this host.
         ("grpc.enable_http_proxy", 0),
+        # So that no member declines a call with a GOAWAY: grpcio's error would not tell for
+        # certain that a write was not executed.
+        ("grpc.secondary_user_agent", OWN_USER_AGENT),
     ]
     if tls.server_name is not None:
         options.append(("grpc.ssl_target_name_override", tls.server_name))

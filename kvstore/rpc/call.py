@@ -57,8 +57,8 @@ class DeclinableCall(Protocol):
         ...
 
     @property
-    def has_user_agent(self) -> bool:
-        """Whether the client has named itself, as every gRPC library does."""
+    def is_from_library(self) -> bool:
+        """Whether the client has a user agent, as every gRPC library does, and it is not ours."""
         ...
 
     def defer(self) -> None:

@@ -29,7 +29,7 @@ from kvstore.rpc.call import (
     UnaryCalls,
     UnaryMethod,
 )
-from kvstore.rpc.declining import Declining, is_from_library
+from kvstore.rpc.declining import Declining
 from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.recovery_gate import PROBE_SERVICE, RecoveryGate
 from kvstore.wire.pb import rpc_pb2
@@ -178,8 +178,8 @@ class Readiness:
         self, path: str, method: UnaryMethod, call: UnaryCall, raw: bytes
     ) -> None:
         ended = partial(self._resume, method, call, raw)
-        if is_from_library(call) and self._declines(path, raw):
-            self._declining.hold(call, ended, size_bytes=len(raw))
+        if self._declines(path, raw) and self._declining.applies_to(call, path, raw):
+            self._declining.hold(call, path, raw, ended)
         else:
             self._serve(method, call, raw)
 
@@ -233,9 +233,9 @@ class Readiness:
         if self._is_ready:
             return method.open(call)
         if path not in _REOPENED_STREAMS or _RETRYING_CLIENT not in call.metadata:
-            if self._declines_stream(path) and is_from_library(declinable := call):
+            if self._declines_stream(path) and self._declining.applies_to(plain := call, path, b""):
                 open_ = partial(GuardedStream, open_=partial(self._serve_stream, method))
-                wait = partial(self._declining.hold, declinable)
+                wait = partial(self._declining.hold, plain, path, b"")
                 return PendingStream(call, wait, open_, overflow=MemberNotReady)
             return self._serve_stream(method, call)
         self._log_refusal()

@@ -7,6 +7,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from kvstore.base.errors import Code, OutcomeUnknown
 from kvstore.client import AsyncClient, Client, Timing
 from kvstore.testing import Cluster
 from kvstore.wire.pb import rpc_pb2
@@ -55,6 +56,20 @@ def test_a_plain_grpc_client_passes_the_member_by(cluster: Cluster, policy: str)
 
     with Client(cluster.endpoints[1:]) as client:
         assert [kv.version for kv in client.range(key).kvs] == [rounds * concurrency]
+
+
+def test_a_write_to_the_only_endpoint_waits_for_the_cluster(cluster: Cluster) -> None:
+    put = rpc_pb2.PutRequest(key=b"plain").SerializeToString()
+    with grpc.insecure_channel(cluster.endpoints[0].removeprefix("http://")) as channel:
+        plain = channel.unary_unary("/etcdserverpb.KV/Put").future(put, timeout=3)
+        with (
+            Client(cluster.endpoints[:1], timing=Timing(timeout_s=3)) as client,
+            pytest.raises(OutcomeUnknown) as ours,
+        ):
+            client.put("ours", "v")
+
+        assert ours.value.code is Code.DEADLINE_EXCEEDED
+        assert plain.code() is grpc.StatusCode.DEADLINE_EXCEEDED
 
 
 def test_status_stale_reads_and_backups_need_no_quorum(cluster: Cluster, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, Protocol
 
 from kvstore.base import fast_paths
 from kvstore.base.errors import Code
-from kvstore.wire.grpc.metadata import metadata_of, timeout_s
+from kvstore.wire.grpc.metadata import OWN_USER_AGENT, metadata_of, timeout_s
 from kvstore.wire.grpc.replies import (
     OK_TRAILERS,
     begin_message,
@@ -57,9 +57,9 @@ class _Call:
         return stream.is_open and stream.trailers is None
 
     @property
-    def has_user_agent(self) -> bool:
-        """Whether the client has named itself, as every gRPC library does."""
-        return self._rpc.has_user_agent
+    def is_from_library(self) -> bool:
+        """Whether the client has a user agent, as every gRPC library does, and it is not ours."""
+        return self._rpc.is_from_library
 
     def defer(self) -> None:
         """Promise that no handler sees this call before `resume`."""
@@ -324,7 +324,7 @@ class Refusal(NamedTuple):
 class Rpc:
     """The gRPC fields of a request head, parsed once per header block and cached as `route`."""
 
-    __slots__ = ("encoding", "has_user_agent", "metadata", "route", "tally", "timeout_s")
+    __slots__ = ("encoding", "is_from_library", "metadata", "route", "tally", "timeout_s")
 
     def __init__(
         self,
@@ -336,7 +336,7 @@ class Rpc:
         self.route = route
         self.tally = tally
         self.encoding = headers.get("grpc-encoding")
-        self.has_user_agent = "user-agent" in headers
+        self.is_from_library = OWN_USER_AGENT not in headers.get("user-agent", OWN_USER_AGENT)
         timeout = headers.get("grpc-timeout")
         self.timeout_s = None if timeout is None else timeout_s(timeout)
         self.metadata: Mapping[str, str] = metadata_of(headers)

@@ -9,6 +9,8 @@ _TIMEOUT_DIGITS_MAX = 8
 _RESERVED = frozenset(
     ("content-type", "te", "grpc-timeout", "grpc-encoding", "grpc-accept-encoding", "user-agent")
 )
+OWN_USER_AGENT = "kvstore-client"
+"""Part of the `user-agent` of our client, where it uses grpcio. Its own transport sends none."""
 
 
 class BadMetadata(ValueError):

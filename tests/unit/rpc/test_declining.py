@@ -142,6 +142,28 @@ def test_a_call_soon_after_the_start_waits_for_the_cluster() -> None:
     assert client.outcome() == ({1}, None)
 
 
+@pytest.mark.parametrize(
+    ("timeouts", "outcome"),
+    [
+        pytest.param(("6S", "5500m"), ({1}, None), id="a retry"),
+        pytest.param(("", ""), ({1}, None), id="a retry without a deadline"),
+        pytest.param(("6S", "6S"), (set(), 0), id="the next call"),
+    ],
+)
+def test_a_call_is_declined_only_once(
+    timeouts: tuple[str, str], outcome: tuple[set[int], int | None]
+) -> None:
+    lab, alone, first = cut_off_for_long()
+    second = PlainClient(alone)
+    for client, timeout in zip((first, second), timeouts, strict=True):
+        client.send(KV_PUT, PUT, *([("grpc-timeout", timeout)] if timeout else []))
+        lab.elapse(0.5)
+    lab.heal()
+    lab.elapse(1.0)
+
+    assert (first.outcome(), second.outcome()) == ((set(), 0), outcome)
+
+
 def test_our_own_transport_with_one_endpoint_waits_for_the_cluster() -> None:
     lab, alone, _ = cut_off_for_long()
     client = PlainClient(alone, is_library=False)
