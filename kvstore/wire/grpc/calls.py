@@ -67,13 +67,12 @@ class _Call:
 
     def resume(self) -> None:
         """Take that promise back. The call is closed if it has been declined meanwhile."""
-        if self._stream.is_open:
-            self._sender.deferred.discard(self._stream.id)
+        self._sender.deferred.discard(self._stream.id)
 
     def decline(self, cause: str) -> bool:
         """Send the client away with its deferred calls; return whether this one is closed."""
-        if self._stream.is_open:
-            self._sender.decline_deferred(cause)
+        # Even after a cancellation: only the end of the connection frees the deferred IDs.
+        self._sender.decline_deferred(cause)
         return not self._stream.is_open
 
 

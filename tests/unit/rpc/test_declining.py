@@ -8,6 +8,7 @@ from kvstore.rpc.call import UnaryMethod
 from kvstore.simulation.machine import Machine
 from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
 from kvstore.wire.grpc.dispatch import Routes
+from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import (
     DATA,
     END_HEADERS,
@@ -16,6 +17,7 @@ from kvstore.wire.http2.frames import (
     HEADERS,
     PREFACE,
     frame,
+    rst_stream_frame,
     settings_frame,
 )
 from kvstore.wire.pb import rpc_pb2
@@ -162,6 +164,15 @@ def test_a_call_is_declined_only_once(
     lab.elapse(1.0)
 
     assert (first.outcome(), second.outcome()) == ((set(), 0), outcome)
+
+
+def test_canceled_calls_do_not_pile_up_on_a_connection() -> None:
+    lab, _, client = cut_off_for_long()
+    client.send(KV_PUT, PUT)
+    client.connection.receive(rst_stream_frame(1, ErrorCode.CANCEL), 0.0)
+    lab.elapse(0.01)
+
+    assert client.outcome() == (set(), 0)
 
 
 def test_our_own_transport_with_one_endpoint_waits_for_the_cluster() -> None:
