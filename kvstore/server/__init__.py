@@ -9,7 +9,7 @@ read `server`.
 * `net`: listening sockets and client connections. `peer_documents` is HTTP on the peer port.
   `http_guards` checks origins and hosts; `cluster_overview` queries the members for the web UI.
 * `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.
-* `discovery`: finding the initial members, or joining a running cluster.
+* `identity`: which member this is. `discovery`: finding the initial members, or joining a cluster.
 * `repair`: the files and sockets with which a damaged member has itself replaced.
 * `metrics` and `logs`: observability. `continuous_backup` runs the agent of `kvstore.backup`.
 * `restore`: data directories from backups. `data_directory` keeps a member from starting on etcd's

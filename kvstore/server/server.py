@@ -26,25 +26,16 @@ from kvstore.base.errors import (
     RpcError,
     SpaceExceeded,
     Stopped,
-    WrongDataDirectory,
 )
-from kvstore.base.etcd_ids import cluster_id, member_id
 from kvstore.base.ids import MemberId
-from kvstore.base.urls import Url, cluster_urls, url_texts
+from kvstore.base.urls import Url, url_texts
 from kvstore.console.page import Page
 from kvstore.member import MemberConfig
-from kvstore.member.bootstrap import (
-    Identity,
-    new_birth,
-    open_member,
-    store_identity,
-    stored_identity,
-)
+from kvstore.member.bootstrap import open_member, stored_identity
 from kvstore.member.failures import FailStopWorker
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.node import Node
 from kvstore.member.repair.requester import REPAIRABLE
-from kvstore.raft.consensus import Membership
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import Method
@@ -55,15 +46,13 @@ from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.server import http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.cluster_overview import ClusterOverview
-from kvstore.server.config.discovery import DiscoveryRefused
-from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
+from kvstore.server.config.settings import ServerConfig
 from kvstore.server.data_directory import scaled_to_disk
-from kvstore.server.discovery.join import join_cluster
+from kvstore.server.identity import load_identity
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
 from kvstore.server.metrics.expvar import variables
 from kvstore.server.metrics.rpc_counters import rpc_tallies
 from kvstore.server.net.listener import Listener
-from kvstore.server.net.resolver import run_in_thread
 from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
 from kvstore.server.refusals import handle_refusal
@@ -167,7 +156,7 @@ class Server:
         self._tls = await make_tls(config.listen, config.data_dir, self._clock)
         procedure.check_files(config)
         is_restart = stored_identity(config.data_dir) is not None
-        identity, initial = await self._identity()
+        identity, initial = await load_identity(config, self._tls.context_for_peer, self._entropy)
         directory = config.data_dir / "member"
         lock = lock_directory(directory)
         self._closers.append(lambda: os.close(lock))
@@ -444,59 +433,6 @@ class Server:
             result = closer()
             if result is not None:
                 await result
-
-    # --- identity
-
-    async def _identity(self) -> tuple[Identity, Membership]:
-        """Load or create the member's identity; return it with the initial membership."""
-        config = self._config
-        stored = stored_identity(config.data_dir)
-        found = "" if stored is None else stored.initial_members
-        if stored is None and config.cluster.discovery.is_wanted:
-            found = await self._discover()
-        if found:
-            members = cluster_urls(found)
-            config = replace(config, cluster=replace(config.cluster, initial_members=members))
-        initial = config.cluster.membership()
-        # Prefer the URLs in --initial-cluster, which may be aliases of the advertised ones.
-        own = config.cluster.initial_members.get(config.name)
-        own_urls = config.listen.advertised_peer_urls if own is None else url_texts(own)
-        own_id = member_id(own_urls, token=config.cluster.token)
-        if stored is not None:
-            if own_id in initial.voters and stored.member_id in initial.voters - {own_id}:
-                raise WrongDataDirectory(
-                    f"{config.data_dir} belongs to member {stored.member_id:x}, "
-                    f"but the flags describe member {own_id:x}"
-                )
-            return stored, initial
-        problems = await run_in_thread(config.bootstrap_problems)
-        if problems:
-            raise ConfigurationRefused(problems)
-        await procedure.check_first_start(config, self._tls.context_for_peer)
-        cluster = cluster_id(initial.voters)
-        if config.cluster.state == "existing":
-            own_id, cluster, initial = await join_cluster(config, self._tls.context_for_peer)
-        identity = Identity(
-            cluster_id=cluster,
-            member_id=own_id,
-            birth=new_birth(self._entropy),
-            initial_members=found,
-            founding_version=config.versions.version_max if config.cluster.state == "new" else 0,
-        )
-        store_identity(config.data_dir, identity)
-        return identity, initial
-
-    async def _discover(self) -> str:
-        """Run discovery, and return the initial members in `--initial-cluster` syntax."""
-        from kvstore.server.discovery.initial_cluster import discover  # noqa: PLC0415 - grpcio is slow to load
-
-        cluster, own_urls = self._config.cluster, self._config.listen.advertised_peer_urls
-        try:
-            return await discover(
-                cluster.discovery, member_id(own_urls, token=cluster.token), str(cluster)
-            )
-        except (DiscoveryRefused, OSError, ValueError) as problem:
-            raise ConfigurationRefused([str(problem)]) from problem
 
     # --- PeerInbox
 
