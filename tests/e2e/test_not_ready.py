@@ -17,6 +17,7 @@ from tests.support.not_ready import first_member_restarted_without_peers
 
 pytestmark = [pytest.mark.slow]
 
+KV_PUT = "/etcdserverpb.KV/Put"
 TIMING = Timing(timeout_s=5)
 """Shorter than the 7 s for which a request waits for a leader."""
 
@@ -48,7 +49,7 @@ def test_a_plain_grpc_client_passes_the_member_by(cluster: Cluster, policy: str)
     key, rounds, concurrency = policy.encode(), 20, 5
     request = rpc_pb2.PutRequest(key=key).SerializeToString()
     with grpc.insecure_channel(target, [("grpc.lb_policy_name", policy)]) as channel:
-        put = channel.unary_unary("/etcdserverpb.KV/Put")
+        put: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(KV_PUT)
         for _ in range(rounds):
             for future in [put.future(request, timeout=6) for _ in range(concurrency)]:
                 future.result()
@@ -59,9 +60,10 @@ def test_a_plain_grpc_client_passes_the_member_by(cluster: Cluster, policy: str)
 
 
 def test_a_write_to_the_only_endpoint_waits_for_the_cluster(cluster: Cluster) -> None:
-    put = rpc_pb2.PutRequest(key=b"plain").SerializeToString()
+    request = rpc_pb2.PutRequest(key=b"plain").SerializeToString()
     with grpc.insecure_channel(cluster.endpoints[0].removeprefix("http://")) as channel:
-        plain = channel.unary_unary("/etcdserverpb.KV/Put").future(put, timeout=3)
+        put: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(KV_PUT)
+        plain = put.future(request, timeout=3)
         with (
             Client(cluster.endpoints[:1], timing=Timing(timeout_s=3)) as client,
             pytest.raises(OutcomeUnknown) as ours,

@@ -8,6 +8,7 @@ from kvstore.rpc.call import UnaryMethod
 from kvstore.simulation.machine import Machine
 from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
 from kvstore.wire.grpc.dispatch import Routes
+from kvstore.wire.grpc.metadata import OWN_USER_AGENT
 from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import (
     DATA,
@@ -49,8 +50,8 @@ class MemberService(EchoService):
 class PlainClient:
     """One HTTP/2 connection to a simulated member."""
 
-    def __init__(self, machine: Machine, *, is_library: bool = True) -> None:
-        self._user_agent = [("user-agent", "grpc-python")] if is_library else []
+    def __init__(self, machine: Machine, *, user_agent: str = "grpc-python") -> None:
+        self._user_agent = [("user-agent", user_agent)] if user_agent else []
         self.connection = server_connection(MemberService(machine))
         self.connection.receive(PREFACE + settings_frame({}), 0.0)
         self._encoder = hpack.Encoder()
@@ -175,9 +176,10 @@ def test_canceled_calls_do_not_pile_up_on_a_connection() -> None:
     assert client.outcome() == (set(), 0)
 
 
-def test_our_own_transport_with_one_endpoint_waits_for_the_cluster() -> None:
+@pytest.mark.parametrize("user_agent", ["", f"grpc-python {OWN_USER_AGENT}"])
+def test_our_own_client_with_one_endpoint_waits_for_the_cluster(user_agent: str) -> None:
     lab, alone, _ = cut_off_for_long()
-    client = PlainClient(alone, is_library=False)
+    client = PlainClient(alone, user_agent=user_agent)
     client.send(KV_PUT, PUT)
     lab.elapse(0.5)
     lab.heal()
