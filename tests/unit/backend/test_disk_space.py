@@ -13,11 +13,12 @@ from kvstore.backend.disk_space import (
 )
 from kvstore.backend.prefetch import prefetch, usable_memory_bytes
 from kvstore.base.limits import GIB, MIB
-from tests.support.page_cache import cached_pages
+from tests.support.page_cache import cached_pages, needs_page_cache
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
+@needs_page_cache
 def test_writing_a_backup_keeps_dirty_pages_and_cache_use_low() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         unwritten, cached = [], []
@@ -37,6 +38,7 @@ def test_writing_a_backup_keeps_dirty_pages_and_cache_use_low() -> None:
         assert file.read() == b"".join(bytes([number]) * 100_000 for number in range(200))
 
 
+@needs_page_cache
 def test_prefetched_data_is_in_the_page_cache() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         os.pwrite(file.fileno(), b"x" * 3 * MIB, 0)
@@ -49,6 +51,7 @@ def test_prefetched_data_is_in_the_page_cache() -> None:
         assert cached_pages(file.fileno()).cached == 3 * MIB // PAGE
 
 
+@needs_page_cache
 def test_writing_to_prefetched_blocks_dirties_single_pages() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         descriptor = file.fileno()

@@ -19,7 +19,7 @@ from kvstore.base.errors import CorruptKeyspace, StorageFull
 from kvstore.base.limits import GIB, Limits
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.testing.waiting import wait_until
-from tests.support.page_cache import cached_pages
+from tests.support.page_cache import cached_pages, needs_page_cache
 
 MIB = 1 << 20
 
@@ -235,6 +235,7 @@ def _refuse(*_: object, **__: object) -> None:
     raise StorageFull("the disk is full")
 
 
+@needs_page_cache
 def test_a_new_page_is_cached_without_readahead(tmp_path: Path) -> None:
     backend = filled(tmp_path)
     with (tmp_path / DATA_FILE).open("rb") as file:
@@ -243,6 +244,7 @@ def test_a_new_page_is_cached_without_readahead(tmp_path: Path) -> None:
     backend.close()
 
 
+@needs_page_cache
 def test_with_low_memory_new_blocks_are_cached_before_they_are_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,6 +280,7 @@ def test_new_blocks_are_prefetched_only_with_low_memory(
     assert any(read_from) == are_read
 
 
+@needs_page_cache
 def test_a_copy_is_in_memory_before_it_is_opened(tmp_path: Path) -> None:
     backend = filled(tmp_path / "1", 1000)
     backend.copy_to(tmp_path / "2")

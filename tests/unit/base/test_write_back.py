@@ -1,3 +1,4 @@
+import mmap
 import os
 import tempfile
 from pathlib import Path
@@ -7,9 +8,10 @@ import pytest
 from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.base.write_back import piece_bytes, sync_in_steps, write_back
 from tests.support.manual_clock import ManualClock
-from tests.support.page_cache import cached_pages
+from tests.support.page_cache import cached_pages, needs_page_cache
 
 
+@needs_page_cache
 def test_after_a_write_back_the_sync_has_nothing_left_to_write() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:  # /tmp may be in memory
         os.pwrite(file.fileno(), b"x" * 3 * MIB, 0)
@@ -26,12 +28,12 @@ def test_a_failed_write_back_raises() -> None:
     os.close(read_end)
 
 
+@needs_page_cache
 def test_a_sync_in_steps_writes_the_first_bytes_and_leaves_the_others() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         os.pwrite(file.fileno(), b"x" * 40 * MIB, 0)
-        before = cached_pages(file.fileno()).unwritten
         sync_in_steps(file.fileno(), 36 * MIB, ManualClock())
-        assert 0 < cached_pages(file.fileno()).unwritten <= before // 10
+        assert 0 < cached_pages(file.fileno()).unwritten <= 4 * MIB // mmap.PAGESIZE
         sync_in_steps(file.fileno(), 40 * MIB, ManualClock())
         assert cached_pages(file.fileno()).unwritten == 0
 

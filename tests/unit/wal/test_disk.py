@@ -10,7 +10,7 @@ import pytest
 
 from kvstore.base.limits import MIB
 from kvstore.wal.disk import RealDisk
-from tests.support.page_cache import cached_pages
+from tests.support.page_cache import cached_pages, needs_page_cache
 
 
 def test_a_partial_durable_write_is_completed_and_synced(
@@ -50,6 +50,7 @@ def test_without_rwf_dsync_a_write_is_followed_by_a_sync(
     assert synced == [b"a record"]
 
 
+@needs_page_cache
 def test_zeros_written_in_steps_leave_the_next_sync_nothing_to_write() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as named:  # /tmp may be in memory
         file = RealDisk().open(Path(named.name))
