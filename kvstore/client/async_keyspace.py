@@ -43,6 +43,8 @@ Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 _STATE = ("_connection", "_timeout_s", "_key_prefix", "_reconnects", "_before_close", "_origin")
 _READ_BY_RECIPES = ("clock", "key_prefix", "timeout_s")
+_RECIPE_VIEWS: "weakref.WeakValueDictionary[int, AsyncKeyspace]" = weakref.WeakValueDictionary()
+"""By `id`: clients that never reconnect. They cannot note that in their shared attributes."""
 
 
 class AsyncKeyspace:
@@ -151,21 +153,36 @@ class AsyncKeyspace:
         """The attributes that make a client, without those that a subclass adds."""
         return {name: getattr(self, name) for name in _STATE}
 
+    @property
+    def _may_reconnect(self) -> bool:
+        return self._reconnects and id(self) not in _RECIPE_VIEWS
+
+    def _copy(self) -> Self:
+        other = copy.copy(self)
+        other._reconnects = self._may_reconnect  # noqa: SLF001  # the same class
+        return other
+
     def _usable_connection(self) -> AsyncConnection:
         connection = self._connection
-        if not (connection.is_closed and self._reconnects):
+        if not (connection.is_closed and self._may_reconnect):
             return connection
         warn_caller(ClientClosedWarning())
         return connection.replacement()
 
     def _for_recipes(self) -> "AsyncKeyspace":
         """Return the client for code that runs in the background, and has to end with `close`."""
-        other = self.until_closed()
-        if vars(other).keys().isdisjoint(_READ_BY_RECIPES):
-            return other
-        plain = object.__new__(AsyncKeyspace)  # the subclass means something else by such a name
-        vars(plain).update(other._state)  # noqa: SLF001  # the same class
-        return plain
+        connection = self._usable_connection()
+        if not vars(self).keys().isdisjoint(_READ_BY_RECIPES):
+            other = object.__new__(AsyncKeyspace)  # the subclass means something else by that name
+            vars(other).update(self._state, _connection=connection)
+        elif connection is not self._connection:
+            other = copy.copy(self)
+            other._connection = connection  # noqa: SLF001  # the same class
+        else:
+            other = copy.copy(self)
+            other.__dict__ = vars(self)  # what a subclass's methods assign must reach this client
+        _RECIPE_VIEWS[id(other)] = other
+        return other
 
     @Overridable
     def endpoints(self) -> tuple[str, ...]:
@@ -193,7 +210,7 @@ class AsyncKeyspace:
         With 0 or less, its calls raise `Unavailable` and send nothing.
         """
         require_seconds(timeout_s, "a timeout")
-        other = copy.copy(self)
+        other = self._copy()
         other._timeout_s = timeout_s  # noqa: SLF001  # the same class
         return other
 
@@ -203,7 +220,7 @@ class AsyncKeyspace:
         It adds `prefix` to the keys that it sends, and removes it from those that it returns.
         Namespaces nest. Revisions, leases, compaction, users and roles remain the cluster's.
         """
-        other = copy.copy(self)
+        other = self._copy()
         other._key_prefix += encoded(prefix)  # noqa: SLF001  # the same class
         return other
 
@@ -212,7 +229,7 @@ class AsyncKeyspace:
 
         Give it to threads or tasks that should end when this client is closed.
         """
-        other = copy.copy(self)
+        other = self._copy()
         other._reconnects = False  # noqa: SLF001  # the same class
         return other
 

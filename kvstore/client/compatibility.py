@@ -18,11 +18,22 @@ class Overridable(Generic[Value]):
 
     def __init__(self, compute: Callable[[Any], Value]) -> None:
         self._compute = compute
+        self._name = compute.__name__
         self.__doc__ = compute.__doc__
 
     def __get__(self, instance: object, owner: type | None = None) -> Value:
-        """Return the current value."""
-        return self if instance is None else self._compute(instance)  # type: ignore[return-value]
+        """Return the assigned value, or else the current one."""
+        if instance is None:
+            return self  # type: ignore[return-value]
+        assigned: dict[str, Value] = vars(instance)
+        return assigned[self._name] if self._name in assigned else self._compute(instance)
+
+    def __set__(self, instance: object, value: Value) -> None:
+        """Keep `value`. Outside of a subclass, the caller probably expects it to take effect."""
+        if type(instance).__module__.startswith(_OWN_PACKAGES):
+            advice = "use the constructor, within() or namespace()"
+            warn_caller(RuntimeWarning(f"assigning {self._name} has no effect on calls: {advice}"))
+        vars(instance)[self._name] = value
 
 
 def warn_caller(warning: Warning) -> None:

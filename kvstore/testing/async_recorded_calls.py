@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 from kvstore.client import AsyncClient, Comparison, Get, Keys, Operation, Text, Txn, calls, values
 from kvstore.client.calls import Call
 from kvstore.client.leasing import new_lease_id
-from kvstore.client.operations import LeaseId, txn_request
+from kvstore.client.operations import LeaseId, listed, txn_request
 from kvstore.testing.responses import response_of
 from kvstore.testing.taps import RequestTap, Taps
 
@@ -68,6 +68,9 @@ class AsyncRecordedCalls:
         **options: Any,
     ) -> values.TxnResult:
         """Record `txn`."""
+        # Each is read twice, and may be a generator.
+        compare = list(listed(compare, "compare"))
+        success, failure = list(listed(success, "success")), list(listed(failure, "failure"))
         call = calls.txn_call(txn_request(Txn(compare, success, failure), self.prefix))
         make = partial(self.client.txn, compare, success, failure, **options)
         return await self._record_prefixed(call, make)

@@ -111,7 +111,7 @@ class RecordedClient(Client):
 
     def _for_recipes(self) -> Keyspace:
         # Recipes repeat requests, which a history explains only if it has each of them.
-        other = super()._for_recipes()
+        other = super()._for_recipes()._copy()  # noqa: SLF001  # with attributes of its own
         vars(other)["_is_custom"] = False
         return other
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from kvstore.base.clock import SystemClock
 from kvstore.check import Verdict, check
 from kvstore.client import (
     EVERYTHING,
@@ -21,6 +22,7 @@ from kvstore.client import (
     LeaseNotFound,
     Put,
     RangeResult,
+    Version,
     prefix,
 )
 from kvstore.simulation import World, simulate
@@ -141,6 +143,29 @@ def test_another_thread_sees_that_a_leases_block_has_ended(client: Client) -> No
     with ThreadPoolExecutor() as pool:
         assert isinstance(pool.submit(lease.check).exception(), LeaseNotFound)
     assert lease.is_lost
+
+
+class CountingClient(Client):
+    transactions = 0
+
+    def txn(self, *arguments: Any, **options: Any) -> Any:
+        self.transactions += 1
+        return super().txn(*arguments, **options)
+
+
+def test_a_subclass_counts_the_transactions_of_a_recipe(store: Cluster) -> None:
+    with CountingClient(store.endpoints) as counting:
+        counting.counter("counted").add(1)
+        assert counting.transactions > 0
+        counting.delete("counted")
+
+
+def test_a_recorded_transaction_of_a_subclass_takes_generators(store: Cluster) -> None:
+    with CountingClient(store.endpoints) as counting:
+        recording = RecordingClient(counting, SharedRecorder(SystemClock()), "generators")
+        assert not recording.txn((Version(key) > 0 for key in "xy"), [Put("x", "")]).succeeded
+        recording.txn(success=(Put(key, "") for key in "xy"))
+        assert [counting.delete(key).deleted for key in "xy"] == [1, 1]
 
 
 def test_a_simulated_counter_adds_once() -> None:

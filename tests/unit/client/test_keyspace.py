@@ -225,6 +225,21 @@ def test_a_call_after_close_warns_and_revives_nothing_else() -> None:
     simulate(scenario)
 
 
+def test_a_recipe_that_is_made_after_close_connects_again_until_the_next_close() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        client = store.client()
+        await client.close()
+        with pytest.warns(ClientClosedWarning):
+            counter = client.counter("count")
+        assert await counter.add(1) == 1
+        with warnings.catch_warnings(action="ignore"):
+            await client.close()
+        with pytest.raises(ClientClosed):
+            await counter.add(1)
+
+    simulate(scenario)
+
+
 def test_check_after_the_block_passes_only_for_a_lease_that_would_still_last() -> None:
     async def scenario(store: VirtualStore) -> None:
         client = store.client()
@@ -253,7 +268,8 @@ def test_check_after_the_block_passes_only_for_a_lease_that_would_still_last() -
 def test_recipes_ignore_the_attributes_of_a_subclass() -> None:
     async def scenario(store: VirtualStore) -> None:
         client: Any = store.client().namespace("n/")
-        client.clock, client.timeout_s, client.key_prefix = None, None, b"other/"
+        with pytest.warns(RuntimeWarning, match="has no effect on calls"):
+            client.clock, client.timeout_s, client.key_prefix = None, None, b"other/"
         async with client.lock("lock") as lock:
             assert await client.txn([lock.held])
         assert await client.counter("count").add(1) == 1

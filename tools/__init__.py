@@ -1,1 +1,0 @@
-"""The scripts that set up, build and generate; the Makefile and the build backend run them."""
