@@ -7,6 +7,8 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 # Tests and benchmarks start hundreds of servers, which need cached bytecode to start quickly.
 export PYTHONDONTWRITEBYTECODE :=
+# `python -m tools.…` needs the working directory on the path.
+unexport PYTHONSAFEPATH
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -62,7 +64,7 @@ $(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY): $(VENV)/.%: pyproject.toml tool
 	for candidate in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
 	  if "$$candidate" -c "import sys, $$needs; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then \
 	    python=$$candidate; break; fi; done; \
-	if [ -n "$$python" ]; then "$$python" -m tools.make_environment $(VENV) $*; \
+	if [ -n "$$python" ]; then "$$python" -S -m tools.make_environment $(VENV) $*; \
 	elif command -v uv >/dev/null; then \
 	  uv run --no-project --python '$(or $(PYTHON),>=3.11)' python -m tools.make_environment $(VENV) $*; \
 	else echo "make: no Python 3.11 or newer with venv found (Debian: python3-venv); PYTHON= names one" >&2; exit 1; fi
@@ -207,6 +209,7 @@ backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back 
 
 upgrade: $(READY) ## Test a rolling upgrade from the last two releases, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
+	@$(BIN)/python -m tests.compatibility.programs
 	@$(BIN)/python -m tests.compatibility.wedged
 	@$(BIN)/python -m tests.compatibility.repairs
 	@$(BIN)/python -m tests.compatibility.kube.upgrade

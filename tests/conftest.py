@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 from tests.support.cluster_process import KVSTORED, Program
 from tests.support.etcd_process import etcd_program, needed_etcd
@@ -48,6 +49,11 @@ def pytest_configure(config: pytest.Config) -> None:
     home = cleanup.enter_context(TemporaryDirectory(prefix="kvstore-home-"))
     patch = cleanup.enter_context(pytest.MonkeyPatch.context())
     isolate_environment(patch, Path(home))
+    if TIER == "quick":
+        # Hypothesis draws constants from the modules that happen to be loaded, and has no setting
+        # for it. tests/unit/test_quick_tier.py notices if this stops working.
+        none = getattr(providers, "_local_constants", None)
+        patch.setattr(providers, "_get_local_constants", lambda: none, raising=False)
     # Make `kvstore.testing.etcd()` and the commands that tests start use the reference etcd, too.
     if (program := etcd_program()) is not None:
         patch.setenv("KVSTORE_ETCD", str(Path(program.command[0]).parent))

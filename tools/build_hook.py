@@ -1,5 +1,6 @@
 """A build hook that adds the mypyc-compiled modules to the wheel, if there is a C compiler."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -26,7 +27,8 @@ class CompiledModules(BuildHookInterface):
             return
         tree = Path(self.directory, "compiled").absolute()
         command = [sys.executable, "-m", "tools.compile_modules", tree]
-        done = subprocess.run(command, cwd=self.root, check=False)
+        environment = os.environ | {"PYTHONSAFEPATH": ""}  # `tools` is in the working directory
+        done = subprocess.run(command, cwd=self.root, env=environment, check=False)
         extensions = {
             str(path): str(path.relative_to(tree)) for path in tree.glob("kvstore/**/*.so")
         }

@@ -1,6 +1,6 @@
 """Create or extend a virtual environment that has this checkout installed in editable mode.
 
-    python -m tools.make_environment .venv PURPOSE [PYTHON]
+    python -m tools.make_environment .venv PURPOSE
 
 `PURPOSE` is a key of `PURPOSES`, or one of the package's extras. This script runs on a bare Python
 3.11. It uses uv if that is installed, otherwise venv and pip.
@@ -31,11 +31,11 @@ class Purpose(NamedTuple):
 
 
 PURPOSES = {
-    "runs": Purpose("the runtime dependencies", 20),
-    "compiler": Purpose("mypyc", 25, "compiler"),
-    "tests": Purpose("what the tests need", 35, "tests", tuple(extras())),
-    "lowest": Purpose("the oldest dependencies", 35, "tests", tuple(extras()), lower_bounds()),
-    "ready": Purpose("the development tools", 60, "dev", tuple(extras())),
+    "runs": Purpose("the runtime dependencies", 30),
+    "compiler": Purpose("mypyc", 35, "compiler"),
+    "tests": Purpose("what the tests need", 50, "tests", tuple(extras())),
+    "lowest": Purpose("the oldest dependencies", 50, "tests", tuple(extras()), lower_bounds()),
+    "ready": Purpose("the development tools", 80, "dev", tuple(extras())),
 }
 EXTRA_S = 10
 """How long pip takes for the largest extra."""
@@ -48,23 +48,23 @@ class StepFailed(Exception):
     """A command of the set-up failed. The message has the end of its output."""
 
 
-def main(directory: Path, name: str, interpreter: str = sys.executable) -> None:
-    """Install what the purpose or extra `name` needs. A new environment uses `interpreter`."""
+def main(directory: Path, name: str) -> None:
+    """Install what the purpose or extra `name` needs. A new environment uses this Python."""
     if name == "extras":
-        install_extras(directory, interpreter)
+        install_extras(directory)
     elif name in PURPOSES:
-        install(directory, PURPOSES[name], interpreter)
+        install(directory, PURPOSES[name])
     else:
-        install(directory, _extra(name), interpreter)
+        install(directory, _extra(name))
 
 
-def install_extras(directory: Path, interpreter: str) -> None:
+def install_extras(directory: Path) -> None:
     """Install each extra that can be: on some platforms, one of them has no wheels."""
-    install(directory, PURPOSES["runs"], interpreter)
+    install(directory, PURPOSES["runs"])
     failures = []
     for name in extras():
         try:
-            install(directory, _extra(name), interpreter)
+            install(directory, _extra(name))
         except StepFailed as failure:
             failures.append(f"The extra `{name}` could not be installed.\n{failure}")
     if failures:
@@ -75,16 +75,16 @@ def _extra(name: str) -> Purpose:
     return Purpose(f"the extra `{name}`", EXTRA_S, extras=[name])
 
 
-def install(directory: Path, purpose: Purpose, interpreter: str) -> None:
+def install(directory: Path, purpose: Purpose) -> None:
     """Install the project unless it is current, and the requirements of `purpose`."""
     uv, python = _usable_uv(), str(directory / "bin" / "python")
     # uv creates environments without pip.
     is_usable = _succeeds(python, "-c", "") if uv else _succeeds(python, "-m", "pip", "--version")
     if uv:
-        create = [uv, "venv", "--clear", "--python", interpreter, str(directory)]
+        create = [uv, "venv", "--clear", "--python", sys.executable, str(directory)]
         add = [uv, "pip", "install", "--python", python]
     else:
-        create = [interpreter, "-m", "venv", "--clear", str(directory)]
+        create = [sys.executable, "-m", "venv", "--clear", str(directory)]
         add = [python, "-m", "pip", "install", *PIP_OPTIONS]
     requirements = [line for extra in purpose.extras for line in extras()[extra]]
     requirements += dependency_group(purpose.group) if purpose.group else []
@@ -150,7 +150,7 @@ def _succeeds(*command: str) -> bool:
 if __name__ == "__main__":
     with exclusively(__file__):
         try:
-            main(Path(sys.argv[1]), *sys.argv[2:4])
+            main(Path(sys.argv[1]), sys.argv[2])
         except StepFailed as failure:
             say(str(failure))
             sys.exit(

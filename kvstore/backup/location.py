@@ -54,7 +54,10 @@ def parse_location(text: str) -> Path | Bucket:
         return Path(text).absolute()
     bucket = _parse_bucket(text)
     if find_spec("obstore") is None:
-        raise ValueError("S3 needs a package that is missing: pip install 'kvstore-raft[s3]'")
+        raise ValueError(
+            "S3 needs a package that is missing: pip install 'kvstore-raft[s3]', "
+            "or in a clone: make extras"
+        )
     _check_credentials(bucket)
     return bucket
 

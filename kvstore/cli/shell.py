@@ -323,14 +323,9 @@ def _last_word(text: str) -> tuple[int, str]:
 def shell(**flags: str | None) -> None:
     """Browse keys as folders in an interactive shell, with tab completion."""
     extras.require("shell")
-    try:
-        from prompt_toolkit import PromptSession
-        from prompt_toolkit.completion import Completer, Completion
-        from prompt_toolkit.history import FileHistory
-    except ImportError as missing:
-        raise click.ClickException(
-            "the shell needs prompt-toolkit: pip install prompt-toolkit"
-        ) from missing
+    from prompt_toolkit import PromptSession
+    from prompt_toolkit.completion import Completer, Completion
+    from prompt_toolkit.history import FileHistory
 
     session = session_of(flags)
     given = {**flags, "user": session.settings.user, "password": session.settings.password}

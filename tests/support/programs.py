@@ -11,7 +11,6 @@ from typing import NoReturn
 import pytest
 
 from kvstore.testing.member_clock import libfaketime
-from tools.compile_modules import missing_toolchain
 
 TIER = os.environ.get("KVSTORE_TIER")
 """`quick` in `make test`, `all` in `make test-all`, and otherwise None."""
@@ -82,6 +81,8 @@ def chromium() -> str | None:
 
 
 if __name__ == "__main__":
+    from tools.compile_modules import missing_toolchain  # the tests also run without tools/
+
     lacking = not_installed()
     if toolchain := missing_toolchain():
         lacking.append(toolchain)

@@ -52,7 +52,6 @@ def test_only_the_clones_own_environment_gets_a_missing_extra(
 ) -> None:
     done = tmp_path / "kube"
     (tmp_path / "tools").mkdir()
-    (tmp_path / "tools/__init__.py").touch()
     (tmp_path / "tools/make_environment.py").write_text("import sys; open(sys.argv[2], 'x')")
     monkeypatch.setattr(extras, "CLONE", tmp_path)
     monkeypatch.setattr(sys, "prefix", str(tmp_path / environment))

@@ -43,10 +43,9 @@ def test_the_tests_get_a_registry_without_its_service_being_installed(ci) -> Non
 
 
 def test_the_quick_tests_run_first_and_on_a_bare_machine(ci) -> None:
-    assert ci.stdout.splitlines()[:2] == [
-        "bare: make test",
-        "make test-all make check lower-bounds",
-    ]
+    first, second, _ = ci.stdout.splitlines()
+    assert first == "bare: make test"
+    assert second.startswith("make test-all make check")
 
 
 @pytest.mark.needs("git")

@@ -1,10 +1,12 @@
 """Compiled modules behave like their sources."""
 
 import ast
+import sys
+import tomllib
 
 import pytest
 
-from tools.compile_modules import ROOT, sources
+from tools.compile_modules import ROOT, SETTINGS, sources
 
 EAGER = frozenset(
     {"all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set"}
@@ -33,6 +35,21 @@ def test_no_compiled_module_relies_on_a_lazy_generator_expression() -> None:
         for line in lazy_generator_lines((ROOT / path).read_text())
     ]
     assert not found, "mypyc builds a list of all items here: write a function with `yield`"
+
+
+@pytest.mark.slow
+def test_a_build_can_resolve_every_package_that_the_compiled_modules_reach() -> None:
+    """A wheel's build has only some packages, and without one it would be left uncompiled."""
+    graph = pytest.importorskip("grimp").build_graph(
+        "kvstore", include_external_packages=True, cache_dir=None
+    )
+    modules = [path.removesuffix(".py").replace("/", ".") for path in sources()]
+    reached = set().union(*map(graph.find_upstream_modules, modules))
+    external = {name.partition(".")[0] for name in reached} - {"kvstore", *sys.stdlib_module_names}
+    skipped = tomllib.loads(SETTINGS.read_text())["tool"]["mypy"]["overrides"][-1]["module"]
+    stubbed = {path.stem for path in (ROOT / "typings").iterdir()}
+    installed = {"google", "google_crc32c", "lmdb"}  # by the dependency group `compiler`
+    assert external <= installed | stubbed | {name.removesuffix(".*") for name in skipped}
 
 
 @pytest.mark.parametrize(

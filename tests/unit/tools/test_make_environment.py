@@ -1,6 +1,5 @@
 """The set-up installs what a target needs and no more, and continues after an interruption."""
 
-import sys
 from pathlib import Path
 
 import pytest
@@ -31,7 +30,7 @@ class Machine:
 
     def set_up(self, purpose: str) -> str:
         self._commands.write_text("")
-        make_environment.main(self.venv, purpose, sys.executable)
+        make_environment.main(self.venv, purpose)
         return self.commands()
 
     def commands(self) -> str:
