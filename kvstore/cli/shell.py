@@ -24,6 +24,7 @@ from kvstore.local import extras
 if TYPE_CHECKING:
     from prompt_toolkit.completion import Completion
     from prompt_toolkit.document import Document
+    from prompt_toolkit.history import History
 
     from kvstore.client import Client
     from kvstore.client.settings import Settings
@@ -325,7 +326,6 @@ def shell(**flags: str | None) -> None:
     extras.require("shell")
     from prompt_toolkit import PromptSession
     from prompt_toolkit.completion import Completer, Completion
-    from prompt_toolkit.history import FileHistory
 
     session = session_of(flags)
     given = {**flags, "user": session.settings.user, "password": session.settings.password}
@@ -348,7 +348,7 @@ def shell(**flags: str | None) -> None:
                         yield Completion(text, -replaced)
 
             prompt_session: PromptSession[str] = PromptSession(
-                history=FileHistory(str(_history_file())),
+                history=_history(),
                 completer=Keys(),
                 complete_in_thread=True,
                 complete_while_typing=False,
@@ -369,10 +369,16 @@ def shell(**flags: str | None) -> None:
         raise click_error(stop) from stop
 
 
-def _history_file() -> Path:
-    """Return the path of the command history file, creating it with mode 0600."""
+def _history() -> "History":
+    """Return the command history, in a file with mode 0600 if the home directory allows."""
+    from prompt_toolkit.history import FileHistory, InMemoryHistory
+
     home = os.environ.get("XDG_STATE_HOME")
     file = (Path(home) if home else Path("~/.local/state").expanduser()) / "kvstore" / "shell"
-    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    file.touch(mode=0o600)
-    return file
+    try:
+        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        file.touch(mode=0o600)
+    except OSError as problem:
+        click.echo(f"commands are not saved for the next shell: {problem}", err=True)
+        return InMemoryHistory()
+    return FileHistory(str(file))

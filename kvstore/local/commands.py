@@ -36,7 +36,7 @@ from kvstore.local.topology import (
 )
 from kvstore.local.up import LOG_FILE
 from kvstore.local.up import up as bring_up
-from kvstore.local.view import MemberStatus, member_lines, state_of
+from kvstore.local.view import MemberStatus, local_command, member_lines, state_of
 
 DIRECTORY_DEFAULT = Path(".kvstore") / "local"
 _FOLLOW_POLL_S = 0.2
@@ -260,9 +260,8 @@ def rm(directory: Path, *, yes: bool) -> None:
     state = _existing(directory)
     running = running_members(state)
     if running:
-        raise click.ClickException(
-            f"still running: {', '.join(running)}; run `kvstore local stop --dir {directory}` first"
-        )
+        stop_it = local_command("stop", "--dir", directory)
+        raise click.ClickException(f"still running: {', '.join(running)}; run `{stop_it}` first")
     plans = state.topology.members
     if not yes:
         click.echo("This removes the data and logs of " + ", ".join(plan.name for plan in plans))
@@ -332,8 +331,8 @@ def _wanted(
         raise click.ClickException(
             f"{directory} holds a cluster of {there.size} at base port {there.base_port}"
             f"{', with TLS' if there.is_tls else ''}; "
-            f"omit -n, --base-port and --tls, remove it (`kvstore local rm --dir {directory}`), "
-            "or choose another --dir"
+            f"omit -n, --base-port and --tls, remove it "
+            f"(`{local_command('rm', '--dir', directory)}`), or choose another --dir"
         )
     return there
 
@@ -344,7 +343,8 @@ def _kept_network(add_on: str, wanted: str | None, directory: Path) -> str:
     if wanted not in (None, there):
         raise click.ClickException(
             f"the cluster in {directory} uses a different --network ({there}); omit the flag, "
-            f"remove the cluster (`kvstore local rm --dir {directory}`), or choose another --dir"
+            f"remove the cluster (`{local_command('rm', '--dir', directory)}`), "
+            "or choose another --dir"
         )
     return there
 

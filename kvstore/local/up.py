@@ -31,7 +31,15 @@ from kvstore.local.members import (
 from kvstore.local.ports import free_base_port, owner, ports_of, taken_ports
 from kvstore.local.tls_directory import MEMBER_NAME, PEER_HOST, UI_NAME, TlsDirectory
 from kvstore.local.topology import LocalState, MemberPlan, Topology
-from kvstore.local.view import LinesView, MemberStatus, TableView, View, page_line, try_this
+from kvstore.local.view import (
+    LinesView,
+    MemberStatus,
+    TableView,
+    View,
+    local_command,
+    page_line,
+    try_this,
+)
 
 READY_TIMEOUT_S = 60.0
 EXIT_MEMBERS_ENDED = 1
@@ -94,9 +102,9 @@ def _up(
             raise click.ClickException(
                 f"the cluster in {topology.directory} is already running"
                 + "".join(f", {name} as pid {pid}" for name, pid in running.items())
-                + f"; stop it with `kvstore local stop --dir {topology.directory}`"
+                + f"; stop it with `{local_command('stop', '--dir', topology.directory)}`"
             )
-        _check_ports(topology)
+        _check_ports(topology, is_new=state is None)
         for name in wanted.names:
             companion.planner(name)  # if it is not installed, fail before writing anything
         # Written before any member starts, so that a later `up` finds the same topology.
@@ -252,16 +260,19 @@ def _shown(cluster: LocalCluster, view: View, waiting: str) -> list[MemberStatus
     return members
 
 
-def _check_ports(topology: Topology) -> None:
+def _check_ports(topology: Topology, *, is_new: bool) -> None:
     taken = taken_ports(ports_of(topology))
     if not taken:
         return
     port = taken[0]
-    other = free_base_port(topology)
-    raise click.ClickException(
-        f"port {port} is taken by {owner(port) or 'an unknown process'}"
-        + (f"; other ports are free: kvstore local up --base-port {other}" if other else "")
-    )
+    problem = f"port {port} is taken by {owner(port) or 'an unknown process'}"
+    if other := free_base_port(topology):
+        if is_new:
+            problem += f"; other ports are free: {local_command('up', '--base-port', other)}"
+        else:
+            beside = local_command("up", "--base-port", other, "--dir", f"{topology.directory}-2")
+            problem += f"; this cluster keeps its ports: free them, or start another: {beside}"
+    raise click.ClickException(problem)
 
 
 def _log_end(member: MemberStatus) -> str:

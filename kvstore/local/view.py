@@ -95,6 +95,11 @@ def try_this(profile: Path) -> str:
     )
 
 
+def local_command(*words: str | int | Path) -> str:
+    """Return a `kvstore local` command that the user can paste."""
+    return f"{_command('kvstore')} local {shlex.join(map(str, words))}"
+
+
 def member_lines(members: list[MemberStatus], add_ons: Sequence[ProcessInfo] = ()) -> str:
     """Return the table for `ls`: the members, then the add-on processes."""
     rows = [

@@ -184,6 +184,18 @@ def test_a_piped_script_still_writes_full_keys(secured: str, tmp_path: Path) -> 
         assert client.delete("scripted").deleted == 1
 
 
+def test_the_shell_runs_where_it_cannot_save_its_history(secured: str) -> None:
+    ended = subprocess.run(
+        [*KVSTORE, "shell", "--endpoints", secured, "--user", "root:pw"],
+        input="help\n",
+        env={**os.environ, "XDG_STATE_HOME": os.devnull},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert "commands are not saved for the next shell" in ended.stderr
+
+
 @pytest.mark.parametrize("command", ["top", "shell"])
 def test_an_unreachable_address_exits_with_advice(command: str) -> None:
     with Terminal([*KVSTORE, command, "--endpoints", "127.0.0.1:1"]) as person:

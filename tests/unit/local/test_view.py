@@ -8,7 +8,14 @@ import pytest
 
 from kvstore.ctl.output.terminal import live_display
 from kvstore.local.topology import MemberPlan, Topology
-from kvstore.local.view import LinesView, MemberStatus, TableView, member_lines, try_this
+from kvstore.local.view import (
+    LinesView,
+    MemberStatus,
+    TableView,
+    local_command,
+    member_lines,
+    try_this,
+)
 
 TOPOLOGY = Topology(directory=Path("/d"), base_port=2379, size=2)
 
@@ -61,3 +68,8 @@ def test_the_next_steps_can_be_pasted_in_any_folder(tmp_path: Path) -> None:
     assert f"  export KVSTORECTL_PROFILE='{profile}'" in lines
     (command,) = [shlex.split(line) for line in lines if "greeting hello" in line]
     assert " ".join(command).endswith("kvstorectl put greeting hello")
+
+
+def test_a_suggested_command_survives_a_path_with_a_space() -> None:
+    words = shlex.split(local_command("stop", "--dir", Path("/my clone/local")))
+    assert words[-4:] == ["local", "stop", "--dir", "/my clone/local"]
