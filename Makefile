@@ -24,7 +24,6 @@ DAMAGES ?= 1000
 HISTORIES ?= 100000
 MINUTES ?= 1
 JOBS ?= 2
-N ?= 3
 # The tests that need only the CPU. All others mostly wait for real servers.
 CPU_BOUND_TESTS := tests/unit tests/property tests/simulation tests/perf
 # The tests that run a second time with the fast paths disabled.
@@ -58,8 +57,12 @@ help: ## Show this list
 	@list() { awk -F ":[^#]* $$1 " '/^[a-z-]+:/ && NF > 1 { printf "  make %-16s %s\n", $$1, $$2 }' Makefile; }; \
 	echo "Everyday:"; list '###'; echo; echo "Longer checks, benchmarks and maintenance:"; list '##'
 
-# The environment is refreshed whenever pyproject.toml is newer than the stamp.
-$(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY): $(VENV)/.%: pyproject.toml tools/make_environment.py
+# The environment is refreshed whenever pyproject.toml is newer than the stamp. It has absolute
+# paths, so it is made again after the clone was moved or copied.
+MOVED := $(shell [ ! -e $(VENV)/.project ] || \
+  { read -r root <$(VENV)/.project; [ "$$root" = "$$(pwd -P)" ]; } || echo moved)
+.PHONY: moved
+$(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
 	@python=; needs="$$(command -v uv >/dev/null && echo venv || echo ensurepip)"; \
 	for candidate in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
 	  if "$$candidate" -c "import sys, $$needs; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then \
@@ -67,12 +70,12 @@ $(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY): $(VENV)/.%: pyproject.toml tool
 	if [ -n "$$python" ]; then "$$python" -S -m tools.make_environment $(VENV) $*; \
 	elif command -v uv >/dev/null; then \
 	  uv run --no-project --python '$(or $(PYTHON),>=3.11)' python -m tools.make_environment $(VENV) $*; \
-	else echo "make: no Python 3.11 or newer with venv found (Debian: python3-venv); PYTHON= names one" >&2; exit 1; fi
+	else echo "make: $(if $(PYTHON),$(PYTHON) is not a,found no) Python 3.11 or newer with venv (Debian: python3-venv); PYTHON= names one" >&2; exit 1; fi
 	@touch $(if $(filter $@,$(READY)),$(EXTRAS) $(COMPILER) $(TESTS)) $(RUNS) $@
 
-cluster: $(RUNS) ### Run a local cluster in the foreground (N=3 members; ARGS=...)
+cluster: $(RUNS) ### Run a local cluster in the foreground (a new one has N=3 members; ARGS=...)
 	@if $(IS_COMPILED); then with=($(WITH_COMPILED)); fi; \
-	exec env $${with+"$${with[@]}"} $(BIN)/kvstore local up -n $(N) $(ARGS)
+	exec env $${with+"$${with[@]}"} $(BIN)/kvstore local up $(if $(N),-n $(N)) $(ARGS)
 
 QUICK := KVSTORE_TIER=quick PYTHONHASHSEED=0
 QUICK_PYTEST := python -m pytest -q -n $(JOBS) --dist loadfile

@@ -41,7 +41,7 @@ EXTRA_S = 10
 """How long pip takes for the largest extra."""
 PIP_OPTIONS = ("--disable-pip-version-check", "--no-compile", "--progress-bar=off")
 INSTALLED_PROJECT = ".project"
-"""The file in an environment that says from which pyproject.toml the project was installed."""
+"""The file in an environment that has the path and the pyproject.toml of the installed clone."""
 
 
 class StepFailed(Exception):
@@ -69,6 +69,7 @@ def install_extras(directory: Path) -> None:
             failures.append(f"The extra `{name}` could not be installed.\n{failure}")
     if failures:
         raise StepFailed("\n".join(failures))
+    say(f"the extras are installed; the commands are in {directory / 'bin'}")
 
 
 def _extra(name: str) -> Purpose:
@@ -78,8 +79,10 @@ def _extra(name: str) -> Purpose:
 def install(directory: Path, purpose: Purpose) -> None:
     """Install the project unless it is current, and the requirements of `purpose`."""
     uv, python = _usable_uv(), str(directory / "bin" / "python")
-    # uv creates environments without pip.
-    is_usable = _succeeds(python, "-c", "") if uv else _succeeds(python, "-m", "pip", "--version")
+    record, project = directory / INSTALLED_PROJECT, f"{ROOT}\n{PYPROJECT.read_text()}"
+    recorded = record.read_text() if record.exists() else f"{ROOT}\n"
+    probe = ("-c", "") if uv else ("-m", "pip", "--version")  # uv creates environments without pip
+    is_usable = recorded.startswith(f"{ROOT}\n") and _succeeds(python, *probe)
     if uv:
         create = [uv, "venv", "--clear", "--python", sys.executable, str(directory)]
         add = [uv, "pip", "install", "--python", python]
@@ -89,8 +92,7 @@ def install(directory: Path, purpose: Purpose) -> None:
     requirements = [line for extra in purpose.extras for line in extras()[extra]]
     requirements += dependency_group(purpose.group) if purpose.group else []
     requirements += purpose.pins
-    record, project = directory / INSTALLED_PROJECT, f"{ROOT}\n{PYPROJECT.read_text()}"
-    if not (is_usable and record.exists() and record.read_text() == project):
+    if not (is_usable and recorded == project):
         requirements += ["--editable", str(ROOT)]
     if not requirements:
         return

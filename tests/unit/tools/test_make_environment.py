@@ -80,3 +80,10 @@ def test_a_package_whose_installation_was_interrupted_does_not_count_as_installe
     (packages / "whole-1.dist-info/INSTALLER").touch()
     machine.set_up("runs")
     assert [path.name for path in packages.iterdir()] == ["whole-1.dist-info"]
+
+
+def test_the_environment_of_a_moved_clone_is_made_again(machine: Machine) -> None:
+    machine.set_up("runs")
+    record = machine.venv / make_environment.INSTALLED_PROJECT
+    record.write_text(f"/elsewhere{record.read_text()}")
+    assert machine.set_up("runs").startswith("venv --clear")
