@@ -60,6 +60,8 @@ def save(context: click.Context, words: tuple[str, ...], file_format: str) -> No
             yield blob
             progress(len(blob))
 
+    from kvstore.apply.snapshot import CorruptSnapshot
+
     path = Path(words[0])
     try:
         with session.client() as client, _bar("receiving", 0) as progress:
@@ -69,6 +71,8 @@ def save(context: click.Context, words: tuple[str, ...], file_format: str) -> No
                     _convert(scratch / "received", path, scratch)
             else:
                 _save(path, blobs())
+    except CorruptSnapshot as problem:
+        raise Stop(Exit.INTERRUPTED, str(problem)) from problem
     except OSError as problem:
         text = f"could not save the snapshot: {text_of_file(problem)}"
         raise Stop(Exit.INTERRUPTED, text) from problem
@@ -157,16 +161,12 @@ def _is_stream(path: Path) -> bool:
 def _save(path: Path, blobs: Iterator[bytes]) -> None:
     """Replace a file with a complete, verified snapshot. A pipe or device is written to instead."""
     from kvstore.apply.backup_file import verified
-    from kvstore.apply.snapshot import CorruptSnapshot
 
-    try:
-        if _is_stream(path):
-            with path.open("wb") as target:
-                target.writelines(verified(blobs))
-        else:
-            _replace(path.resolve(), verified(blobs))  # a symlink's target, not the symlink
-    except CorruptSnapshot as problem:
-        raise Stop(Exit.INTERRUPTED, str(problem)) from problem
+    if _is_stream(path):
+        with path.open("wb") as target:
+            target.writelines(verified(blobs))
+    else:
+        _replace(path.resolve(), verified(blobs))  # a symlink's target, not the symlink
 
 
 def _replace(path: Path, blobs: Iterator[bytes]) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.apply.backup_file import framed
-from kvstore.apply.snapshot import head_of, snapshot_chunks
+from kvstore.apply.snapshot import CorruptSnapshot, head_of, snapshot_chunks
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.ids import ClusterId
 from kvstore.ctl.commands.snapshots import _save
@@ -64,7 +64,7 @@ def test_a_bad_backup_does_not_replace_the_previous_one(
 ) -> None:
     file = tmp_path / "backup"
     file.write_bytes(b"old")
-    with pytest.raises(Stop, match=cause):
+    with pytest.raises(CorruptSnapshot, match=cause):
         _save(file, iter([backup[:7], backup[7:]]))
     assert file.read_bytes() == b"old"
     assert list(tmp_path.iterdir()) == [file]
