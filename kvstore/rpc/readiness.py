@@ -31,7 +31,7 @@ from kvstore.rpc.call import (
 )
 from kvstore.rpc.declining import Declining
 from kvstore.rpc.pipeline import GuardedStream
-from kvstore.rpc.recovery_gate import PROBE_SERVICE, RecoveryGate
+from kvstore.rpc.recovery_gate import PROBE_SERVICES, RecoveryGate
 from kvstore.wire.pb import rpc_pb2
 
 logger = logging.getLogger(__name__)
@@ -133,7 +133,7 @@ class Readiness:
 
     def guarded(self, path: str, method: Method) -> Method:
         """Wrap `method` in the readiness check."""
-        if path.startswith(PROBE_SERVICE):
+        if path.startswith(PROBE_SERVICES):
             return method
         if isinstance(method, StreamMethod):
             return StreamMethod(partial(self._open, path, method))

@@ -19,8 +19,8 @@ from kvstore.rpc.http.endpoints import PROBE_PATHS
 from kvstore.rpc.pipeline import GuardedStream
 from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
-PROBE_SERVICE: Final = "/grpc.health.v1.Health/"
-"""The prefix of the only RPCs that a recovering member serves."""
+PROBE_SERVICES: Final = ("/grpc.health.v1.Health/", "/grpc.reflection.")
+"""The prefixes of the only RPCs that a recovering member serves. grpcurl probes by reflection."""
 _OPEN_PATHS: Final = PROBE_PATHS | {"/version"}
 """`/version` is a constant, which scripts use as a probe."""
 _DEADLINE_MARGIN_S: Final = 1.0

@@ -57,7 +57,7 @@ def http_get(path: str) -> HttpRequest:
 
 
 @pytest.mark.parametrize("metadata", [{}, {"client-api-version": "3.7.0"}, {"token": "t.1"}])
-def test_every_rpc_but_the_health_service_is_refused(metadata: dict[str, str]) -> None:
+def test_every_rpc_but_health_and_reflection_is_refused(metadata: dict[str, str]) -> None:
     lab, newcomer = added_member()
     calls: dict[str, FakeUnaryCall | FakeStreamCall] = {}
     for path, method in newcomer.methods.items():
@@ -76,7 +76,9 @@ def test_every_rpc_but_the_health_service_is_refused(metadata: dict[str, str]) -
         or not call.status[1].startswith("there is no connection available")
         or (isinstance(call, FakeStreamCall) and call.messages)
     }
-    assert served == {f"/grpc.health.v1.Health/{name}" for name in ("Check", "List", "Watch")}
+    health = {f"/grpc.health.v1.Health/{name}" for name in ("Check", "List", "Watch")}
+    reflection = "/grpc.reflection.{}.ServerReflection/ServerReflectionInfo"
+    assert served == health | {reflection.format("v1"), reflection.format("v1alpha")}
 
 
 def test_every_http_path_but_the_probes_is_refused() -> None:
