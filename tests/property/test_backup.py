@@ -88,7 +88,9 @@ def with_a_fault(lab: BackupLab, rng: Random) -> None:
 
 def run(seed: int, steps: int = 6) -> BackupLab:
     rng = Random(seed)
-    lab = BackupLab(limits=None if seed % 2 else SHORT_LOG, seed=seed, version=FIRST_VERSION)
+    # With this seed the agents write under the births that the members publish, as servers do.
+    limits = None if seed % 2 else SHORT_LOG
+    lab = BackupLab(limits=limits, seed=seed, version=FIRST_VERSION, birth_seed=1)
     for step in range(steps):
         with_a_fault(lab, rng)
         if step % 3 == 1:
