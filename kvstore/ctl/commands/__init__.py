@@ -6,6 +6,7 @@ helpers: `auth` for `users` and `roles`, `txn_grammar` for `transactions`, and `
 """
 
 import contextlib
+import os
 import sys
 from collections.abc import Sequence
 from importlib import import_module
@@ -115,6 +116,8 @@ def root() -> None: ...
 
 def run(arguments: Sequence[str]) -> int:  # noqa: PLR0911  # one return per exit code
     """Run a command line; return its exit code."""
+    if "_KVSTORECTL_COMPLETE" in os.environ:
+        import_module(f"{__name__}.completions")  # registers PowerShell
     try:
         root.main(list(arguments), prog_name="kvstorectl", standalone_mode=False)
         sys.stdout.flush()

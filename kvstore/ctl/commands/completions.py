@@ -1,9 +1,14 @@
-"""The `completion` command. click supports bash, zsh and fish; PowerShell is added here."""
+"""The `completion` command. click supports PowerShell only since 8.5, so it is added here."""
 
 import os
 
 import click
-from click.shell_completion import CompletionItem, ShellComplete, get_completion_class
+from click.shell_completion import (
+    CompletionItem,
+    ShellComplete,
+    add_completion_class,
+    get_completion_class,
+)
 
 from kvstore.ctl.framework import GoCommand
 from kvstore.ctl.session import write
@@ -38,6 +43,10 @@ class PowerShellComplete(ShellComplete):
     def format_completion(self, item: CompletionItem) -> str:
         """Format one candidate."""
         return str(item.value)
+
+
+if get_completion_class(PowerShellComplete.name) is None:
+    add_completion_class(PowerShellComplete)
 
 
 @click.command(

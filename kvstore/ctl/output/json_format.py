@@ -7,6 +7,7 @@ from typing import TypeAlias
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.pb.pool import is_repeated
 
 Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
 
@@ -66,7 +67,7 @@ def as_struct(message: Message) -> "dict[str, Json]":
     """Convert a message to the shape of its generated Go struct, omitting zero values."""
     result: dict[str, Json] = {}
     for field, value in message.ListFields():
-        if field.is_repeated:
+        if is_repeated(field):
             shown: Json = [_single(one) for one in value]
         else:
             shown = _single(value)

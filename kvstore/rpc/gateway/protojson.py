@@ -16,6 +16,8 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
+from kvstore.wire.pb.pool import is_repeated
+
 SPACE = " \t\r\n"
 """JSON whitespace."""
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?", re.ASCII)
@@ -126,7 +128,7 @@ def _set_fields(message: Message, content: _Object) -> Iterator[tuple[FieldDescr
 
 
 def _set(message: Message, field: FieldDescriptor, value: object, depth: int) -> Iterator[int]:
-    if field.is_repeated:
+    if is_repeated(field):
         if type(value) is not list:
             raise ValueError(f"unexpected token {_excerpt(value)}, a list is expected")
         values = getattr(message, field.name)

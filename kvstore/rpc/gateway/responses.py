@@ -17,6 +17,7 @@ from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.gateway.protojson import dict_of, json_text
 from kvstore.rpc.steps import Failed, step_soon
 from kvstore.wire.http import Body
+from kvstore.wire.pb.pool import is_repeated
 from kvstore.wire.protobuf import WireType, decode_varint
 
 SLICE_BYTES: Final = 8 * KIB
@@ -197,7 +198,7 @@ def _object(source: _Input, kind: type[Message], size: int) -> Pieces:
             if field.type in (FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_BYTES):
                 source.put_back(window[start:])
                 size -= start + length
-                yield members.before(field.name, is_list=field.is_repeated)
+                yield members.before(field.name, is_list=is_repeated(field))
                 if field.message_type is None:
                     yield from _base64(source, length)
                 else:

@@ -25,3 +25,9 @@ def define(file: bytes, module: dict[str, Any]) -> FileDescriptor:
         module[name] = EnumTypeWrapper(enum)
         module.update({value.name: value.number for value in enum.values})
     return descriptor
+
+
+def is_repeated(field: Any) -> bool:
+    """Whether a field descriptor is that of a list. protobuf 5 has only `label`, which 7 lacks."""
+    answer = getattr(field, "is_repeated", None)
+    return bool(field.label == field.LABEL_REPEATED if answer is None else answer)

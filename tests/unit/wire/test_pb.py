@@ -280,7 +280,7 @@ def fields_defined(message: Descriptor, package: str) -> Fields:
     return {
         field.name: (
             field.number,
-            ("repeated " if field.is_repeated else "") + type_name(field, package),
+            ("repeated " if pool.is_repeated(field) else "") + type_name(field, package),
             field.containing_oneof.name if field.containing_oneof else None,
         )
         for field in message.fields
