@@ -47,6 +47,7 @@ def test_a_history_of_a_correct_store_is_accepted(world: str, seed: int) -> None
     assert report.verdict is Verdict.HOLDS, report.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("world", WORLDS)
 @counted
 @seeds

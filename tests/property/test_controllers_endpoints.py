@@ -4,6 +4,7 @@ import os
 import random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -82,6 +83,7 @@ def in_subsets(value: JsonObject) -> list[tuple[str, int, bool]]:
     )
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_endpoints_and_slices_converge_to_the_pods_that_a_service_selects(seed: int) -> None:

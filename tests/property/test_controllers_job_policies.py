@@ -5,6 +5,7 @@ import random
 from collections import Counter
 from collections.abc import Callable
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -63,6 +64,7 @@ def put(world: World, **spec: object) -> None:
     world.api.put(JOBS, job(completionMode="Indexed", **{"backoffLimit": no_limit, **spec}))
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(
     seed=st.integers(0, 1 << 32),

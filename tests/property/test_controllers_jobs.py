@@ -118,6 +118,7 @@ def test_a_job_completes_and_counts_every_finished_pod_once(
             assert job_plan.indexes_of(status["completedIndexes"]) == set(range(completions))
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), limit=st.integers(0, 3))
 def test_a_job_whose_pods_fail_too_often_fails_and_leaves_nothing_running(
@@ -136,6 +137,7 @@ def test_a_job_whose_pods_fail_too_often_fails_and_leaves_nothing_running(
         assert not any(map(job_plan.is_tracked, world.api.objects(PODS)))
 
 
+@pytest.mark.slow
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_a_suspended_job_runs_nothing_and_its_stopped_pods_are_not_failures(seed: int) -> None:

@@ -128,6 +128,7 @@ ENV_LINES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(ENV_LINES, max_size=4), st.sampled_from(["\n", "\r\n", "\r"]))
 def test_env_is_read_as_python_dotenv_reads_it(lines: list[str], line_end: str) -> None:
     text = "\n".join(["# by hand", *lines])

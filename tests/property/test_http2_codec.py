@@ -92,6 +92,7 @@ def test_any_bytes_are_decoded_or_refused(block: bytes) -> None:
 FREQUENT = ((b"content-type", b"application/grpc"), (b"grpc-status", b"0"))
 
 
+@pytest.mark.slow
 @given(
     steps=st.lists(
         st.one_of(

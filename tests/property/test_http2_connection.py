@@ -166,6 +166,7 @@ def test_the_outcome_does_not_depend_on_the_segments(steps: list[Step], cuts: li
     assert outcome(data, cuts) == outcome(data, [])
 
 
+@pytest.mark.slow
 @given(steps=STEPS)
 @settings(max_examples=60)
 def test_byte_by_byte_gives_the_same_outcome(steps: list[Step]) -> None:
@@ -193,6 +194,7 @@ def test_any_bytes_after_the_preface_never_crash_the_connection(data: bytes) -> 
     outcome(PREFACE + settings_frame({}) + data, [40])
 
 
+@pytest.mark.slow
 @given(steps=STEPS)
 def test_a_lost_connection_leaves_nothing_open(steps: list[Step]) -> None:
     service = EchoService()

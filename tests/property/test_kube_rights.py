@@ -1,5 +1,6 @@
 """ClusterRole aggregation over arbitrary graphs of roles."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -19,6 +20,7 @@ def reached(start: str, edges: set[tuple[str, str]]) -> set[str]:
     return found
 
 
+@pytest.mark.slow
 @given(st.sets(st.tuples(NAME, NAME)))
 def test_a_role_has_the_rules_of_all_roles_that_it_aggregates(edges: set[tuple[str, str]]) -> None:
     rights = Rights()

@@ -2,6 +2,7 @@
 
 from fractions import Fraction
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -48,6 +49,7 @@ def is_fulfilled(requirement: Requirement, labels: dict[str, str]) -> bool:
             return value.isdigit() and int(value) < int(requirement.values[0])
 
 
+@pytest.mark.slow
 @given(st.lists(requirements(), max_size=4), LABELS)
 def test_a_selector_matches_what_its_requirements_match(
     wanted: list[Requirement], labels: dict[str, str]

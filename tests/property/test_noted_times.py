@@ -3,6 +3,7 @@
 from bisect import bisect_left
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -54,6 +55,7 @@ def left_in(series: Series, samples: list[Sample]) -> list[Sample]:
     return [] if series.oldest is None else samples[samples.index(series.oldest) :]
 
 
+@pytest.mark.slow
 @given(UNSTEADY_STEPS, st.lists(st.integers(0, 30_000), min_size=1))
 def test_the_last_sample_up_to_a_time_is_found(steps: Steps, moments: list[int]) -> None:
     store, samples = written(steps)
@@ -63,6 +65,7 @@ def test_the_last_sample_up_to_a_time_is_found(steps: Steps, moments: list[int])
         assert series.at(moment) == (before[-1] if before else None)
 
 
+@pytest.mark.slow
 @given(UNSTEADY_STEPS)
 def test_the_first_sample_of_each_revision_is_found(steps: Steps) -> None:
     store, samples = written(steps)
@@ -85,6 +88,7 @@ def test_only_the_oldest_samples_are_evicted(steps: Steps) -> None:
     assert all(later.unix_ms - earlier.unix_ms >= 100 for earlier, later in pairwise(samples))
 
 
+@pytest.mark.slow
 @given(UNSTEADY_STEPS, st.integers(1, 20))
 def test_incremental_loading_gives_the_same_series_as_loading_once(
     steps: Steps, every: int

@@ -52,6 +52,7 @@ def test_a_permission_allows_exactly_the_access_of_its_type(
     assert not permissions.allow(access, KeyRange(key, None))
 
 
+@pytest.mark.slow
 @given(st.lists(ranges, max_size=6), ends)
 def test_a_gap_is_the_first_key_that_no_range_holds(granted: list[KeyRange], start: bytes) -> None:
     later = sorted(key for key in {start, *probes(*granted)} if key >= start)

@@ -65,6 +65,7 @@ def test_a_range_yields_the_existing_keys_in_order(
     assert cache.count(prefix) == len(wanted)
 
 
+@pytest.mark.slow
 @given(_steps, st.sampled_from(["/r/a/", "/r/a/x/", "/r/b/"]), st.integers(0, 31))
 def test_a_watch_in_the_window_receives_every_later_change_once(
     steps: list[tuple[str, bool]], prefix: str, after: int

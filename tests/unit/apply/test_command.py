@@ -45,6 +45,7 @@ def test_an_entry_decodes_to_its_batches_in_order(batches: list[tuple[BatchId, l
     assert list(decode_entry(entry)) == [Batch(*batch) for batch in batches]
 
 
+@pytest.mark.slow
 @given(batch_ids, operations)
 def test_a_batch_id_is_read_without_decoding_the_batch(batch_id: BatchId, content: list) -> None:
     encoded = encode_batch(batch_id, content)
@@ -53,6 +54,7 @@ def test_a_batch_id_is_read_without_decoding_the_batch(batch_id: BatchId, conten
     assert check_batch(encoded) == batch_id
 
 
+@pytest.mark.slow
 @given(batch_ids, operations, st.data())
 def test_a_truncated_entry_stops_the_member(
     batch_id: BatchId, content: list, data: st.DataObject

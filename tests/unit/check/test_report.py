@@ -50,6 +50,7 @@ def test_without_header_revisions_any_start_revision_will_do(read: str, verdict:
     assert check(tried).verdict == verdict
 
 
+@pytest.mark.slow
 def test_without_any_revisions_other_writers_may_explain_a_compare() -> None:
     def compared(revision: int, begin: float) -> list[Operation]:
         compare = {"key": "k", "target": "mod_revision", "value": revision}

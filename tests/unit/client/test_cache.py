@@ -36,6 +36,7 @@ async def write(store: VirtualStore, changes: dict[bytes, bytes | None]) -> int:
     return store.revision
 
 
+@pytest.mark.slow
 def test_a_cache_canceled_anywhere_stops_and_refuses_reads() -> None:
     async def scenario(store: VirtualStore, point: int) -> bool:
         await write(store, {b"c/%d" % number: b"" for number in range(40)})

@@ -155,6 +155,7 @@ def test_a_job_is_released_in_its_place_unless_its_block_succeeds() -> None:
     simulate(scenario)
 
 
+@pytest.mark.slow
 def test_consumers_find_items_behind_gaps_and_in_a_queue_that_was_deleted() -> None:
     async def scenario(store: VirtualStore) -> None:
         client = store.client()

@@ -28,11 +28,13 @@ class Keys:
 NAMES = st.text("ab/", min_size=1, max_size=6).map(str.encode) | st.binary(min_size=1, max_size=3)
 
 
+@pytest.mark.slow
 @given(st.binary() | st.text().map(str.encode))
 def test_escaping_round_trips(key: bytes) -> None:
     assert unescaped(visible(key)) == key
 
 
+@pytest.mark.slow
 @given(st.sets(NAMES), st.sampled_from([b"", b"a/", b"/", b"a/b/"]), st.sampled_from([b"", b"a"]))
 def test_a_folder_lists_its_direct_children(keys: set[bytes], folder: bytes, begun: bytes) -> None:
     below = sorted(key[len(folder) :] for key in keys if key.startswith(folder + begun))

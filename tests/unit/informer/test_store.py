@@ -1,5 +1,6 @@
 """A store's indexes stay consistent with its objects."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -21,6 +22,7 @@ OPERATIONS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(OPERATIONS)
 def test_an_index_equals_a_search_of_all_objects(operations: list[tuple[str, str, str]]) -> None:
     store = Store()

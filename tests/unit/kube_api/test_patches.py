@@ -100,11 +100,13 @@ _VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(_VALUES, _VALUES)
 def test_a_difference_is_the_merge_patch_from_one_to_the_other(before: Any, after: Any) -> None:
     assert same(merge_patch(before, merge_difference(before, after)), after)
 
 
+@pytest.mark.slow
 def test_many_operations_on_a_wide_map_take_linear_time() -> None:
     """A copy of the map for each operation would take a minute."""
     target = dict.fromkeys(map(str, range(200_000)), 0)

@@ -103,6 +103,7 @@ def test_a_delete_is_sized_by_the_keys_that_it_matches(store: Store) -> None:
     assert store.admit(OperationKind.LEASE_REVOKE, REVOKE)
 
 
+@pytest.mark.slow
 def test_a_put_with_ignore_value_counts_for_the_stored_value_until_it_completes(
     store: Store,
 ) -> None:

@@ -145,6 +145,7 @@ def test_a_follower_that_has_deferred_auth_enable_refuses_an_anonymous_read(path
     assert anonymous_read(follower, path).error == UserNameEmpty.message
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", READS)
 def test_a_key_deleted_before_auth_disable_stays_protected_during_a_long_delete(path: str) -> None:
     lab = MemberLab(3, SLICED)

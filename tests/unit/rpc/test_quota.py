@@ -22,6 +22,7 @@ def test_large_writes_through_other_members_count_at_once():
         quota.check(400 * KIB)
 
 
+@pytest.mark.slow
 def test_the_reported_sizes_leave_out_the_indexes():
     lab = MemberLab(1, Limits())
     leader = lab.leader()

@@ -67,6 +67,7 @@ def test_the_merged_messages_equal_the_range_response(
     assert all(not message.HasField("header") for message in found.messages[:-1])
 
 
+@pytest.mark.slow
 def test_a_stream_makes_progress_even_with_no_time_budget() -> None:
     lab = MemberLab(1, Limits(slice_s=0.0))
     lab.put(lab.leader(), b"k", b"v")

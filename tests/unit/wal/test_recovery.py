@@ -1,3 +1,4 @@
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -21,6 +22,7 @@ def read_back(bench: Bench, piece_bytes: int) -> Recovery | str | None:
         return str(refusal)
 
 
+@pytest.mark.slow
 @given(
     sizes=st.lists(st.integers(0, 9000), min_size=1, max_size=10),
     piece_bytes=st.integers(HEADER_BYTES, 3 * HEADER_BYTES),
