@@ -79,11 +79,12 @@ def path_of(kube: KubeClient, manifest: JsonObject) -> str:
 def create(kube: KubeClient, stored: Stored) -> None:
     """Create all objects."""
     for section in stored.sections:
-        for one in manifests()[section]:
+        for manifest in manifests()[section]:
             if section == "applied":
-                kube.patch(path_of(kube, one), one, kind="apply-patch+yaml", fieldManager="ci")
+                path = path_of(kube, manifest)
+                kube.patch(path, manifest, kind="apply-patch+yaml", fieldManager="ci")
             else:
-                kube.create(collection_of(kube, one), one)
+                kube.create(collection_of(kube, manifest), manifest)
 
 
 def everything(kube: KubeClient) -> Objects:
@@ -200,7 +201,9 @@ def still_accepted(kube: KubeClient) -> Iterator[str]:
 
 def delete(kube: KubeClient, stored: Stored) -> list[str]:
     """Delete the objects of all manifests, in reverse order; return their paths."""
-    paths = [path_of(kube, one) for section in stored.sections for one in manifests()[section]]
+    paths = [
+        path_of(kube, manifest) for section in stored.sections for manifest in manifests()[section]
+    ]
     for path in reversed(paths):
         response = kube.request("DELETE", path)
         assert response.code in (200, 202), f"DELETE {path}: {response.json}"

@@ -90,7 +90,7 @@ def _settle(kube: KubeClient, stored: Stored, since: str) -> None:
         job = kube.get(f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs/done")
         return (
             len(pods) == stored.running_pods + stored.other_pods
-            and sum(_is_running(one, since) for one in pods) == stored.running_pods
+            and sum(_is_running(pod, since) for pod in pods) == stored.running_pods
             and "completionTime" in job["status"]
         )
 
@@ -108,7 +108,7 @@ def _roll_out(kube: KubeClient, version: str) -> None:
     def is_done() -> bool:
         pods = kube.get(_PODS, labelSelector="app=web")["items"]
         versions = [member(one, "metadata", "annotations", "version") for one in pods]
-        return versions == [version] * 2 and all(_is_running(one, "") for one in pods)
+        return versions == [version] * 2 and all(_is_running(pod, "") for pod in pods)
 
     _until(is_done, what="the rollout")
 
