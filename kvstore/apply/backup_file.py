@@ -81,8 +81,22 @@ def verified(pieces: Iterable[bytes]) -> Iterator[bytes]:
         )
 
 
-def check_digest(path: Path, progress: Progress) -> None:
-    """Verify the checksum of a backup file.
+def digest_of(path: Path, progress: Progress) -> bytes:
+    """Return the checksum that a backup file should have, whether or not it has one."""
+    left = path.stat().st_size
+    if left % _BLOCK_BYTES == DIGEST_BYTES:
+        left -= DIGEST_BYTES
+    digest = hashlib.sha256()
+    with path.open("rb") as file:
+        while data := file.read(min(left, _READ_BYTES)):
+            digest.update(data)
+            left -= len(data)
+            progress(len(data))
+    return digest.digest()
+
+
+def check_digest(path: Path, progress: Progress) -> bytes:
+    """Verify the checksum of a backup file, and return it.
 
     Raises:
         CorruptSnapshot: the checksum is wrong or missing.
@@ -90,19 +104,15 @@ def check_digest(path: Path, progress: Progress) -> None:
     size = path.stat().st_size
     if size % _BLOCK_BYTES != DIGEST_BYTES:
         raise CorruptSnapshot(f"{path}: {size} bytes: the file is truncated or has no checksum")
-    digest = hashlib.sha256()
-    left = size - DIGEST_BYTES
+    digest = digest_of(path, progress)
     with path.open("rb") as file:
-        while left:
-            data = file.read(min(left, _READ_BYTES))
-            digest.update(data)
-            left -= len(data)
-            progress(len(data))
+        file.seek(size - DIGEST_BYTES)
         stored = file.read()
-    if stored != digest.digest():
+    if stored != digest:
         raise CorruptSnapshot(
-            f"expected sha256 {stored.hex()}, got {digest.hexdigest()}: {path} is damaged"
+            f"expected sha256 {stored.hex()}, got {digest.hex()}: {path} is damaged"
         )
+    return digest
 
 
 def chunks_of(path: Path) -> Iterator[bytes]:

@@ -6,6 +6,7 @@ chains, whatever the clocks said, and even if some chains have been deleted.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import combinations
 from typing import Final
 
 from kvstore.backup.catalog import ChainListing
@@ -47,6 +48,11 @@ class History:
         origins = (listing.origin for listing in self.chains)
         return next((origin.fork for origin in origins if origin and origin.fork), None)
 
+    @property
+    def has_unknown_source(self) -> bool:
+        """Whether its origins name no fork: it began empty, or with a `snapshot restore`."""
+        return self.fork is None and any(listing.origin for listing in self.chains)
+
     def replaces(self, other: "History") -> bool:
         """Whether this cluster was restored from `other`, and has taken its place.
 
@@ -78,6 +84,16 @@ class Ancestry:
             for history in self.histories
             if not any(other.replaces(history) for other in self.histories)
         ]
+
+    @property
+    def has_several_clusters(self) -> bool:
+        """Whether the current histories differ in more than what `snapshot restore` does to IDs."""
+        return any(
+            not may_be_restored_as(first.cluster_id, second.cluster_id)
+            if first.has_unknown_source or second.has_unknown_source
+            else first.cluster_id != second.cluster_id
+            for first, second in combinations(self.current, 2)
+        )
 
     def history_of(self, chain: Chain) -> History:
         """Return the history of one of the chains."""

@@ -23,7 +23,7 @@ def choose_chain(
         BadPiece: the right chain has no complete full backup.
     """
     ancestry = Ancestry(found)
-    if len({history.cluster_id for history in ancestry.current}) > 1:
+    if ancestry.has_several_clusters:
         rows = _rows(found, ancestry)
         raise NotRestorable(f"{target} holds several clusters; choose with --chain:{rows}")
     _reject_broken_chains(found, ancestry, goal)

@@ -30,7 +30,7 @@ def cluster_id(initial_members: Iterable[MemberId]) -> ClusterId:
 
 
 def restored_cluster_id(derived: ClusterId, state: bytes) -> ClusterId:
-    """Return the ID of a cluster that was restored to one of a backup's many states.
+    """Return the ID of a cluster that was restored to `state`, from a snapshot or a backup.
 
     It keeps the low half of the ID that its flags give, which is all that an emptied member knows.
     """

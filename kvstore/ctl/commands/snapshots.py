@@ -284,6 +284,11 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
     is_flag=True,
     help="Accept writes only from `kvstore migrate`, until it takes over",
 )
+@click.option(
+    "--cluster-id-from-flags",
+    is_flag=True,
+    help="Derive the cluster ID without the snapshot, as etcdutl and earlier releases do",
+)
 def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
     words: tuple[str, ...],
     data_dir: str,
@@ -297,6 +302,7 @@ def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
     bump_revision: int,
     mark_compacted: bool,
     standby: bool = False,
+    cluster_id_from_flags: bool = False,
 ) -> None:
     from kvstore.apply.snapshot import CorruptSnapshot
     from kvstore.base.errors import KvstoreError
@@ -318,6 +324,7 @@ def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
             revision_bump=bump_revision,
             marks_compacted=mark_compacted,
             is_standby=standby,
+            has_id_from_flags=cluster_id_from_flags,
         )
         with _bar("restoring", 2 * path.stat().st_size) as progress:
             restored = restore_from(path, plan, progress)
@@ -333,6 +340,12 @@ def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
         f"{restored.cluster_id:x}, revision {restored.revision}",
         err=True,
     )
+    if len(plan.initial_members.voters) > 1:
+        click.echo(
+            "restore the other members from the same file with the same options, and check that "
+            "each prints this cluster ID",
+            err=True,
+        )
 
 
 def _snapshot_file(name: str, *, instead: str) -> Path:

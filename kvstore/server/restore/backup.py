@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvstore.apply import meta
-from kvstore.apply.backup_file import Progress, check_digest, chunks_of
+from kvstore.apply.backup_file import Progress, check_digest, chunks_of, digest_of
 from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHeader
 from kvstore.apply.stored_times import holds_times
 from kvstore.backend.backend import Backend, WriteTxn
@@ -74,6 +74,8 @@ class Plan:
     revision_bump: int = 0
     marks_compacted: bool = False
     is_standby: bool = False
+    has_id_from_flags: bool = False
+    """Whether the cluster ID ignores the snapshot, as etcdutl's does."""
 
     @classmethod
     def of(  # noqa: PLR0913 - etcdutl's flags
@@ -89,6 +91,7 @@ class Plan:
         revision_bump: int,
         marks_compacted: bool,
         is_standby: bool = False,
+        has_id_from_flags: bool = False,
     ) -> "Plan":
         """Build the plan from etcdutl's flags.
 
@@ -112,6 +115,8 @@ class Plan:
             )
         if revision_bump and is_standby:
             raise RestoreRefused("--standby keeps the source's revisions: omit --bump-revision")
+        if has_id_from_flags and is_standby:
+            raise RestoreRefused("--standby needs its own cluster ID: omit --cluster-id-from-flags")
         if revision_bump < 0:
             raise RestoreRefused("--bump-revision must not be negative")
         peer_urls = {
@@ -127,6 +132,7 @@ class Plan:
             revision_bump=revision_bump,
             marks_compacted=marks_compacted,
             is_standby=is_standby,
+            has_id_from_flags=has_id_from_flags,
         )
 
 
@@ -158,10 +164,10 @@ class Loaded(NamedTuple):
 
     head: SnapshotHeader
     fingerprint: bytes | None = None
-    """Identifies the state, for a source that has many.
+    """Identifies the state.
 
     It goes into the cluster ID, so members that were restored to different states reject each other
-    instead of diverging.
+    instead of diverging, and so do those of the cluster that the state came from.
     """
     revision_bump: int | None = None
     """Replaces the plan's, for a source that knows which revisions were used."""
@@ -189,16 +195,25 @@ class Summary:
 def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
     """Create the data directory of one member of a new cluster from a backup.
 
-    All members of the cluster must be restored from the same file.
+    All members of the cluster must be restored from the same file, with the same bump. Others get
+    another cluster ID.
 
     Raises:
         RestoreRefused: the directory already contains data.
         CorruptSnapshot: the backup is damaged; nothing was left behind.
     """
     _require_empty(plan)
-    if not plan.skips_hash_check:
-        check_digest(path, progress)
-    return restore_with(lambda backend: _load(path, backend, progress), plan, path.stat().st_size)
+    if plan.skips_hash_check:
+        digest = digest_of(path, lambda _: None)
+    else:
+        digest = check_digest(path, progress)
+    # A standby's ID is the same in all releases, and already names the snapshot's position.
+    fingerprint = None if plan.has_id_from_flags or plan.is_standby else digest
+    return restore_with(
+        lambda backend: Loaded(_load(path, backend, progress), fingerprint),
+        plan,
+        path.stat().st_size,
+    )
 
 
 def restore_with(load: Load, plan: Plan, size_bytes: int) -> Restored:
@@ -338,18 +353,18 @@ def fill_keyspace(
     Raises:
         CorruptSnapshot: the backup is damaged.
     """
-    head = _load(path, backend, progress).head
+    head = _load(path, backend, progress)
     return head, _adopt_durably(backend, plan)
 
 
-def _load(path: Path, backend: Backend, progress: Progress) -> Loaded:
+def _load(path: Path, backend: Backend, progress: Progress) -> SnapshotHeader:
     if is_bolt_file(path):
-        return Loaded(fill_from_etcd(path, backend, progress))
+        return fill_from_etcd(path, backend, progress)
     builder = SnapshotBuilder(backend, None)
     for chunk in chunks_of(path):
         builder.add(chunk)
         progress(len(chunk))
-    return Loaded(builder.require_complete())
+    return builder.require_complete()
 
 
 def _adopt_durably(backend: Backend, plan: Plan) -> int:

@@ -129,8 +129,25 @@ def test_only_members_from_the_same_snapshot_form_a_standby(backup: Path, tmp_pa
     first, plain = restored("first", backup), restored("plain", backup, is_standby=False)
     assert restored("second", backup) == first
     assert len({first, plain, restored("late", backup.with_name("later"))}) == 3
-    assert plain == cluster_id(plan(tmp_path).initial_members.voters)
     assert may_be_restored_as(plain, first)  # so that an emptied member can repair itself
+
+
+def test_the_cluster_id_names_the_snapshot_and_the_bump(backup: Path, tmp_path: Path) -> None:
+    def restored(name: str, file: Path = backup, **options: object) -> ClusterId:
+        return restore(file, replace(plan(tmp_path / name), **options), lambda _: None).cluster_id
+
+    ancestor = cluster_id(plan(tmp_path).initial_members.voters)
+    first = restored("first")
+    others = {
+        restored("later", backup.with_name("later")),
+        restored("bumped", revision_bump=1000, marks_compacted=True),
+        restored("bumped more", revision_bump=2000, marks_compacted=True),
+    }
+
+    assert restored("checked", skips_hash_check=False) == first
+    assert len({ancestor, first, *others}) == 5
+    assert all(may_be_restored_as(ancestor, restored_id) for restored_id in {first, *others})
+    assert restored("pinned", has_id_from_flags=True) == ancestor
 
 
 def test_the_peer_url_of_another_member_is_refused(tmp_path: Path) -> None:
