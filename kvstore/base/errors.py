@@ -540,6 +540,10 @@ class KeyspaceUnreadable(CorruptKeyspace):
     """The disk failed several reads of a page. Unlike damage, that may pass."""
 
 
+class LogBehindKeyspace(CorruptKeyspace):
+    """The keyspace has entries that the log lacks, so the log has lost its end."""
+
+
 class Diverged(MemberFailed):
     """A leader contradicts an entry that this member knows to be committed."""
 

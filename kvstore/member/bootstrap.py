@@ -19,7 +19,7 @@ from kvstore.backend.backend import Backend
 from kvstore.backend.schema import FORMAT_VERSION, OLDEST_FORMAT_VERSION, Tree
 from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.entropy import Entropy
-from kvstore.base.errors import CorruptKeyspace, DamagedDataDirectory, WrongDataDirectory
+from kvstore.base.errors import DamagedDataDirectory, LogBehindKeyspace, WrongDataDirectory
 from kvstore.base.ids import ClusterId, LogIndex, MemberId
 from kvstore.base.limits import Limits
 from kvstore.member.cluster import stored_membership
@@ -260,7 +260,7 @@ def _open_machine(backend: Backend, journal: Journal, new_format: int) -> StateM
     finally:
         txn.close()
     if at > journal.last_index:
-        raise CorruptKeyspace(
+        raise LogBehindKeyspace(
             f"the keyspace is applied up to {at}, but the log ends at {journal.last_index}"
         )
     if at == LogIndex(FIRST_INDEX):

@@ -167,6 +167,7 @@ class Node:
     def stop(self) -> None:
         """Stop serving. Workers may still have running jobs."""
         self._snapshots.close()
+        self.repairs.donor.close()
         self.member.stop(Stopped())
 
     def close(self) -> None:
@@ -195,10 +196,12 @@ class Node:
         self._auto_compaction.tick()
         self.timekeeper.tick()
         self._snapshots.tick()
+        self.repairs.donor.tick()
         self.corruption.tick()
 
     def _lowest_sent_index(self) -> LogIndex | None:
-        return self._snapshots.lowest_sent_index()
+        sent = (self._snapshots.lowest_sent_index(), self.repairs.donor.lowest_sent_index())
+        return min((index for index in sent if index is not None), default=None)
 
     def _cancel_defragmentation(self) -> None:
         self.defragmentation.cancel()

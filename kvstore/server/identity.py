@@ -13,10 +13,11 @@ from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
 from kvstore.server.discovery.join import join_cluster
 from kvstore.server.net.resolver import run_in_thread
 from kvstore.server.repair import procedure
+from kvstore.transport.discovery import ContextFor
 
 
 async def load_identity(
-    config: ServerConfig, context_for: procedure.ContextFor, entropy: Entropy
+    config: ServerConfig, context_for: ContextFor, entropy: Entropy
 ) -> tuple[Identity, Membership]:
     """Load or create the member's identity; return it with the initial membership.
 

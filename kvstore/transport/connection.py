@@ -11,7 +11,6 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB
 from kvstore.transport.http import HttpExchange
 from kvstore.transport.session import (
-    REPAIR_RESPONSE_KIND,
     Bidirectional,
     Channel,
     HelloReceived,
@@ -22,7 +21,6 @@ from kvstore.transport.session import (
     RefusalReceived,
     RepairRequested,
     RoundTrip,
-    control_frame,
 )
 from kvstore.transport.sockets import Certificate
 
@@ -213,7 +211,7 @@ class Connection(asyncio.Protocol):
     def respond_to_repair(self, response: bytes) -> None:
         """Send the response to this connection's repair request, unless it is closed by now."""
         if not self.is_closed:
-            self.session.control.append(control_frame(bytes([REPAIR_RESPONSE_KIND]) + response))
+            self.session.respond_to_repair(response)
             self.flush()
 
     def tick(self, now: float) -> None:

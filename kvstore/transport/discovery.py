@@ -7,12 +7,13 @@ Both are control messages in the frames of `session`. A member responds with the
 has applied, which is therefore committed. It includes the joining member if that has been added.
 
 A member under repair sends its request in the same way, as kind 9, and gets a response of kind 10.
-`kvstore.member.repair.messages` defines their content.
+`kvstore.member.repair.messages` defines their content. A keyspace takes many, on one connection.
 """
 
 import asyncio
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager
 from struct import Struct
 from typing import NamedTuple
 
@@ -33,8 +34,11 @@ from kvstore.transport.session import (
     frame_payload,
 )
 
+ContextFor = Callable[[PeerAddress], ssl.SSLContext | None]
+"""Returns the TLS context for dialing an address; None for cleartext."""
+
 _CLUSTER = Struct("<Q")
-_RESPONSE_BYTES_MAX = 256 * 1024
+_RESPONSE_BYTES_MAX = 1024 * 1024
 _END_OF_HTTP_HEADERS = b"\r\n\r\n"
 """Makes an HTTP server reject the request immediately; a member waits for the rest of a frame."""
 _IS_ETCD = (
@@ -74,7 +78,7 @@ class CannotDescribe(Exception):
 
 async def describe_cluster(
     urls: Iterable[str],
-    context_for: Callable[[PeerAddress], ssl.SSLContext | None],
+    context_for: ContextFor,
     *,
     timeout_s: float,
 ) -> ClusterDescription:
@@ -98,7 +102,7 @@ async def describe_cluster(
 
 async def ask_for_repair(
     url: str,
-    context_for: Callable[[PeerAddress], ssl.SSLContext | None],
+    context_for: ContextFor,
     request: bytes,
     connect_s: float,
 ) -> bytes:
@@ -107,34 +111,63 @@ async def ask_for_repair(
     Raises:
         OSError, EOFError, ProtocolError, ValueError: there is no response.
     """
+    return await _exchange(url, context_for, _padded(request), REPAIR_RESPONSE_KIND, connect_s)
+
+
+@asynccontextmanager
+async def repair_connection(
+    url: str, context_for: ContextFor, connect_s: float
+) -> AsyncIterator[Callable[[bytes], Awaitable[bytes]]]:
+    """Yield a function like `ask_for_repair`, for one request after another to a known member."""
+    async with _connected(url, context_for, connect_s) as (transport, reader):
+
+        async def ask(request: bytes) -> bytes:
+            transport.write(control_frame(_padded(request)))
+            return await _read_response(reader, REPAIR_RESPONSE_KIND)
+
+        yield ask
+
+
+def _padded(request: bytes) -> bytes:
     payload = bytes([REPAIR_REQUEST_KIND]) + request
     # The frame starts with the low byte of its length, which as a letter would pass for HTTP.
-    payload += b" " * (-len(payload) % 256)
-    return await _exchange(url, context_for, payload, REPAIR_RESPONSE_KIND, connect_s)
+    return payload + b" " * (-len(payload) % 256)
 
 
 async def _exchange(
     url: str,
-    context_for: Callable[[PeerAddress], ssl.SSLContext | None],
+    context_for: ContextFor,
     request: bytes,
     response_kind: int,
     connect_s: float | None = None,
 ) -> bytes:
+    async with _connected(url, context_for, connect_s) as (transport, reader):
+        transport.write(control_frame(request) + _END_OF_HTTP_HEADERS)
+        return await _read_response(reader, response_kind)
+
+
+@asynccontextmanager
+async def _connected(
+    url: str, context_for: ContextFor, connect_s: float | None
+) -> AsyncIterator[tuple[asyncio.Transport, asyncio.StreamReader]]:
     address, reader = PeerAddress.of(url), asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(reader)
     async with asyncio.timeout(connect_s):
         transport = await connect(address, context_for(address), protocol)
     try:
-        transport.write(control_frame(request) + _END_OF_HTTP_HEADERS)
-        header = await reader.readexactly(FRAME.size)
-        if header.startswith(b"HTTP/"):
-            raise ProtocolError(_IS_ETCD)
-        length = FRAME.unpack(header)[0]
-        if length > _RESPONSE_BYTES_MAX:
-            raise ProtocolError(f"description of {length} bytes")
-        channel, payload = frame_payload(header, await reader.readexactly(length))
-        if channel != Channel.CONTROL or payload[:1] != bytes([response_kind]):
-            raise ProtocolError("the response is not a cluster description")
-        return payload[1:]
+        yield transport, reader
     finally:
         transport.abort()
+
+
+async def _read_response(reader: asyncio.StreamReader, kind: int) -> bytes:
+    header = await reader.readexactly(FRAME.size)
+    if header.startswith(b"HTTP/"):
+        raise ProtocolError(_IS_ETCD)
+    length = FRAME.unpack(header)[0]
+    if length > _RESPONSE_BYTES_MAX:
+        raise ProtocolError(f"description of {length} bytes")
+    channel, payload = frame_payload(header, await reader.readexactly(length))
+    if channel != Channel.CONTROL or payload[:1] != bytes([kind]):
+        raise ProtocolError("the response is not a cluster description")
+    return payload[1:]

@@ -326,6 +326,11 @@ class PeerSession:
         self._send_control(_BIDIRECTIONAL)
         return True
 
+    def respond_to_repair(self, response: bytes) -> None:
+        """Queue the response to a repair request. Once it is sent, another request may follow."""
+        self._send_control(bytes([REPAIR_RESPONSE_KIND]) + response)
+        self._may_request_repair = True
+
     @property
     def knows_birth(self) -> bool:
         """Whether the peer presented the birth ID that its member has published."""
@@ -450,7 +455,7 @@ class PeerSession:
         if payload == DESCRIBE_REQUEST and self._dialed is None:
             self._send_control(bytes([DESCRIPTION_KIND]) + self._describe())
             return None
-        if kind == REPAIR_REQUEST_KIND and self._may_request_repair:
+        if kind == REPAIR_REQUEST_KIND and self._may_request_repair and not self.control:
             self._may_request_repair = False
             return RepairRequested(payload[1:])
         raise ProtocolError("control before the hello")

@@ -1,15 +1,17 @@
-"""The messages of a repair: one request and one response per connection, without a handshake.
+"""The messages of a repair: requests and responses on the peer port, without a handshake.
 
-Both are JSON objects with the fields below and `"version": 1`. Unknown fields are ignored.
+Both are JSON objects with the fields below and `"version": 1`. Unknown fields are ignored, and
+those of a keyspace's transfer may be missing. The response to a request for a chunk is binary.
 """
 
 import json
 from dataclasses import asdict, dataclass, fields
 from enum import StrEnum
-from typing import Final, Self, TypeVar
+from struct import Struct
+from typing import Final, NamedTuple, Self, TypeVar
 
 from kvstore.base.errors import ProtocolError
-from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.ids import ClusterId, MemberId, Term
 from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import decode_membership, encode_membership
 
@@ -17,6 +19,7 @@ NOBODY: Final = MemberId(0)
 CAUSE_CHARACTERS_MAX: Final = 500
 _VERSION: Final = 1
 _ID_END: Final = 1 << 64
+_TERM: Final = Struct("<Q")
 
 _Value = TypeVar("_Value")
 
@@ -45,6 +48,13 @@ class Request:
     """The member to remove. Naming it makes a repeated or late request harmless."""
     cause: str = ""
     """For the peers' logs; empty if the requester may be starting for the first time."""
+    base_index: int = 0
+    """If the log is intact, its base, which a keyspace must have applied to fit it."""
+    base_term: int = 0
+    stream: int = 0
+    """A random number that names one transfer of a keyspace; 0 unless a chunk is wanted."""
+    chunk: int = 0
+    """The number of that chunk. 0 begins the transfer."""
 
     def encode(self) -> bytes:
         """Encode the request."""
@@ -67,6 +77,10 @@ class Request:
             new=MemberId(_number(found, "new")),
             replaces=MemberId(_number(found, "replaces")),
             cause=_field(found, "cause", str)[:CAUSE_CHARACTERS_MAX],
+            base_index=_optional_number(found, "base_index"),
+            base_term=_optional_number(found, "base_term"),
+            stream=_optional_number(found, "stream"),
+            chunk=_optional_number(found, "chunk"),
         )
 
 
@@ -104,6 +118,10 @@ class Response:
     knows_birth: bool = False
     """Whether the request has the birth ID that `holder` published."""
     cluster_version: int = 0
+    donor: MemberId = NOBODY
+    """The responder, if it offers its keyspace."""
+    offered_index: int = 0
+    """The applied index of that keyspace."""
 
     def encode(self) -> bytes:
         """Encode the response."""
@@ -128,9 +146,34 @@ class Response:
                 holder=MemberId(_number(found, "holder")),
                 knows_birth=_field(found, "knows_birth", bool),
                 cluster_version=_number(found, "cluster_version"),
+                donor=MemberId(_optional_number(found, "donor")),
+                offered_index=_optional_number(found, "offered_index"),
             )
         except ValueError as problem:
             raise ProtocolError(f"malformed repair message: {problem}") from problem
+
+
+class Chunk(NamedTuple):
+    """A part of a keyspace: the donor's term (u64), then a chunk of `kvstore.apply.snapshot`."""
+
+    term: Term
+    data: bytes
+    """Empty if the donor does not continue the transfer."""
+
+    def encode(self) -> bytes:
+        """Encode the chunk."""
+        return _TERM.pack(self.term) + self.data
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Chunk":
+        """Decode a chunk.
+
+        Raises:
+            ProtocolError: `data` is malformed.
+        """
+        if len(data) < _TERM.size:
+            raise ProtocolError("malformed repair message: a chunk has no term")
+        return cls(Term(_TERM.unpack_from(data)[0]), data[_TERM.size :])
 
 
 def _object_in(data: bytes) -> dict[str, object]:
@@ -148,6 +191,10 @@ def _field(found: dict[str, object], name: str, kind: type[_Value]) -> _Value:
     if not isinstance(value, kind):
         raise ProtocolError(f"malformed repair message: {name} is no {kind.__name__}")
     return value
+
+
+def _optional_number(found: dict[str, object], name: str) -> int:
+    return _number(found, name) if name in found else 0
 
 
 def _number(found: dict[str, object], name: str) -> int:

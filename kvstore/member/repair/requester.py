@@ -6,6 +6,7 @@ that returns. It must store a `Store`'s request durably before it sends anything
 
 from collections.abc import Sequence
 from dataclasses import replace
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from kvstore.base.entropy import Entropy
@@ -21,6 +22,7 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
+from kvstore.member.repair.recipient import IntactLog
 from kvstore.raft.consensus import Membership
 
 REPAIRABLE: Final = (CorruptWal, CorruptKeyspace, DamagedDataDirectory, DataLost)
@@ -61,6 +63,12 @@ class Store(NamedTuple):
     request: Request
 
 
+class Fetch(NamedTuple):
+    """Fetch the keyspace that this response offers, and start with it under the same ID."""
+
+    offer: Response
+
+
 class Join(NamedTuple):
     """Set the old files aside, and start empty as this member."""
 
@@ -83,7 +91,7 @@ class GiveUp(NamedTuple):
         return self.why == _DUPLICATE
 
 
-Step = Wait | Store | Join | GiveUp
+Step = Wait | Store | Fetch | Join | GiveUp
 
 
 def has_run_before(responses: Sequence[Response], own: MemberId) -> bool:
@@ -137,11 +145,20 @@ def is_stored_at_once(failure: BaseException) -> bool:
 
 
 class Requester:
-    """One attempt to be replaced, until the process exits."""
+    """One attempt to be repaired, until the process exits."""
 
-    def __init__(self, request: Request, failure: BaseException, entropy: Entropy) -> None:
-        """`request` is the stored one, if there is one."""
+    def __init__(
+        self,
+        request: Request,
+        failure: BaseException,
+        entropy: Entropy,
+        log: IntactLog | None = None,
+    ) -> None:
+        """`request` is the stored one, if there is one. Otherwise, an intact `log` is kept."""
         self.request = replace(request, replaces=NOBODY)
+        if log is not None:
+            self.request = replace(self.request, base_index=log.base_index, base_term=log.base_term)
+        self._log = log
         self._is_birth_refused = isinstance(failure, BirthRefused)
         self._is_unreadable = isinstance(failure, KeyspaceUnreadable)
         self._entropy = entropy
@@ -153,6 +170,8 @@ class Requester:
         self.request = replace(self.request, replaces=NOBODY)
         ours = [one for one in responses if one.verdict is not Verdict.OTHER_CLUSTER]
         leader = next((one for one in ours if one.is_confirmed), None)
+        if offer := self._best_offer(ours):
+            return Fetch(offer)
         # Shared storage fails on several members at once. Only a new start can see it come back.
         is_stranded = self._is_unreadable and leader is None
         if obstacle := _MAY_BE_READABLE if is_stranded else _obstacle(responses, ours, leader):
@@ -163,10 +182,22 @@ class Requester:
         self._obstacle = ("", now)
         if leader is None:
             why = "no leader with a quorum responds, or the leader is of an earlier release"
+            if self._log is not None and not self.request.new:
+                why = f"no peer offers a keyspace that fits this member's log, and {why}"
             if self._is_birth_refused:
                 why = f"{_TWO_CLUSTERS}. Otherwise, {why}"
             return Wait(_PAUSE_S, f"{why}. {_NO_QUORUM}")
         return self._follow(leader)
+
+    def _best_offer(self, responses: Sequence[Response]) -> Response | None:
+        """Prefer the leader, which keeps its log for the time of the transfer."""
+        is_duplicate = any(response.verdict is Verdict.CONNECTED for response in responses)
+        if self._log is None or self.request.new or is_duplicate:
+            return None
+        # After --force-new-cluster, the members that it removed have another history.
+        barred = self._log.removed | {NOBODY}
+        offers = [response for response in responses if response.donor not in barred]
+        return max(offers, key=attrgetter("is_confirmed", "offered_index"), default=None)
 
     def _follow(self, leader: Response) -> Step:
         request = self.request

@@ -1,4 +1,4 @@
-"""Responds to members that have lost their data. The leader also replaces them.
+"""Responds to members that have lost their data. Any offers its keyspace; the leader replaces them.
 
 One log entry removes the old ID and adds the new one as a learner with the same peer URLs, so a
 replacement happens entirely or not at all. A response never waits for it: the requester asks again.
@@ -14,7 +14,8 @@ from kvstore.base.ids import MemberId
 from kvstore.member.changes import Change, ChangeKind
 from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
-from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
+from kvstore.member.repair.donor import Donor
+from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response, Verdict
 
 logger = logging.getLogger(__name__)
 
@@ -31,6 +32,7 @@ class Responder:
         self._member = member
         self._reconfiguration = reconfiguration
         self._asked_at: dict[MemberId, float] = {}
+        self.donor = Donor(member)
 
     def serve(self, data: bytes, is_trusted: bool, respond: Callable[[bytes], None]) -> None:  # noqa: FBT001
         """Respond to a request. `is_trusted`: it came with a certificate, or TLS is not in use.
@@ -40,6 +42,10 @@ class Responder:
         """
         request, member = Request.decode(data), self._member
         term = member.consensus.term
+        if request.stream and member.failure is None:
+            is_offered = self._decide(request, is_trusted=is_trusted, is_confirmed=False).donor
+            respond((self.donor.next_chunk(request) if is_offered else Chunk(term, b"")).encode())
+            return
 
         def decide(has_quorum: bool) -> None:  # noqa: FBT001
             if member.failure is None:
@@ -54,7 +60,7 @@ class Responder:
             decide(False)  # noqa: FBT003
 
     def states(self) -> dict[MemberId, str]:
-        """Return the members under repair: "waiting" to be replaced, or "catching_up" after it."""
+        """Return the members under repair: "waiting" to be replaced, or "catching_up"."""
         cluster = self._member.cluster
         since = self._member.clock.monotonic() - _WAITING_SHOWN_S
         waiting = {
@@ -62,7 +68,8 @@ class Responder:
             for one, asked_at in self._asked_at.items()
             if asked_at > since and one in cluster.applied.members and not self._is_connected(one)
         }
-        return dict.fromkeys(cluster.successors & cluster.applied.joining, "catching_up") | waiting
+        successors = dict.fromkeys(cluster.successors & cluster.applied.joining, "catching_up")
+        return successors | waiting | dict.fromkeys(self.donor.recipients, "catching_up")
 
     def _decide(self, request: Request, *, is_trusted: bool, is_confirmed: bool) -> Response:
         member = self._member
@@ -81,6 +88,10 @@ class Responder:
             return response
         if not (is_trusted or response.knows_birth):
             return replace(response, verdict=Verdict.UNTRUSTED)
+        # The birth ID also shows that both have the same history: a restore chooses new ones.
+        may_fetch = is_trusted and response.knows_birth and not request.new
+        if may_fetch and (index := self.donor.offered_index(request)):
+            return replace(response, donor=member.id, offered_index=index)
         self._note_waiting(holder, request.cause)
         if is_confirmed and request.new and request.replaces == holder:
             change = Change(kind=ChangeKind.REMOVE, member=holder, successor=request.new)

@@ -1,4 +1,4 @@
 """The files and sockets of automatic repair; `kvstore.member.repair` makes the decisions.
 
-`directory` has the files, and `procedure` talks to the peers.
+`directory` has the files, `procedure` talks to the peers, and `fetching` receives a keyspace.
 """

@@ -4,6 +4,7 @@
     duplicate          exists if the member was found running elsewhere; bars any further repair
     peers              the peer URLs that the member last knew, one per line
     set-aside/<id>/    the files that the member <id> replaced, and their last `repair.json`
+    set-aside/<id>-<generation>/   a damaged keyspace of the member <id>, which fetched another
 
 A separate WAL directory has its own `set-aside/`, since a rename cannot cross filesystems.
 """
@@ -18,6 +19,7 @@ from kvstore.base import failpoint
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import DamagedDataDirectory, ProtocolError
+from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.member import Member
 from kvstore.member.bootstrap import Identity, store_identity, stored_identity
@@ -56,6 +58,10 @@ class RepairDirectory:
             return stored_identity(self._data_dir)
         except DamagedDataDirectory:
             return None
+
+    def keyspace(self, generation: int) -> Path:
+        """Return the directory of a keyspace."""
+        return self.member / f"keyspace.{generation}"
 
     def has_data(self) -> bool:
         """Whether there is a keyspace or a log."""
@@ -144,6 +150,14 @@ class RepairDirectory:
             self._disk.sync_directory(self.member)
             return None
         self._move([self.record], aside)
+        return aside
+
+    def set_keyspace_aside(self, member: MemberId, generation: int) -> Path | None:
+        """Move a keyspace that the WAL no longer names. Returns where to; None if it is gone."""
+        if not self.keyspace(generation).exists():
+            return None
+        aside = self.member / SET_ASIDE / f"{member:x}-{generation}"
+        self._move([self.keyspace(generation)], aside)
         return aside
 
     def _keyspaces(self) -> list[Path]:

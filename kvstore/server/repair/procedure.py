@@ -1,4 +1,4 @@
-"""Has a member replaced: asks its peers until the leader agrees, and then starts it over.
+"""Repairs a member: asks its peers until one sends a keyspace, or the leader replaces the member.
 
 No member runs meanwhile, and the client ports are closed, so that clients fail over at once.
 """
@@ -9,8 +9,7 @@ import logging
 import os
 import shutil
 import signal
-import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
@@ -33,6 +32,7 @@ from kvstore.base.urls import url_texts
 from kvstore.member.bootstrap import Identity, OpenedMember, new_birth, store_identity
 from kvstore.member.repair.messages import CAUSE_CHARACTERS_MAX, NOBODY, Request, Response
 from kvstore.member.repair.requester import (
+    Fetch,
     GiveUp,
     Join,
     Requester,
@@ -46,13 +46,11 @@ from kvstore.member.repair.responder import CONFIRMATION_S_MAX
 from kvstore.raft.journal import FIRST_INDEX
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.repair.directory import COPIES_MAX, SET_ASIDE, RepairDirectory, size_bytes
+from kvstore.server.repair.fetching import KeyspaceFetch
 from kvstore.server.tls_setup import make_tls
-from kvstore.transport.address import PeerAddress
-from kvstore.transport.discovery import ask_for_repair
+from kvstore.transport.discovery import ContextFor, ask_for_repair
 
 logger = logging.getLogger(__name__)
-
-ContextFor = Callable[[PeerAddress], ssl.SSLContext | None]
 
 _CONNECT_S: Final = 2.0
 _FIRST_LOG_S: Final = 5.0
@@ -100,7 +98,7 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> No
     if not (config.cluster.repairs_itself and contacts):
         return
     responses, _ = await _ask(contacts, request, context_for)
-    if has_run_before(responses, request.derived):
+    if has_run_before([*responses.values()], request.derived):
         lost = DataLost(f"{config.data_dir} is empty, but its member has already been bootstrapped")
         # Stored now: after a restart, the peers that know this may be unreachable.
         with _locked(files):
@@ -124,7 +122,7 @@ async def check_not_replaced(config: ServerConfig) -> None:
     request = replace(_request_by_flags(config), cluster_id=identity.cluster_id, derived=NOBODY)
     tls = await make_tls(config.listen, config.data_dir, SystemClock())
     responses, _ = await _ask(_contacts(config, files), request, tls.context_for_peer)
-    if successor := successor_of(identity.member_id, responses):
+    if successor := successor_of(identity.member_id, [*responses.values()]):
         raise MemberReplaced(
             f"{config.data_dir} belongs to member {identity.member_id:x}, which member "
             f"{successor:x} has replaced at the same peer URL, as happens after a start without "
@@ -146,7 +144,7 @@ def renew_unused_birth(data_dir: Path, opened: OpenedMember) -> Identity:
 
 
 async def repair(config: ServerConfig, failure: MemberFailed) -> bool:
-    """Have the member replaced; return True to start it again, or False after a signal.
+    """Repair the member; return True to start it again, or False after a signal.
 
     Raises:
         MemberFailed: there is no repair, for the reason in the message.
@@ -163,8 +161,10 @@ async def repair(config: ServerConfig, failure: MemberFailed) -> bool:
             raise failure
         logger.error("the member's data is unusable: repairing it", extra={"cause": request.cause})
         with _until_signal():
-            join = await _negotiate(config, files, Requester(request, failure, _ENTROPY), contacts)
-            _start_over(config, files, join)
+            fetch = None if stored else KeyspaceFetch.after(failure, config, files)
+            requester = Requester(request, failure, _ENTROPY, fetch.log if fetch else None)
+            if join := await _negotiate(config, files, requester, contacts, fetch):
+                _start_over(config, files, join)
             return True
     return False
 
@@ -195,8 +195,13 @@ def _not_attempted_because(
 
 
 async def _negotiate(
-    config: ServerConfig, files: RepairDirectory, requester: Requester, contacts: set[str]
-) -> Join:
+    config: ServerConfig,
+    files: RepairDirectory,
+    requester: Requester,
+    contacts: set[str],
+    fetch: KeyspaceFetch | None,
+) -> Join | None:
+    """Return the member's successor; None if the member is to start again under its ID."""
     clock = SystemClock()
     tls = await make_tls(config.listen, config.data_dir, clock)
     # An ordinary election must not prompt the advice to force a new cluster.
@@ -205,11 +210,16 @@ async def _negotiate(
     while True:
         request = requester.request
         responses, problems = await _ask(contacts, request, tls.context_for_peer)
-        known = contacts | _listed_in(responses) - set(request.peer_urls)
+        known = contacts | _listed_in(responses.values()) - set(request.peer_urls)
         if known != contacts:
             contacts = known  # the leader may be among the new ones
             continue
-        match requester.step(responses, clock.monotonic()):
+        match requester.step([*responses.values()], clock.monotonic()):
+            case Fetch(offer):
+                assert fetch is not None
+                url = next(url for url, response in responses.items() if response is offer)
+                if await fetch.run(url, tls.context_for_peer, request, offer):
+                    return None
             case Join() as join:
                 return join
             case Store(to_store):
@@ -259,8 +269,8 @@ def _warn_of_space(aside: Path, reserve_bytes: int) -> None:
 
 async def _ask(
     urls: Iterable[str], request: Request, context_for: ContextFor
-) -> tuple[list[Response], list[str]]:
-    """Send a request to all URLs at once; return the responses, and why the others gave none."""
+) -> tuple[dict[str, Response], list[str]]:
+    """Send a request to all URLs at once; return the responses by URL, and why others gave none."""
 
     async def ask(url: str) -> Response | str:
         try:
@@ -272,9 +282,10 @@ async def _ask(
         except (OSError, ProtocolError, ValueError) as problem:
             return f"{url}: {str(problem) or type(problem).__name__}"
 
-    results = await asyncio.gather(*map(ask, sorted(urls)))
-    responses = [result for result in results if isinstance(result, Response)]
-    return responses, [result for result in results if isinstance(result, str)]
+    asked = sorted(urls)
+    results = dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
+    responses = {url: result for url, result in results.items() if isinstance(result, Response)}
+    return responses, [result for result in results.values() if isinstance(result, str)]
 
 
 def _listed_in(responses: Iterable[Response]) -> set[str]:

@@ -1,6 +1,7 @@
 """Machines that repair themselves, with the server's decisions but without its files and sockets.
 
-A replacement is a new `Host` at the same peer URL. The one that it replaces counts as removed.
+A member that has only lost its keyspace stays the same `Host`. A replacement is a new `Host` at the
+same peer URL. The one that it replaces counts as removed.
 """
 
 from collections.abc import Callable
@@ -10,11 +11,14 @@ from functools import partial
 from random import Random
 
 from kvstore.base.cluster_version import CHECKSUMS
-from kvstore.base.errors import DataLost, KeyspaceDamaged
-from kvstore.base.ids import MemberId
-from kvstore.member.repair.messages import NOBODY, Request, Response
+from kvstore.base.errors import DataLost, KeyspaceDamaged, ProtocolError
+from kvstore.base.ids import MemberId, Term
+from kvstore.member.bootstrap import Identity
+from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response
+from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
 from kvstore.member.repair.requester import (
     REPAIRABLE,
+    Fetch,
     GiveUp,
     Join,
     Requester,
@@ -28,7 +32,7 @@ from kvstore.member.repair.requester import (
 from kvstore.raft.consensus import Membership
 from kvstore.raft.journal import FIRST_INDEX
 from kvstore.simulation.fakes.disk import SimDisk
-from kvstore.simulation.fakes.host import SimKeyspaces
+from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces
 from kvstore.simulation.fakes.peer_network import SimNetwork
 from kvstore.simulation.fakes.simulator import SeededEntropy, Simulator
 from kvstore.simulation.machine import _WAL, CLUSTER, Machine, MachineProfile
@@ -38,6 +42,7 @@ from kvstore.wal.segment import SUFFIX
 _TIMEOUT_S = 5.0
 _LATE = 0.1
 """The share of lost requests that still arrive, long after their sender has given up on them."""
+_CHUNKS_PER_TROUBLE = 10
 
 
 class Site:
@@ -114,6 +119,26 @@ class Site:
             peer.post(delay_s, peer.node.repairs.serve, request.encode(), True, respond)
         self.sim.after(_TIMEOUT_S if peers else 0.01, finish)
 
+    def ask_for_chunk(
+        self, sender: MemberId, donor: MemberId, request: Request, done: Callable[[Chunk], None]
+    ) -> None:
+        """Send a request for a chunk. A timeout looks like a donor that ends the transfer."""
+        peer, is_open = self.hosts[donor], True
+
+        def finish(chunk: Chunk) -> None:
+            nonlocal is_open
+            if is_open:
+                is_open = False
+                done(chunk)
+
+        def respond(data: bytes) -> None:
+            self.sim.after(0.001, finish, Chunk.decode(data))
+
+        is_lost = self.random.random() < self.trouble / _CHUNKS_PER_TROUBLE
+        if peer.is_alive and not (is_lost or self.network.is_cut(sender, donor)):
+            peer.post(0.001, peer.node.repairs.serve, request.encode(), True, respond)
+        self.sim.after(_TIMEOUT_S, finish, Chunk(Term(0), b""))
+
 
 class Host(Machine):
     """A machine whose disk can be damaged, emptied or rolled back."""
@@ -131,7 +156,9 @@ class Host(Machine):
         self.waits_because = ""
         self.gave_up = ""
         self._site = site
-        self._is_marked = False
+        self._marked: int | None = None
+        """The generation of the keyspace that is marked as damaged."""
+        self._log: IntactLog | None = None
         self._is_empty = False
         self._is_repairing = False
 
@@ -139,7 +166,7 @@ class Host(Machine):
 
     def find_damage(self) -> None:
         """Let a read find a wrong checksum, which marks the keyspace."""
-        self.is_damaged = self._is_marked = True
+        self.is_damaged, self._marked = True, self.node._snapshots.generation
         self.post(0.0, self.node.member.stop, KeyspaceDamaged("a wrong checksum"))
 
     def damage_log(self) -> None:
@@ -164,7 +191,7 @@ class Host(Machine):
         first.versions = self.versions
         first._disk, first.keyspaces, first.stored = SimDisk(), SimKeyspaces(), None
         first.is_damaged = first._is_empty = True
-        first._is_marked = False
+        first._marked = None
         first.revision_min = self._oracle.last_revision
         return first
 
@@ -182,7 +209,9 @@ class Host(Machine):
     def start(self) -> None:
         if self._is_repairing:
             return
-        if self.stored is not None or self._is_marked:
+        if self.stored is None and self._marked is not None and self._has_fetched():
+            self._marked, self.is_damaged = None, False
+        if self.stored is not None or self._marked is not None:
             self._begin_repair(KeyspaceDamaged("an earlier run found damage"))
         elif self._is_empty:
             self._is_repairing = True
@@ -235,7 +264,66 @@ class Host(Machine):
         if is_stored_at_once(failure):
             self.stored = request
         self._is_repairing = True
-        self._ask(Requester(request, failure, SeededEntropy(self._site.random)))
+        self._heal_disk()
+        self._log = None if self.stored else self._storage().intact_log(failure)
+        self._ask(Requester(request, failure, SeededEntropy(self._site.random), self._log))
+
+    def _heal_disk(self) -> None:
+        """End the faults that were meant for the process that has exited, as `start` does."""
+        self._disk.fault = None
+        self.free_disk()
+        self.keyspaces.fail_syncs(syncs_fail=False)
+
+    def _storage(self) -> Storage:
+        return Storage(
+            identity=Identity(
+                cluster_id=CLUSTER,
+                member_id=self.id,
+                birth=self.birth,
+                founding_version=self.founding_version,
+            ),
+            keyspaces=self.keyspaces,
+            wal_directory=_WAL,
+            disk=self._disk,
+            limits=self._profile.limits,
+            entropy=SeededEntropy(self._site.random),
+        )
+
+    def _has_fetched(self) -> bool:
+        self._heal_disk()
+        log = self._storage().intact_log(KeyspaceDamaged())
+        return log is not None and log.generation != self._marked
+
+    def _fetch(self, requester: Requester, donor: MemberId, recipient: Recipient) -> None:
+        done = partial(self._add, requester, donor, recipient)
+        self._site.ask_for_chunk(self.id, donor, recipient.request, done)
+
+    def _add(
+        self, requester: Requester, donor: MemberId, recipient: Recipient, chunk: Chunk
+    ) -> None:
+        random = self._site.random
+        self._heal_disk()
+        if random.random() < 2 * self._site.trouble:  # only the last chunk reaches the WAL's disk
+            self._disk.fault, self._start_cut_after = self._fault, random.randint(1, 12)
+        try:
+            is_installed = recipient.add(chunk)
+        except ProtocolError:
+            recipient.discard()
+            self._sim.after(1.0, self._ask, requester)
+            return
+        except PowerCut:
+            self._oracle.record("power cut while installing a keyspace")
+            self._disk.crash(SeededEntropy(random))
+            self.keyspaces.crash()
+        else:
+            if not is_installed:
+                self._fetch(requester, donor, recipient)
+                return
+            self._oracle.record("keyspace fetched")
+        finally:
+            self._start_cut_after = None
+        self._is_repairing = False
+        self._restart_later()
 
     def _ask(self, requester: Requester) -> None:
         self._site.ask(self.id, requester.request, partial(self._step, requester))
@@ -256,6 +344,11 @@ class Host(Machine):
             case Store(request):
                 self.stored = request
                 self._ask(requester)
+            case Fetch(offer):
+                assert self._log is not None
+                self._fetch(
+                    requester, offer.donor, Recipient(self._storage(), self._log, requester.request)
+                )
             case Join():
                 self._is_repairing = False
                 self._join(step)

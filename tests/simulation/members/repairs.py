@@ -1,7 +1,8 @@
 """Damaged and lost disks in some seeds, which the members must repair by themselves.
 
-One initial member or its successor is damaged at a time, so that a healthy majority remains. All
-other faults continue meanwhile. This uses a separate RNG, so that it does not change other seeds.
+One initial member or its successor is damaged at a time, so that a healthy majority remains; only
+keyspaces are lost together. All other faults continue meanwhile. This uses a separate RNG, so
+that it does not change other seeds.
 """
 
 from collections.abc import Iterable, Mapping
@@ -166,6 +167,18 @@ class Repairs:
             for other in self._own
         )
 
+    def _damage_more_keyspaces(self, first: Host) -> None:
+        """Leave one keyspace, and only one that every other log can continue from."""
+        if self._site.state != "new":  # the operator may remove the last healthy member
+            return
+        others = [host for host in self._own if host is not first]
+        spared = self._random.choice(others)
+        for host in others:
+            is_covered = spared.journal.durable_index >= host.journal.first_index
+            if host is not spared and is_covered and self._random.random() < 1 / 2:
+                self._site.oracle.record("fault: another damaged keyspace")
+                host.find_damage()
+
     def _damage(self, host: Host) -> None:
         kind = self._random.choice(_DAMAGES)
         self._sim.log("fault:", kind, host.id)
@@ -173,6 +186,7 @@ class Repairs:
         self._victim = host.id
         if kind == "damaged_keyspace":
             host.find_damage()
+            self._damage_more_keyspaces(host)
             return
         host.kill()
         if kind == "damaged_log":

@@ -23,68 +23,25 @@ from kvstore.member.repair.requester import (
     successor_of,
 )
 from kvstore.raft.consensus import Membership
-from kvstore.simulation.fakes.host import SimKeyspaces
 from kvstore.simulation.fakes.simulator import SeededEntropy
-from kvstore.simulation.machine import CLUSTER, Machine
+from kvstore.simulation.machine import CLUSTER
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.addresses import address_of
-from tests.simulation.members.hosts import Host, Site
+from tests.simulation.members.hosts import Host
 from tests.simulation.members.repairs import run_duplicate
-from tests.support.sim_member_lab import MemberLab
+from tests.support.repair_lab import RepairLab
 
 NEW = MemberId(77)
 
 
-class RepairLab(MemberLab):
-    def __init__(self, members: int = 3, seed: int = 1) -> None:
-        super().__init__(members, seed=seed)
-        self.publish()
-        self.put(self.leader(), b"k", b"v")
-        self.elapse(0.1)
-
-    def _create(
-        self, voters: frozenset[MemberId], keyspaces: Callable[[MemberId], SimKeyspaces] | None
-    ) -> list[Machine]:
-        self.site = Site(self.sim, self.network, self.oracle, self._profile)
-        self.network.can_connect = self.site.shakes_hands
-        urls = {member: (address_of(member),) for member in voters}
-        initial = Membership(voters=voters, peer_urls=urls)
-        machines: list[Machine] = [self.site.add(member, initial) for member in sorted(voters)]
-        self.site.on_replacement = machines.append
-        return machines
-
-    @property
-    def membership(self) -> Membership:
-        return self.leader().node.member.cluster.applied
-
-    def followers(self) -> list[Host]:
-        leader = self.leader()
-        return [host for host in self.site.hosts.values() if host.is_alive and host is not leader]
-
-    def stopped_follower(self) -> Host:
-        host = self.followers()[0]
-        host.kill()
-        return host
-
-    def send(self, to: Machine, request: Request, *, is_trusted: bool = True) -> Response:
-        responses: list[bytes] = []
-        to.node.repairs.serve(request.encode(), is_trusted, responses.append)
-        self.elapse(1.5)
-        return Response.decode(responses[0])
-
-    def check_replaced(self, host: Host, voters: int = 3) -> Host:
-        self.elapse(3.0)
-        membership = self.membership
-        (member,) = [one for one, urls in membership.peer_urls.items() if urls == host.urls]
-        assert host.id in membership.removed
-        assert member in membership.voters
-        assert len(membership.voters) == voters
-        assert self.value(self.site.hosts[member], b"k") == b"v"
-        return self.site.hosts[member]
-
-
 def replacing(host: Host, new: MemberId = NEW) -> Request:
     return Request(cluster_id=CLUSTER, peer_urls=host.urls, new=new, replaces=host.id, cause="test")
+
+
+def restart_with_damaged_log(host: Host) -> None:
+    host.kill()
+    host.damage_log()
+    host.start()
 
 
 @pytest.mark.parametrize("damage", [Host.damage_log, Host.lose_log, Host.empty])
@@ -98,10 +55,10 @@ def test_a_member_that_starts_without_its_data_is_replaced(damage: Callable[[Hos
     assert lab.leader().node.member.cluster.replacements == 1
 
 
-def test_a_leader_that_finds_damage_is_replaced() -> None:
+def test_a_leader_with_a_damaged_log_is_replaced() -> None:
     lab = RepairLab()
     host = lab.site.hosts[lab.leader().id]
-    host.find_damage()
+    restart_with_damaged_log(host)
     lab.elapse(3.0)
     lab.check_replaced(host)
 
@@ -182,7 +139,7 @@ def test_an_emptied_member_that_first_reaches_nobody_is_replaced_later(repairs_b
     lab = RepairLab()
     host = lab.followers()[0]
     for _ in range(repairs_before):
-        host.find_damage()
+        restart_with_damaged_log(host)
         host = lab.check_replaced(host)
     host.kill()
     first = host.empty()
@@ -237,7 +194,7 @@ def test_a_repair_waits_for_the_majority_and_continues_when_it_is_back() -> None
     lab = RepairLab()
     damaged, down = lab.followers()
     down.kill()
-    damaged.find_damage()
+    restart_with_damaged_log(damaged)
     lab.elapse(5.0)
     assert damaged.stored is None
     down.start()
@@ -245,13 +202,11 @@ def test_a_repair_waits_for_the_majority_and_continues_when_it_is_back() -> None
     lab.check_replaced(damaged)
 
 
-def test_two_members_of_three_that_are_damaged_in_different_places_wait() -> None:
+def test_two_members_of_three_with_damaged_logs_wait() -> None:
     lab = RepairLab()
     survivor, before, (one, two) = lab.leader(), lab.membership, lab.followers()
-    one.kill()
-    one.damage_log()
-    two.find_damage()
-    one.start()
+    restart_with_damaged_log(one)
+    restart_with_damaged_log(two)
     lab.elapse(20.0)
     assert survivor.node.member.consensus.membership == before
     for host in (one, two):
@@ -263,7 +218,7 @@ def test_two_damaged_members_of_five_are_both_replaced() -> None:
     lab = RepairLab(5)
     damaged = lab.followers()[:2]
     for host in damaged:
-        host.find_damage()
+        restart_with_damaged_log(host)
     lab.elapse(5.0)  # one may time out waiting for the other's response
     for host in damaged:
         lab.check_replaced(host, voters=5)
@@ -272,7 +227,7 @@ def test_two_damaged_members_of_five_are_both_replaced() -> None:
 def test_one_of_two_members_gives_up_and_says_what_to_do() -> None:
     lab = RepairLab(2)
     (host,) = lab.followers()
-    host.find_damage()
+    restart_with_damaged_log(host)
     lab.elapse(20.0)
     assert "no majority" in host.gave_up
 
@@ -333,7 +288,7 @@ def test_a_late_request_does_not_evict_the_successor() -> None:
 def test_an_id_that_has_run_is_not_granted_to_an_image_of_its_repair() -> None:
     lab = RepairLab()
     host = lab.followers()[0]
-    host.find_damage()
+    restart_with_damaged_log(host)
     successor = lab.check_replaced(host)
     successor.kill()
     host.is_removed = False  # its disk, with the stored request, is restored
