@@ -202,9 +202,10 @@ small-disks: $(READY) ## Send 100,000 generated requests to three members on 500
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.small_disks $(if $(SEED),--seed $(SEED))
 
-damages: $(READY) ## Damage the files of one of three members under load; each must heal (DAMAGES=1000)
+damages: $(READY) ## Damage the files of members under load; each must heal (DAMAGES=1000)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.damages --count $(DAMAGES) $(if $(SEED),--seed $(SEED))
+	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.damages --two-keyspaces $(if $(SEED),--seed $(SEED))
 
 backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back up 2 GB (needs 12 GB of disk)
 	@$(COMPILE)

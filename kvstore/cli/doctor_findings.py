@@ -118,8 +118,8 @@ def unfinished_repair(record: str, cause: str) -> Finding:
 
 def damaged(mark: str, cause: str) -> Finding:
     fix = (
-        "Check the disk, and start the member if it is not running: it repairs itself from a "
-        "healthy majority. Its log says what the repair waits for"
+        "Check the disk, and start the member if it is not running: it repairs itself from its "
+        "peers. Its log says what the repair waits for"
     )
     return Finding("repair", Grade.BAD, f"{mark} marks the keyspace as damaged: {cause}", fix)
 
@@ -347,7 +347,7 @@ def _repairs(seen: Sequence[MemberReport]) -> list[Finding]:
             )
             found.append(Finding("repair", Grade.BAD, text, fix))
         else:
-            text = f"member {member} replaces one that lost its data, and is catching up"
+            text = f"member {member} is catching up after a loss of data"
             found.append(Finding("repair", Grade.NOTE, text, "Check the disk of its machine"))
     return found
 

@@ -4,6 +4,8 @@ Each time, the member must become a whole voter again with its usual command lin
 that it serves or backs up meanwhile must be right. In the end no acknowledged write may be lost,
 and all members must have the same history and hash.
 
+With `--two-keyspaces`, each damage hits the keyspaces of two members, which must keep their IDs.
+
 The history is never compacted, so a new cluster takes over after every 50 damages, with the next
 seed. `--count 50 --seed N` repeats one of them.
 """
@@ -29,6 +31,9 @@ from tests.support.writing_load import WritingLoad, check_members_agree
 
 _FILE_DAMAGES = ("flip", "cut", "zero", "remove")
 _DAMAGES = (*_FILE_DAMAGES, *_FILE_DAMAGES, "flip while running", "empty disk", "old image")
+_KEYSPACE_FILES = ("keyspace.*/data.mdb", "keyspace.*/checkpoint")
+_ALL_FILES = ("identity.json", "wal/*.wal", *_KEYSPACE_FILES)
+_REPAIRS = {"replaced": b"the member was replaced", "fetched": b"the keyspace was fetched"}
 _WHOLE_S = 120.0
 _DAMAGES_PER_CLUSTER = 50
 _FIXED = {b"fixed/%03d" % number: b"%03d" % number * (1 + 7 * number) for number in range(200)}
@@ -50,9 +55,10 @@ def is_whole(member: MemberProcess) -> bool:
     return len(names) == 3 and b"kvstore_member_repair{" not in metrics and member.is_healthy()
 
 
-def _damage_a_file(member: MemberProcess, how: str, rng: Random) -> str:
+def _damage_a_file(
+    member: MemberProcess, how: str, rng: Random, patterns: tuple[str, ...] = _ALL_FILES
+) -> str:
     directory = member.data_dir / "member"
-    patterns = ("identity.json", "wal/*.wal", "keyspace.*/data.mdb", "keyspace.*/checkpoint")
     pattern = rng.choice(patterns)
     found = sorted(directory.glob(pattern), key=lambda path: (len(path.parent.name), path))
     path = rng.choice(found) if pattern.startswith("wal") else found[-1]  # the current generation
@@ -88,12 +94,12 @@ def _flip_a_value(member: MemberProcess, rng: Random) -> str:
         while (offset := content.find(_FIXED[key], offset)) >= 0:
             _flip(path, offset, rng)
             offset += len(_FIXED[key])
-    return f"flip the value of {key.decode()} while running"
+    return f"flip the value of {key.decode()}"
 
 
 def _damage(member: MemberProcess, how: str, load: WritingLoad, rng: Random) -> str:
     if how == "flip while running":
-        return _flip_a_value(member, rng)
+        return f"{_flip_a_value(member, rng)} while running"
     member.kill()
     done = how
     if how == "empty disk":
@@ -110,6 +116,23 @@ def _damage(member: MemberProcess, how: str, load: WritingLoad, rng: Random) -> 
         done = _damage_a_file(member, how, rng)
     member.start()
     return done
+
+
+def _damage_keyspaces(members: list[MemberProcess], rng: Random) -> str:
+    """Damage keyspaces so that none of them is repaired before all are damaged."""
+    how = rng.choice((*_FILE_DAMAGES, "flip while running"))
+    if how == "flip while running":
+        return "; ".join(f"{_flip_a_value(member, rng)} while running" for member in members)
+    for member in members:
+        member.kill()
+    # A random offset is often in a free page, where it would do no harm.
+    done = [
+        f"{_damage_a_file(member, how, rng, _KEYSPACE_FILES)}, {_flip_a_value(member, rng)}"
+        for member in members
+    ]
+    for member in members:
+        member.start()
+    return "; ".join(done)
 
 
 def _serves_right_values(target: Target, index: int) -> bool:
@@ -142,7 +165,23 @@ def _check_backup(member: MemberProcess) -> str:
     return "backups right"
 
 
-def run(count: int, seed: int) -> None:
+def _logged(members: list[MemberProcess], message: bytes) -> int:
+    return sum(member.log_file.read_bytes().count(message) for member in members)
+
+
+def _wait_until_whole(cluster: ClusterProcess, target: Target, hit: list[int], done: str) -> None:
+    wait_until(
+        lambda: (
+            all([_serves_right_values(target, index) for index in hit])  # noqa: C419 - read on each
+            and all(map(is_whole, cluster.members))
+        ),
+        _WHOLE_S,
+        f"the cluster is not whole after: {done}",
+        0.3,
+    )
+
+
+def run(count: int, seed: int, *, two_keyspaces: bool = False) -> None:
     """Inflict `count` damages, and check the cluster."""
     rng, outcomes = Random(seed), Counter[str]()
     with ClusterProcess(KVSTORED, 3) as cluster:
@@ -152,30 +191,28 @@ def run(count: int, seed: int) -> None:
         time.sleep(6)  # a checkpoint covers the values, and the members' attributes
         with WritingLoad(target, writers=1) as load:
             for number in range(count):
-                index, began = rng.randrange(3), time.monotonic()
-                member = cluster.members[index]
-                replaced = member.log_file.read_bytes().count(b"the member was replaced")
-                done = _damage(member, _DAMAGES[number % len(_DAMAGES)], load, rng)
+                hit = rng.sample(range(3), 2) if two_keyspaces else [rng.randrange(3)]
+                members, began = [cluster.members[index] for index in hit], time.monotonic()
+                before = {repair: _logged(members, line) for repair, line in _REPAIRS.items()}
+                if two_keyspaces:
+                    done = _damage_keyspaces(members, rng)
+                else:
+                    done = _damage(members[0], _DAMAGES[number % len(_DAMAGES)], load, rng)
                 if "while running" in done and number % 2:  # or else a read meets the damage first
-                    outcomes[_check_backup(member)] += 1
-                wait_until(
-                    lambda index=index: (  # type: ignore[misc]
-                        _serves_right_values(target, index) and all(map(is_whole, cluster.members))
-                    ),
-                    _WHOLE_S,
-                    f"{member.name} is not whole after: {done}",
-                    0.3,
-                )
+                    outcomes[_check_backup(members[0])] += 1
+                _wait_until_whole(cluster, target, hit, done)
                 if "keyspace" in done:  # damage that the start has missed would still be there
-                    outcomes[_check_backup(member)] += 1
+                    outcomes.update(map(_check_backup, members))
                 load.wait_for_progress()
-                is_new = member.log_file.read_bytes().count(b"the member was replaced") > replaced
-                outcome = "replaced" if is_new else "no replacement needed"
-                outcomes[outcome] += 1
-                took_s = time.monotonic() - began
-                print(f"{number + 1} {member.name}: {done}: {outcome}, {took_s:.1f} s", flush=True)
-                # A member stops repairing itself once too many damaged files have piled up.
-                shutil.rmtree(member.data_dir / "member" / "set-aside", ignore_errors=True)
+                repairs = +Counter(
+                    {name: _logged(members, _REPAIRS[name]) - had for name, had in before.items()}
+                )
+                assert not two_keyspaces or repairs == {"fetched": 2}, f"{repairs} after: {done}"
+                outcomes.update(repairs or ["no repair needed"])
+                names, took_s = [member.name for member in members], time.monotonic() - began
+                print(f"{number + 1} {names}: {done}: {dict(repairs)}, {took_s:.1f} s", flush=True)
+                for member in members:  # it stops repairing itself once too many have piled up
+                    shutil.rmtree(member.data_dir / "member" / "set-aside", ignore_errors=True)
         check_members_agree(target, load.outcomes)
         target.close()
     print(f"{count} damages, {dict(outcomes)}; {load.acknowledged} acknowledged puts, none lost")
@@ -185,7 +222,12 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="python -m tests.e2e.damages", description=__doc__)
     parser.add_argument("--count", type=int, default=20)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--two-keyspaces", action="store_true")
     chosen = parser.parse_args()
     for seed, first in enumerate(range(0, chosen.count, _DAMAGES_PER_CLUSTER), chosen.seed):
         print(f"seed {seed}", flush=True)
-        run(min(_DAMAGES_PER_CLUSTER, chosen.count - first), seed)
+        run(
+            min(_DAMAGES_PER_CLUSTER, chosen.count - first),
+            seed,
+            two_keyspaces=chosen.two_keyspaces,
+        )

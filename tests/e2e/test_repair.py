@@ -5,6 +5,7 @@ import shutil
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ from click.testing import CliRunner
 
 from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.cli.doctor import doctor
-from kvstore.client import Client
+from kvstore.client import Client, prefix
 from tests.support.cluster_process import (
     KVSTORED,
     READY_LINE,
@@ -97,6 +98,52 @@ def test_members_heal_with_tls_and_users_and_wait_without_a_majority(tmp_path: P
             assert [member.name for member in client.member_list()] == [one.name]
 
 
+def damage_keyspace(member: MemberProcess) -> Path:
+    (checkpoint,) = member.data_dir.glob("member/keyspace.*/checkpoint")
+    checkpoint.write_bytes(b"damaged")
+    return checkpoint.parent
+
+
+def test_two_damaged_keyspaces_are_fetched_with_tls_users_and_crashes(tmp_path: Path) -> None:
+    values = {f"k/{number}": bytes([number]) * 300_000 for number in range(10)}  # several chunks
+    with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"], tls=TlsFiles(tmp_path)) as cluster:
+        survivor, one, two = cluster.members
+        for member in cluster.members:
+            wait_until(partial(has_cluster_version, member), 60, "the version does not rise")
+        with Client(cluster.endpoints) as client:
+            lease = client.grant(600).lease_id
+            for key, value in values.items():
+                client.put(key, value, lease=lease)
+            before = {member.name: member.member_id for member in client.member_list()}
+            client.user_add(ROOT["user"], ROOT["password"])
+            client.user_grant_role(ROOT["user"], "root")
+            client.auth_enable()
+
+        for member in (one, two):
+            member.kill()
+        damaged, _ = damage_keyspace(one), damage_keyspace(two)
+        for member, failpoint in ((one, "fetch_before_switch"), (two, "fetch_after_switch")):
+            with member.failpoint(failpoint).armed("exit"):
+                member.start()
+                member.wait_for_exit(60)
+        for member in (one, two):
+            member.start()
+        for member in (one, two):
+            member.wait_for_log(READY_LINE)
+        survivor.stop()
+
+        for member in (one, two):
+            with Client(member.endpoint, **ROOT) as client:  # type: ignore[arg-type]
+                found = client.range(prefix("k/")).kvs
+                assert {kv.key.decode(): kv.value for kv in found} == values
+                assert {kv.lease for kv in found} == {lease}
+                assert {peer.name: peer.member_id for peer in client.member_list()} == before
+            assert status_of(f"http://{member.endpoint}/v3/maintenance/snapshot", b"{}") == 400
+            assert "the keyspace has checksums now" not in member.log(), "the copy had them"
+        (kept,) = one.data_dir.glob(f"member/set-aside/*/{damaged.name}/checkpoint")
+        assert kept.read_bytes() == b"damaged"
+
+
 def status_of(url: str, body: bytes | None = None) -> int | None:
     try:
         with urllib.request.urlopen(url, body, timeout=30) as response:
@@ -110,7 +157,7 @@ def status_of(url: str, body: bytes | None = None) -> int | None:
 
 def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refused() -> None:
     with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"]) as cluster:
-        member, other, _ = cluster.members
+        member, *others = cluster.members
         with Client(cluster.endpoints) as client:
             client.put("k", "v", lease=client.grant(600).lease_id)
             client.user_add(ROOT["user"], ROOT["password"])
@@ -124,7 +171,8 @@ def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refuse
         with member.failpoint("checkpoint_before_save").armed("exit"):
             member.start()
             member.wait_for_exit(60)  # replaced, but without any data yet
-        other.pause()
+        for other in others:  # the leader alone could promote it, and so have a quorum
+            other.pause()
         member.start()
         with ThreadPoolExecutor() as pool:
             wait_until(lambda: status_of(f"{url}/livez") == 200, 60, "no probe is served")
@@ -132,7 +180,8 @@ def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refuse
             assert status_of(f"{url}/readyz") == 503
             assert status_of(f"{member.peer_url}/members") == 503
             assert list(refusals) == [503] * len(paths)
-        other.resume()
+        for other in others:
+            other.resume()
         member.wait_for_log(READY_LINE)
         assert status_of(f"{url}/v3/maintenance/snapshot", b"{}") == 400
         with Client(member.endpoint, **ROOT) as client:  # type: ignore[arg-type]

@@ -36,7 +36,7 @@ function memberOf(member, leader, committed) {
 
 const REPAIRS = {
   waiting: "has lost its data, and waits to be replaced. That needs a majority of healthy members.",
-  catching_up: "replaces a member that lost its data, and is catching up.",
+  catching_up: "is catching up after a loss of data.",
 };
 
 /** Return a sentence for each member under repair, from the text of `/metrics`. */

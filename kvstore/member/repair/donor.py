@@ -40,6 +40,7 @@ class Donor:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._transfers: dict[MemberId, _Transfer] = {}
+        self.transfers_begun = 0
 
     @property
     def recipients(self) -> set[MemberId]:
@@ -107,6 +108,7 @@ class Donor:
             snapshot_chunks(txn, head, chunk_bytes_max=chunk_bytes),
             member.clock.monotonic(),
         )
+        self.transfers_begun += 1
         fields = {"to": f"{request.old:x}", "index": head.index, "cause": request.cause}
         logger.warning("a member has lost its keyspace, and fetches this one", extra=fields)
 

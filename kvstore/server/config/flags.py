@@ -268,7 +268,7 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
             "Maximum number of learners in the cluster.", natural,
             aliases=("experimental-max-learners",)),
         Flag("auto-repair", "true",
-            "Have the cluster replace this member if its data is damaged or gone. Not in etcd.",
+            "Repair this member from its peers if its data is damaged or gone. Not in etcd.",
             boolean),
         Flag("force-new-cluster", "false",
             "Disaster recovery: keep this member's data, and remove all other members.", boolean),

@@ -48,6 +48,11 @@ class WorkCollector(Collector):
             "Number of replacements of damaged members that this member has applied.",
             node.member.cluster.replacements,
         )
+        yield counter(
+            "kvstore_member_keyspace_transfers_total",
+            "Number of times that a member with a damaged keyspace began to fetch this one.",
+            node.repairs.donor.transfers_begun,
+        )
 
     def _versions(self) -> Iterable[Metric]:
         node = self._node

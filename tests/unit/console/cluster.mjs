@@ -31,7 +31,7 @@ test("members under repair are named", () => {
   const metrics = '# TYPE kvstore_member_repair gauge\nkvstore_member_repair{member="ff",state="waiting"} 1.0\nkvstore_member_repair{member="a",state="catching_up"} 1.0\n';
   const [waiting, catchingUp] = repairsIn(metrics, [member("255", "m1")]);
   assert.match(waiting, /^Member m1 has lost its data/);
-  assert.match(catchingUp, /^Member a replaces/);
+  assert.match(catchingUp, /^Member a is catching up/);
   assert.deepEqual(repairsIn("", []), []);
 });
 
