@@ -584,6 +584,10 @@ class MemberReplaced(MemberFailed):
     """Another data directory has taken this member's place, so the machine is still needed."""
 
 
+class DuplicateMember(MemberFailed):
+    """This process has a member's data or flags, but that member's peer URL leads elsewhere."""
+
+
 class StorageFull(KvstoreError):
     """The filesystem does not have the space for the next write; nothing was written."""
 

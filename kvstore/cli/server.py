@@ -16,6 +16,7 @@ from typing import NoReturn
 
 from kvstore.base.errors import (
     DiskSpaceLost,
+    DuplicateMember,
     MemberFailed,
     MemberRemoved,
     MemberReplaced,
@@ -147,7 +148,8 @@ def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
             "disk full: the member starts once there is space", extra={"why": str(problem)}
         )
         return EXIT_DISK_FULL
-    if isinstance(problem, OSError | MemberTooOld | MemberReplaced):  # these need no traceback
+    if isinstance(problem, OSError | MemberTooOld | MemberReplaced | DuplicateMember):
+        # These need no traceback.
         logger.critical("the member cannot run", extra={"error": str(problem)})
     else:
         logger.critical("the member cannot run", exc_info=problem)

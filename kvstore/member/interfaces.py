@@ -69,6 +69,10 @@ class PeerLinks(Protocol):
         """Whether the link to `member` is up in both directions."""
         ...
 
+    def is_dialable(self, member: MemberId) -> bool:
+        """Whether this process has ever reached a member at one of the URLs of `member`."""
+        ...
+
     def incarnation_of(self, member: MemberId) -> int | None:
         """Return the incarnation at the other end of the link to `member`; None without a link."""
         ...

@@ -58,6 +58,7 @@ from kvstore.server.peer_documents import peer_documents
 from kvstore.server.refusals import handle_refusal
 from kvstore.server.repair import procedure
 from kvstore.server.repair.directory import PeersFile, RepairDirectory
+from kvstore.server.repair.duplicates import DuplicateGuard
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
 from kvstore.server.services import Services
 from kvstore.server.systemd import notify_systemd
@@ -144,6 +145,7 @@ class Server:
         self._listeners: list[Listener] = []
         self._grpc_listener: Listener | None = None
         self._has_to_replay = False
+        self._has_announced_ready = False
         self._backup: BackupAgent | None = None
         self._tallies = rpc_tallies(
             self._clock, measures_all=config.measures_rpcs, slow_s=config.slow_rpc_s
@@ -235,6 +237,7 @@ class Server:
         self._transport.serve_repair = self._node.repairs.serve
         files = RepairDirectory(config.data_dir, config.wal_directory)
         self._peers_file = PeersFile(files, self._member, self._disk_worker)
+        self._guard = DuplicateGuard(config, self._member, self._transport, self._disk_worker)
         self._transport.documents = peer_documents(self._member)
         self._transport.http_guard = http_guards.for_peers_of(self._member, config.listen)
         self._overview = ClusterOverview(
@@ -242,7 +245,6 @@ class Server:
         )
         self._transport.cluster_version = lambda: self._node.versions.version
         self._transport.birth_of = self._birth_of
-        self._has_announced_ready = False
         self._closers += [
             self._node.close,
             self._auth_worker.close,
@@ -378,6 +380,7 @@ class Server:
                 listen_urls = url_texts(self._config.listen.peer_urls)
                 peers = tasks.create_task(self._transport.run(listen_urls, self._sockets.at))
                 overview = tasks.create_task(self._overview.run())
+                guard = tasks.create_task(self._guard.run(self._tls.context_for_peer))
                 if self._has_to_replay and not self._member.is_recovering:  # which is stricter
                     await self._replay()
                 if self._config.corruption.at_start:
@@ -388,6 +391,7 @@ class Server:
                 await self._transfer_leadership()
                 peers.cancel()
                 overview.cancel()
+                guard.cancel()
         except ExceptionGroup as group:
             # Only one task can fail here, and its exception is clearer than the group.
             raise group.exceptions[0] from None

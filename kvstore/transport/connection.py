@@ -273,6 +273,14 @@ class Connection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
+    def close(self, reason: str) -> None:
+        """Like `abort`, but first send what the session has queued."""
+        self._end(reason)
+        if self._transport is not None:
+            if self._is_admitted:
+                self._transport.write(self.session.data_to_send())
+            self._transport.close()
+
     def _end(self, reason: str) -> None:
         if self.is_closed:
             return
@@ -307,8 +315,4 @@ class Connection(asyncio.Protocol):
                 "closing peer connection",
                 extra={"peer": peer and f"{peer:x}", "reason": str(problem)},
             )
-        self._end(str(problem))
-        if self._transport is not None:
-            if self._is_admitted:
-                self._transport.write(self.session.data_to_send())
-            self._transport.close()
+        self.close(str(problem))

@@ -3,6 +3,7 @@
 The link is up while both connections are. When one closes, so does the other, so that no message of
 an old link arrives during the next one (F17). If only one side can dial, its connection carries
 both directions. Each connection may have a priority connection, which closes with it.
+All connections of a link lead to the same process.
 
 An outage is logged once when it begins and once when it ends, regardless of the number of retries.
 """
@@ -26,13 +27,23 @@ class Link:
         self.is_up = False
         self.url = ""
         """The URL that was dialed last; empty if the link is not wanted."""
+        self.times_begun = 0
         self._is_outage_logged = False
 
+    @property
+    def incarnation(self) -> int | None:
+        """The incarnation that this member sends to, even if the link is not up yet."""
+        return None if self.outgoing is None else self.outgoing.session.peer_incarnation
+
     def add(self, connection: Connection) -> None:
-        """Add a connection.
+        """Add a connection: one that was dialed, or one of an admitted process.
 
         It replaces an older one in the same direction, which ends the old link.
         """
+        rival = self.incoming if connection.is_outgoing else None
+        if rival and rival.session.peer_incarnation != connection.session.peer_incarnation:
+            rival.abort("another process is at the peer's URL")
+            self.remove(rival)
         if connection.is_outgoing:
             older, self.outgoing = self.outgoing, connection
         else:
@@ -48,7 +59,9 @@ class Link:
     def add_priority(self, connection: Connection) -> None:
         """Pair a priority connection with the main one of the same direction, or close it."""
         half = self.outgoing if connection.is_outgoing else self.incoming
-        if half is None or not half.pair_with(connection):
+        if half is None:
+            connection.close("there is no main connection")  # our hello responds to a probe
+        elif not half.pair_with(connection):
             connection.abort()
 
     def make_bidirectional(self) -> Connection | None:
@@ -98,6 +111,7 @@ class Link:
 
     def _begin(self) -> None:
         self.is_up = True
+        self.times_begun += 1
         if self._is_outage_logged:
             self._is_outage_logged = False
             logger.info("connected to peer", extra={"peer": f"{self._member:x}", "url": self.url})

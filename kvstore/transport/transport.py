@@ -6,6 +6,9 @@ so that the cluster keeps its quorum and the URLs can be corrected.
 
 Heartbeats and other short messages use a second, priority connection (see `session`). Without one,
 as with a peer of an older version, all messages share the main connection.
+
+A *probe* is a priority connection without a main one. It shows which process is at a peer URL,
+shows that process that the URL leads to it, and changes no link.
 """
 
 import asyncio
@@ -23,6 +26,7 @@ from kvstore.base.histogram import ROUND_TRIP_BOUNDS_S, Histogram
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.transport.address import PeerAddress
+from kvstore.transport.admission import is_admitted
 from kvstore.transport.connection import Connection, ControlEvent, PeerInbox
 from kvstore.transport.http import Documents, Guard, HttpExchange
 from kvstore.transport.link import Link
@@ -86,6 +90,17 @@ class PeerTransport:
         self.documents: Documents = {}
         """The JSON documents that the peer port serves over HTTP."""
         self.http_guard: Guard | None = None
+        self.waits_to_be_dialed = False
+        """Whether to open no link until a peer has reached this process at the member's URL."""
+        self.on_first_dialed: Callable[[], None] = lambda: None
+        self._was_dialed = False
+        self._reached_urls: set[str] = set()
+        """The current peer URLs at which a member has ever responded."""
+        self._probes: set[Connection] = set()
+        self._contested: set[MemberId] = set()
+        """The members whose URLs are being probed because a second process claims to be them."""
+        self._rivals: dict[MemberId, int] = {}
+        """For each member, the last incarnation that was logged as a second process."""
         self._entropy = entropy
         self._tls = tls
         self._links: dict[MemberId, Link] = {}
@@ -148,6 +163,7 @@ class PeerTransport:
         self._addresses = {
             member: urls for member, urls in peer_urls.items() if member != self._identity.member_id
         }
+        self._reached_urls &= {url for urls in self._addresses.values() for url in urls}
         for member in self._dialing.keys() - self._addresses.keys():
             self._dialing.pop(member).cancel()
             self._link(member).close()
@@ -184,6 +200,15 @@ class PeerTransport:
     def is_linked(self, member: MemberId) -> bool:
         """Whether the link to `member` is up."""
         return member in self._links and self._links[member].is_up
+
+    @property
+    def links_begun(self) -> int:
+        """How often a link has come up."""
+        return sum(link.times_begun for link in self._links.values())
+
+    def is_dialable(self, member: MemberId) -> bool:
+        """Whether this process has ever reached a member at one of the URLs of `member`."""
+        return not self._reached_urls.isdisjoint(self._addresses.get(member, ()))
 
     def incarnation_of(self, member: MemberId) -> int | None:
         """Return the incarnation at the other end of the link to `member`; None without a link."""
@@ -229,10 +254,8 @@ class PeerTransport:
     def on_control_event(self, connection: Connection, event: ControlEvent) -> None:
         """Update the links after a control event on a connection."""
         match event:
-            case HelloReceived() if connection.session.is_priority:
-                self._link(event.member).add_priority(connection)
             case HelloReceived():
-                self._on_hello(connection, event.member)
+                self._on_hello(connection, event)
             case Bidirectional():
                 assert connection.dialed is not None
                 self._link(connection.dialed).accept_bidirectional(connection)
@@ -249,8 +272,34 @@ class PeerTransport:
             case RepairRequested():
                 connection.abort()
 
-    def _on_hello(self, connection: Connection, member: MemberId) -> None:
+    def _on_hello(self, connection: Connection, hello: HelloReceived) -> None:
+        link = self._link(hello.member)
+        if not (connection.is_outgoing or self._was_dialed):
+            self._on_first_dialed()
+        if connection in self._probes:
+            connection.abort()
+        elif connection.session.is_priority:
+            link.add_priority(connection)
+        elif connection.is_outgoing or is_admitted(hello.incarnation, linked=link.incarnation):
+            self._add(connection, hello.member)
+        else:
+            connection.abort("another process has the link")
+            if self._tasks is not None and hello.member not in self._contested:
+                self._contested.add(hello.member)
+                self._tasks.create_task(self._settle(hello.member, hello.incarnation))
+
+    def _on_first_dialed(self) -> None:
+        self._was_dialed = True
+        self.on_first_dialed()
+        if self.waits_to_be_dialed:
+            self.waits_to_be_dialed = False
+            for member in self._addresses:
+                self._dial_now(member)
+
+    def _add(self, connection: Connection, member: MemberId) -> None:
         link = self._link(member)
+        if connection.is_outgoing:
+            self._reached_urls.add(link.url)
         link.add(connection)
         connection.hello_received.set()
         if link.outgoing is None and member not in self._addresses:
@@ -343,6 +392,9 @@ class PeerTransport:
         link = self._link(member)
         wait_s, attempt = _RETRY_MIN_S, 0
         reason = ""
+        while self.waits_to_be_dialed:
+            await self._probe(member)  # it may be waiting too, if all disks were moved
+            wait_s = await self._back_off(wait_s)
         while urls := self._addresses[member]:
             url = link.url = urls[attempt % len(urls)]
             attempt += 1
@@ -368,6 +420,43 @@ class PeerTransport:
             if connection.session.peer is not None:
                 wait_s = _RETRY_MIN_S
             wait_s = await self._back_off(wait_s)
+
+    async def _settle(self, member: MemberId, newcomer: int) -> None:
+        """End the link to `member` if its URL leads to `newcomer`, which then gets the next one."""
+        link = self._link(member)
+        contested = link.outgoing
+        try:
+            at_url = await self._probe(member)
+        finally:
+            self._contested.discard(member)
+        if contested is None or contested.is_closed:
+            return
+        if is_admitted(newcomer, linked=link.incarnation, at_url=at_url):
+            contested.abort("another process is at the peer's URL")
+        elif self._rivals.get(member) != newcomer:
+            self._rivals[member] = newcomer
+            logger.warning(
+                "a second process claims to be a connected peer, and gets no link. Unless that "
+                "peer has just restarted, look for a copy of its data directory",
+                extra={"peer": f"{member:x}"},
+            )
+
+    async def _probe(self, member: MemberId) -> int | None:
+        """Return the incarnation at the URLs of `member`.
+
+        None if there is none, or it is already linked to this member, or of an earlier release.
+        """
+        for url in self._addresses.get(member, ()):
+            connection = self._connection(dialed=member, is_priority=True)
+            self._probes.add(connection)
+            try:
+                if await self._connect(connection, url, _DIAL_TIMEOUT_S) is None:
+                    await connection.wait_closed()
+            finally:
+                self._probes.discard(connection)
+            if connection.session.peer is not None:
+                return connection.session.peer_incarnation
+        return None
 
     async def _connect(self, connection: Connection, url: str, limit_s: float) -> Exception | None:
         """Connect `connection` to `url`; return the error, or None on success."""

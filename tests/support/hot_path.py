@@ -80,6 +80,9 @@ class AgreeingPeers:
     def has_capacity(self, member: MemberId, channel: Channel) -> bool:
         return True
 
+    def is_dialable(self, member: MemberId) -> bool:
+        return True
+
     def incarnation_of(self, member: MemberId) -> int | None:
         return 1
 

@@ -4,6 +4,7 @@
 * `requester`: what the member decides, from its failure and from the responses.
 * `responder`: how a running member responds, and how the leader makes the replacement.
 * `donor`, `recipient`: the two ends of a keyspace's transfer.
+* `place`: how a member is told from a process that runs on a copy of its disk.
 
 Files and sockets are in `kvstore.server.repair`. docs/internals/repair.md has the safety argument.
 """

@@ -55,6 +55,13 @@ class Request:
     """A random number that names one transfer of a keyspace; 0 unless a chunk is wanted."""
     chunk: int = 0
     """The number of that chunk. 0 begins the transfer."""
+    name: str = ""
+    """The requester's --name."""
+    dialed_as: MemberId | None = None
+    """The member that a peer has dialed at the requester's peer port; 0 if none has yet.
+
+    None from an earlier release, which does not listen there during a repair.
+    """
 
     def encode(self) -> bytes:
         """Encode the request."""
@@ -67,7 +74,8 @@ class Request:
         Raises:
             ProtocolError: `data` is malformed.
         """
-        found = _object_in(data)
+        found = {"name": ""} | _object_in(data)
+        is_listening = found.get("dialed_as") is not None
         return cls(
             cluster_id=ClusterId(_number(found, "cluster_id")),
             peer_urls=tuple(map(str, _field(found, "peer_urls", list))),
@@ -81,6 +89,8 @@ class Request:
             base_term=_optional_number(found, "base_term"),
             stream=_optional_number(found, "stream"),
             chunk=_optional_number(found, "chunk"),
+            name=_field(found, "name", str),
+            dialed_as=MemberId(_number(found, "dialed_as")) if is_listening else None,
         )
 
 
@@ -95,6 +105,8 @@ class Verdict(StrEnum):
     ABSENT = "absent"
     """That member has run, and is not connected."""
     CONNECTED = "connected"
+    ELSEWHERE = "elsewhere"
+    """That member's peer URL has not led to the requester. Never sent to an earlier release."""
     UNTRUSTED = "untrusted"
     """The requester has shown neither a certificate nor that member's birth ID."""
     GRANTED = "granted"

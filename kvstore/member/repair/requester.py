@@ -40,6 +40,11 @@ _DUPLICATE: Final = (
     "the member is running and connected, so this process is a duplicate. Check --name and the "
     "peer URLs"
 )
+_ELSEWHERE: Final = (
+    "no peer reaches this process at the member's peer URL, so it may be a duplicate. If the "
+    "member has moved here, run `kvstorectl member update`, and start it again. If peers cannot "
+    "dial it, replace it by hand"
+)
 _MAY_BE_READABLE: Final = (
     "no leader with a quorum responds. The data may be intact: check the disk, and start the "
     "member again"
@@ -89,6 +94,11 @@ class GiveUp(NamedTuple):
     def is_duplicate(self) -> bool:
         """Whether the directory must not ask again: it would evict the member at its restart."""
         return self.why == _DUPLICATE
+
+    @property
+    def is_elsewhere(self) -> bool:
+        """Whether the process is not where its member is."""
+        return self.why in {_DUPLICATE, _ELSEWHERE}
 
 
 Step = Wait | Store | Fetch | Join | GiveUp
@@ -153,9 +163,16 @@ class Requester:
         failure: BaseException,
         entropy: Entropy,
         log: IntactLog | None = None,
+        *,
+        is_copy: bool = False,
     ) -> None:
-        """`request` is the stored one, if there is one. Otherwise, an intact `log` is kept."""
-        self.request = replace(request, replaces=NOBODY)
+        """`request` is the stored one, if there is one. Otherwise, an intact `log` is kept.
+
+        `is_copy`: the data directory was somewhere else when peers last dialed it.
+        """
+        self.request = replace(request, replaces=NOBODY, dialed_as=NOBODY)
+        self._is_copy = is_copy
+        self._holder = NOBODY
         if log is not None:
             self.request = replace(self.request, base_index=log.base_index, base_term=log.base_term)
         self._log = log
@@ -164,6 +181,12 @@ class Requester:
         self._entropy = entropy
         self._obstacle = ("", 0.0)
         """The obstacle that the last responses showed, and since when."""
+
+    def on_dialed(self, member: MemberId) -> None:
+        """Note that a peer has dialed `member`, and has reached this process."""
+        # A peer that lags may still dial a predecessor.
+        if not self._holder or self.request.dialed_as != self._holder:
+            self.request = replace(self.request, dialed_as=member)
 
     def step(self, responses: Sequence[Response], now: float) -> Step:
         """Decide on the responses to one round of requests."""
@@ -174,7 +197,11 @@ class Requester:
             return Fetch(offer)
         # Shared storage fails on several members at once. Only a new start can see it come back.
         is_stranded = self._is_unreadable and leader is None
-        if obstacle := _MAY_BE_READABLE if is_stranded else _obstacle(responses, ours, leader):
+        obstacle = _MAY_BE_READABLE if is_stranded else _obstacle(responses, ours, leader)
+        if leader is not None:
+            self._holder = leader.holder
+            obstacle = obstacle or (_ELSEWHERE if self._is_elsewhere(leader) else "")
+        if obstacle:
             if obstacle != self._obstacle[0]:
                 self._obstacle = (obstacle, now)
             is_final = now - self._obstacle[1] >= PATIENCE_S
@@ -198,6 +225,12 @@ class Requester:
         barred = self._log.removed | {NOBODY}
         offers = [response for response in responses if response.donor not in barred]
         return max(offers, key=attrgetter("is_confirmed", "offered_index"), default=None)
+
+    def _is_elsewhere(self, leader: Response) -> bool:
+        # A copy checks for itself, since the leader may be of an earlier release, or newly started.
+        is_vacant = leader.verdict in {Verdict.ABSENT, Verdict.UNSTARTED}
+        is_unproven = self._is_copy and is_vacant and self.request.dialed_as != leader.holder
+        return is_unproven or leader.verdict is Verdict.ELSEWHERE
 
     def _follow(self, leader: Response) -> Step:
         request = self.request

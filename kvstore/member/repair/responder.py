@@ -16,6 +16,7 @@ from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.member.repair.donor import Donor
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response, Verdict
+from kvstore.member.repair.place import Label, is_in_place
 
 logger = logging.getLogger(__name__)
 
@@ -92,6 +93,10 @@ class Responder:
         may_fetch = is_trusted and response.knows_birth and not request.new
         if may_fetch and (index := self.donor.offered_index(request)):
             return replace(response, donor=member.id, offered_index=index)
+        if is_confirmed and not self._is_in_place(request, holder):
+            # An earlier release knows only this verdict for a duplicate.
+            is_earlier = request.dialed_as is None
+            return replace(response, verdict=Verdict.CONNECTED if is_earlier else Verdict.ELSEWHERE)
         self._note_waiting(holder, request.cause)
         if is_confirmed and request.new and request.replaces == holder:
             change = Change(kind=ChangeKind.REMOVE, member=holder, successor=request.new)
@@ -128,6 +133,16 @@ class Responder:
             return True
         is_from_flags = not (request.old or request.new)
         return is_from_flags and may_be_restored_as(request.cluster_id, own)
+
+    def _is_in_place(self, request: Request, holder: MemberId) -> bool:
+        member = self._member
+        published = member.machine.attributes.get(holder)
+        registered = Label(
+            "" if published is None else published.name,
+            member.cluster.applied.peer_urls.get(holder, ()),
+        )
+        is_dialable = member.links.is_dialable(holder)
+        return is_in_place(request, holder, registered, is_dialable=is_dialable)
 
     def _is_connected(self, other: MemberId) -> bool:
         return other == self._member.id or self._member.links.is_linked(other)

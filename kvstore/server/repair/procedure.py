@@ -9,7 +9,7 @@ import logging
 import os
 import shutil
 import signal
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
@@ -21,6 +21,7 @@ from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import (
     DamagedDataDirectory,
     DataLost,
+    DuplicateMember,
     MemberFailed,
     MemberRemoved,
     MemberReplaced,
@@ -45,9 +46,12 @@ from kvstore.member.repair.requester import (
 from kvstore.member.repair.responder import CONFIRMATION_S_MAX
 from kvstore.raft.journal import FIRST_INDEX
 from kvstore.server.config.settings import ServerConfig
+from kvstore.server.net.sockets import ListeningSockets
 from kvstore.server.repair.directory import COPIES_MAX, SET_ASIDE, RepairDirectory, size_bytes
 from kvstore.server.repair.fetching import KeyspaceFetch
+from kvstore.server.repair.place_file import PlaceFile
 from kvstore.server.tls_setup import make_tls
+from kvstore.transport.callers import noting_callers
 from kvstore.transport.discovery import ContextFor, ask_for_repair
 
 logger = logging.getLogger(__name__)
@@ -97,7 +101,7 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> No
     request, contacts = _request_by_flags(config), _contacts(config, files)
     if not (config.cluster.repairs_itself and contacts):
         return
-    responses, _ = await _ask(contacts, request, context_for)
+    responses, _ = await ask_peers(contacts, request, context_for)
     if has_run_before([*responses.values()], request.derived):
         lost = DataLost(f"{config.data_dir} is empty, but its member has already been bootstrapped")
         # Stored now: after a restart, the peers that know this may be unreachable.
@@ -121,7 +125,7 @@ async def check_not_replaced(config: ServerConfig) -> None:
         return
     request = replace(_request_by_flags(config), cluster_id=identity.cluster_id, derived=NOBODY)
     tls = await make_tls(config.listen, config.data_dir, SystemClock())
-    responses, _ = await _ask(_contacts(config, files), request, tls.context_for_peer)
+    responses, _ = await ask_peers(_contacts(config, files), request, tls.context_for_peer)
     if successor := successor_of(identity.member_id, [*responses.values()]):
         raise MemberReplaced(
             f"{config.data_dir} belongs to member {identity.member_id:x}, which member "
@@ -162,8 +166,16 @@ async def repair(config: ServerConfig, failure: MemberFailed) -> bool:
         logger.error("the member's data is unusable: repairing it", extra={"cause": request.cause})
         with _until_signal():
             fetch = None if stored else KeyspaceFetch.after(failure, config, files)
-            requester = Requester(request, failure, _ENTROPY, fetch.log if fetch else None)
-            if join := await _negotiate(config, files, requester, contacts, fetch):
+            requester = Requester(
+                replace(request, name=config.name),
+                failure,
+                _ENTROPY,
+                fetch.log if fetch else None,
+                is_copy=PlaceFile(config.data_dir).is_copy(),
+            )
+            async with _listening(config, requester) as context_for:
+                join = await _negotiate(files, requester, contacts, fetch, context_for)
+            if join:
                 _start_over(config, files, join)
             return True
     return False
@@ -194,22 +206,31 @@ def _not_attempted_because(
     return ""
 
 
+@contextlib.asynccontextmanager
+async def _listening(config: ServerConfig, requester: Requester) -> AsyncIterator[ContextFor]:
+    """Tell `requester` whom the peers dial at this process; yield the contexts for dialing them."""
+    tls = await make_tls(config.listen, config.data_dir, SystemClock())
+    urls = config.listen.peer_urls
+    sockets = ListeningSockets(urls, {})
+    async with noting_callers(url_texts(urls), sockets.at, tls.peers, requester.on_dialed):
+        yield tls.context_for_peer
+
+
 async def _negotiate(
-    config: ServerConfig,
     files: RepairDirectory,
     requester: Requester,
     contacts: set[str],
     fetch: KeyspaceFetch | None,
+    context_for: ContextFor,
 ) -> Join | None:
     """Return the member's successor; None if the member is to start again under its ID."""
     clock = SystemClock()
-    tls = await make_tls(config.listen, config.data_dir, clock)
     # An ordinary election must not prompt the advice to force a new cluster.
     log_at = clock.monotonic() + _FIRST_LOG_S
 
     while True:
         request = requester.request
-        responses, problems = await _ask(contacts, request, tls.context_for_peer)
+        responses, problems = await ask_peers(contacts, request, context_for)
         known = contacts | _listed_in(responses.values()) - set(request.peer_urls)
         if known != contacts:
             contacts = known  # the leader may be among the new ones
@@ -218,7 +239,7 @@ async def _negotiate(
             case Fetch(offer):
                 assert fetch is not None
                 url = next(url for url, response in responses.items() if response is offer)
-                if await fetch.run(url, tls.context_for_peer, request, offer):
+                if await fetch.run(url, context_for, request, offer):
                     return None
             case Join() as join:
                 return join
@@ -237,7 +258,8 @@ async def _negotiate(
 def _give_up(files: RepairDirectory, request: Request, refusal: GiveUp) -> NoReturn:
     if refusal.is_duplicate:
         files.mark_as_duplicate()
-    kind = MemberRemoved if refusal.is_removed else MemberFailed
+    failed = DuplicateMember if refusal.is_elsewhere else MemberFailed
+    kind = MemberRemoved if refusal.is_removed else failed
     raise kind(f"{request.cause}. The member cannot be repaired: {refusal.why}")
 
 
@@ -267,7 +289,7 @@ def _warn_of_space(aside: Path, reserve_bytes: int) -> None:
         )
 
 
-async def _ask(
+async def ask_peers(
     urls: Iterable[str], request: Request, context_for: ContextFor
 ) -> tuple[dict[str, Response], list[str]]:
     """Send a request to all URLs at once; return the responses by URL, and why others gave none."""
@@ -278,7 +300,7 @@ async def _ask(
                 data = await ask_for_repair(url, context_for, request.encode(), _CONNECT_S)
             return Response.decode(data)
         except EOFError:
-            return f"{url}: closed the connection, as an earlier release does"
+            return f"{url}: closed the connection: it is under repair, or of an earlier release"
         except (OSError, ProtocolError, ValueError) as problem:
             return f"{url}: {str(problem) or type(problem).__name__}"
 
@@ -309,15 +331,20 @@ def _derived_id(config: ServerConfig, name: str) -> MemberId:
     return member_id(url_texts(config.cluster.initial_members[name]), token=config.cluster.token)
 
 
+def peer_urls_by_flags(config: ServerConfig) -> tuple[str, ...]:
+    """Return the advertised peer URLs, with their aliases in --initial-cluster."""
+    aliases = url_texts(config.cluster.initial_members.get(config.name, ()))
+    return tuple(sorted({*config.listen.advertised_peer_urls, *aliases}))
+
+
 def _request_by_flags(config: ServerConfig) -> Request:
     cluster = config.cluster
-    aliases = url_texts(cluster.initial_members.get(config.name, ()))
     derived = cluster_id(_derived_id(config, name) for name in cluster.initial_members)
-    is_new = cluster.state == "new" and bool(aliases)
+    is_new = cluster.state == "new" and bool(cluster.initial_members.get(config.name))
     return Request(
         cluster_id=derived if cluster.state == "new" else ClusterId(0),
         derived=_derived_id(config, config.name) if is_new else NOBODY,
-        peer_urls=tuple(sorted({*config.listen.advertised_peer_urls, *aliases})),
+        peer_urls=peer_urls_by_flags(config),
     )
 
 

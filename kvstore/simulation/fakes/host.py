@@ -213,6 +213,8 @@ class SimLinks:
         self.linked: set[MemberId] = set()
         self.incarnations: dict[MemberId, int] = {}
         """The incarnation of each peer when its link came up."""
+        self.dialable: set[MemberId] = set()
+        """The peers at whose URLs this process has reached a member."""
         self.refused: frozenset[MemberId] = frozenset()
         self.older: set[MemberId] = set()
         """The members that are treated as running an older version."""
@@ -240,6 +242,9 @@ class SimLinks:
 
     def is_linked(self, member: MemberId) -> bool:
         return member in self.linked
+
+    def is_dialable(self, member: MemberId) -> bool:
+        return member in self.dialable
 
     def incarnation_of(self, member: MemberId) -> int | None:
         return self.incarnations.get(member) if member in self.linked else None

@@ -86,6 +86,16 @@ class Site:
                 return False
         return True
 
+    def dialed_at(self, host: "Host") -> list[MemberId]:
+        """Return the members that running peers dial at the address of `host`."""
+        return [
+            member
+            for peer in self.hosts.values()
+            if peer.is_alive and not self.network.is_cut(host.id, peer.id)
+            for member, urls in sorted(peer.node.member.cluster.peers.items())
+            if host.is_at(urls)
+        ]
+
     def ask(
         self, sender: MemberId, request: Request, done: Callable[[list[Response]], None]
     ) -> None:
@@ -161,6 +171,15 @@ class Host(Machine):
         self._log: IntactLog | None = None
         self._is_empty = False
         self._is_repairing = False
+
+    def is_at(self, urls: tuple[str, ...]) -> bool:
+        """Whether one of these URLs leads to this host."""
+        return not set(self.urls).isdisjoint(urls)
+
+    def link_up(self, peer: MemberId) -> None:
+        if self._site.hosts[peer].is_at(self.node.member.cluster.peers.get(peer, ())):
+            self._links.dialable.add(peer)
+        super().link_up(peer)
 
     # --- faults; all but the first need a stopped process
 
@@ -326,6 +345,8 @@ class Host(Machine):
         self._restart_later()
 
     def _ask(self, requester: Requester) -> None:
+        for member in self._site.dialed_at(self):
+            requester.on_dialed(member)
         self._site.ask(self.id, requester.request, partial(self._step, requester))
 
     def _step(self, requester: Requester, responses: list[Response]) -> None:

@@ -1,0 +1,80 @@
+"""Tells a member from a process that runs on a copy of its disk. No I/O.
+
+The member is the process that its registered peer URL leads to. Where that URL leads nowhere, the
+member may be down or behind NAT, so these rules decide from what else is known.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import Final, NamedTuple
+
+from kvstore.member.repair.messages import Request, Response, Verdict
+from kvstore.member.repair.requester import PATIENCE_S
+
+_RUNS_ELSEWHERE: Final = "the leader is connected to another process that runs as this member"
+_NOT_DIALED: Final = (
+    "its --name and peer URLs are not the member's, and no peer reaches it at the member's peer URL"
+)
+
+
+class Label(NamedTuple):
+    """A member's name and peer URLs, from its flags or as its cluster has them."""
+
+    name: str
+    """Empty if it is unknown."""
+    peer_urls: Collection[str]
+
+
+def is_foreign(flags: Label, registered: Label) -> bool:
+    """Whether flags describe another member than the registered one.
+
+    Either part may differ alone: a member can be renamed, and the advertised peer URLs have no
+    effect after its first start.
+    """
+    is_renamed = bool(registered.name) and flags.name != registered.name
+    return is_renamed and set(flags.peer_urls).isdisjoint(registered.peer_urls)
+
+
+def must_be_dialed(flags: Label, registered: Label, *, is_copy: bool) -> bool:
+    """Whether a starting process may open no link until a peer has dialed it.
+
+    `is_copy`: its data directory was somewhere else when peers last dialed it.
+    """
+    return is_copy or is_foreign(flags, registered)
+
+
+def is_in_place(request: Request, holder: int, registered: Label, *, is_dialable: bool) -> bool:
+    """Whether a requester may replace `holder`.
+
+    `is_dialable`: the leader has reached a member at the registered URLs before.
+    """
+    if request.dialed_as is None:  # an earlier release, which does not listen during a repair
+        return not set(request.peer_urls).isdisjoint(registered.peer_urls)
+    if request.dialed_as == holder:
+        return True
+    return not (is_dialable or is_foreign(Label(request.name, request.peer_urls), registered))
+
+
+class Isolation:
+    """A period in which a running process has no link, and asks its peers about its member."""
+
+    def __init__(self, *, has_foreign_flags: bool) -> None:
+        self._has_foreign_flags = has_foreign_flags
+        self._finding = ("", 0.0)
+        """What the last responses showed, and since when."""
+
+    def why_to_stop(self, responses: Sequence[Response], now: float) -> str:
+        """Return why this process is not the member, once that is certain; "" until then.
+
+        Only a leader with a quorum counts, so a process that the cluster needs never stops. A copy
+        with the member's name waits while the member is absent: it may have been moved, and
+        `member update` may follow.
+        """
+        verdicts = {response.verdict for response in responses if response.is_confirmed}
+        finding = ""
+        if self._has_foreign_flags and verdicts & {Verdict.ABSENT, Verdict.CONNECTED}:
+            finding = _NOT_DIALED
+        elif Verdict.CONNECTED in verdicts:
+            finding = _RUNS_ELSEWHERE
+        if finding != self._finding[0]:
+            self._finding = (finding, now)
+        return finding if now - self._finding[1] >= PATIENCE_S else ""
