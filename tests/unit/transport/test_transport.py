@@ -52,12 +52,17 @@ class Inbox:
 
 class Member:
     def __init__(
-        self, member: int, port: int, cluster: int = 7, tls: PeerTls | None = None
+        self,
+        member: int,
+        port: int,
+        cluster: int = 7,
+        tls: PeerTls | None = None,
+        incarnation: int = 9,
     ) -> None:
         self.inbox = Inbox()
         self.url = f"http{'s' if tls else ''}://127.0.0.1:{port}"
         self.transport = PeerTransport(
-            PeerIdentity(ClusterId(cluster), MemberId(member), incarnation=9),
+            PeerIdentity(ClusterId(cluster), MemberId(member), incarnation),
             self.inbox,
             SystemClock(),
             SystemEntropy(),
