@@ -1,6 +1,6 @@
 """Applies changes to users and roles (rpc.proto Auth) in the apply transaction.
 
-Passwords are hashed before they are proposed, so the log never contains one.
+Passwords and tokens are hashed before they are proposed (docs/internals/security.md).
 """
 
 from collections.abc import Callable
@@ -9,11 +9,9 @@ from kvstore.apply.command import OperationKind
 from kvstore.apply.reply import Reply
 from kvstore.auth import AuthStore
 from kvstore.auth.passwords import decode_hash
+from kvstore.auth.simple_tokens import digest_of
 from kvstore.backend.backend import WriteTxn
 from kvstore.wire.pb import raft_pb2, rpc_pb2
-from kvstore.wire.protobuf import bytes_field
-
-_TOKEN_FIELD = 2
 
 
 class AuthOperations:
@@ -56,11 +54,20 @@ class AuthOperations:
         return self._done()
 
     def _assign_token(self, payload: bytes) -> Reply:
+        """The reply's body is the index in decimal, with which the proposer completes the token."""
         request = raft_pb2.AssignToken.FromString(payload)
+        token = request.hashed
+        if not request.HasField("hashed"):
+            token = raft_pb2.HashedToken(
+                user=request.user,
+                digest=digest_of(request.prefix),
+                auth_revision=request.auth_revision,
+            )
         revision, index = self._current()
-        token = f"{request.prefix}.{index}"
-        self._store.assign_token(request.user, token, checked_revision=request.auth_revision)
-        return Reply(revision, bytes_field(_TOKEN_FIELD, token.encode()))
+        self._store.assign_token(
+            token.user, token.digest, index, checked_revision=token.auth_revision
+        )
+        return Reply(revision, b"%d" % index)
 
     def _add_user(self, payload: bytes) -> Reply:
         request = rpc_pb2.AuthUserAddRequest.FromString(payload)

@@ -236,8 +236,8 @@ class AuthStore:
         if is_enabled:
             self.enable(txn)
 
-    def assign_token(self, user: str, token: str, *, checked_revision: int) -> None:
-        """Assign `token` to `user`, whose password was verified at `checked_revision`.
+    def assign_token(self, user: str, digest: bytes, index: int, *, checked_revision: int) -> None:
+        """Assign a simple token to `user`, whose password was verified at `checked_revision`.
 
         Raises:
             AuthNotEnabled, AuthenticationFailed: the verification is no longer valid.
@@ -246,7 +246,7 @@ class AuthStore:
         self.password_hash(user)
         if checked_revision != self.revision:
             raise AuthRevisionOld
-        self.tokens.assign(token, user)
+        self.tokens.assign(digest, index, user)
 
     def add_user(
         self, txn: WriteTxn, name: str, password_hash: bytes, *, no_password: bool

@@ -75,6 +75,7 @@ class ClusterVersions:
             version_max=self._config.version_max,
             incarnation=self._member.incarnation,
             founding_version=self._identity.founding_version,
+            knows_hashed_tokens=True,
         )
 
     def supported(self) -> dict[MemberId, int]:

@@ -22,6 +22,7 @@ from kvstore.auth.passwords import (
     hashed,
     matches,
 )
+from kvstore.auth.simple_tokens import digest_of
 from kvstore.base.errors import (
     AuthenticationFailed,
     AuthRevisionOld,
@@ -225,13 +226,33 @@ class AuthService:
         return Reply(self._revision, bytes_field(_TOKEN_FIELD, token.encode()))
 
     def _assign(self, call: UnaryCall, checked: Identity, password: str, prefix: str) -> None:
-        request = raft_pb2.AssignToken(
-            user=checked.name, prefix=prefix, auth_revision=checked.revision
-        )
-        self._member.propose(
-            OperationKind.AUTH_ASSIGN_TOKEN,
-            request.SerializeToString(),
-            partial(self._finish_login, call, checked, password),
+        user, revision = checked
+        if self._can_hash_tokens():
+            token = raft_pb2.HashedToken(
+                user=user, digest=digest_of(prefix), auth_revision=revision
+            )
+            request = raft_pb2.AssignToken(hashed=token)
+        else:
+            request = raft_pb2.AssignToken(user=user, prefix=prefix, auth_revision=revision)
+
+        def assigned(outcome: Outcome) -> None:
+            if isinstance(outcome, Reply):
+                token = b"%b.%b" % (prefix.encode(), outcome.body)
+                outcome = Reply(outcome.revision, bytes_field(_TOKEN_FIELD, token))
+            self._finish_login(call, checked, password, outcome)
+
+        self._member.propose(OperationKind.AUTH_ASSIGN_TOKEN, request.SerializeToString(), assigned)
+
+    def _can_hash_tokens(self) -> bool:
+        """Whether no member is known to run a release that needs the token itself.
+
+        One that is downgraded, or has not started yet, misses the tokens that are assigned until it
+        has published its attributes. Its clients log in again, as after any restart.
+        """
+        published = self._member.keyspace.tables.attributes
+        return all(
+            member not in published or published[member].knows_hashed_tokens
+            for member in self._member.cluster.applied.members
         )
 
     def _finish_login(

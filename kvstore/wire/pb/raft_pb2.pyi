@@ -31,6 +31,7 @@ class MemberAttributes(_message.Message):
     VERSION_MAX_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
     FOUNDING_VERSION_FIELD_NUMBER: _builtins.int
+    KNOWS_HASHED_TOKENS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     birth: _builtins.int
     """A random id of the member's data directory. A member that returns without its data has a
@@ -46,6 +47,8 @@ class MemberAttributes(_message.Message):
     """The cluster version for which the member's data directory was created, if it was created for a
     new cluster; otherwise 0.
     """
+    knows_hashed_tokens: _builtins.bool
+    """Whether the member applies AssignToken.hashed."""
     @_builtins.property
     def client_urls(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -58,10 +61,11 @@ class MemberAttributes(_message.Message):
         version_max: _builtins.int = ...,
         incarnation: _builtins.int = ...,
         founding_version: _builtins.int = ...,
+        knows_hashed_tokens: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["birth", b"birth", "client_urls", b"client_urls", "founding_version", b"founding_version", "incarnation", b"incarnation", "name", b"name", "txn_depth_max", b"txn_depth_max", "version_max", b"version_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["birth", b"birth", "client_urls", b"client_urls", "founding_version", b"founding_version", "incarnation", b"incarnation", "knows_hashed_tokens", b"knows_hashed_tokens", "name", b"name", "txn_depth_max", b"txn_depth_max", "version_max", b"version_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -112,22 +116,58 @@ class AssignToken(_message.Message):
     USER_FIELD_NUMBER: _builtins.int
     PREFIX_FIELD_NUMBER: _builtins.int
     AUTH_REVISION_FIELD_NUMBER: _builtins.int
+    HASHED_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     prefix: _builtins.str
     """Random letters from the member that verified the password; the log index completes the token."""
     auth_revision: _builtins.int
     """The auth revision at which the password was verified."""
+    @_builtins.property
+    def hashed(self) -> Global___HashedToken:
+        """Replaces all fields above. A release that does not know it finds no user, and refuses the
+        operation. If it found a user, it would accept the empty prefix as that user's token.
+        """
+
     def __init__(
         self,
         *,
         user: _builtins.str = ...,
         prefix: _builtins.str = ...,
         auth_revision: _builtins.int = ...,
+        hashed: Global___HashedToken | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["hashed", b"hashed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_revision", b"auth_revision", "prefix", b"prefix", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_revision", b"auth_revision", "hashed", b"hashed", "prefix", b"prefix", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AssignToken: _TypeAlias = AssignToken  # noqa: Y015
+
+@_typing.final
+class HashedToken(_message.Message):
+    """A simple token whose prefix only the client and the member that verified the password know."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    AUTH_REVISION_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    digest: _builtins.bytes
+    """The SHA-256 of the prefix."""
+    auth_revision: _builtins.int
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        digest: _builtins.bytes = ...,
+        auth_revision: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_revision", b"auth_revision", "digest", b"digest", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HashedToken: _TypeAlias = HashedToken  # noqa: Y015
