@@ -213,6 +213,7 @@ backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back 
 
 upgrade: $(READY) ## Test a rolling upgrade from the last two releases, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
+	@$(BIN)/python -m tests.compatibility.deployment
 	@$(BIN)/python -m tests.compatibility.programs
 	@$(BIN)/python -m tests.compatibility.wedged
 	@$(BIN)/python -m tests.compatibility.repairs

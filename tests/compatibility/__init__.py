@@ -16,7 +16,8 @@
 documentation also run the examples that it no longer has (`tests/support/readme.py`). `make
 upgrade` (`upgrade`) does a rolling upgrade of a cluster, a rolling downgrade, and a second upgrade
 that ends with the rise of the cluster version, if it can rise. It starts from the last release,
-and from the last one without a cluster version.
+and from the last one without a cluster version. `deployment` upgrades the cluster of the last
+release's guide, with users, TLS and a continuous backup.
 
 `programs/` has programs in the style of each release's users.
 

@@ -22,6 +22,8 @@ class Machines:
     def __init__(self, directory: Path, service_uid: int | None = None) -> None:
         """`service_uid` stands for the guide's `kvstore` user and group; None for our own."""
         self.directory = directory
+        self.programs = BIN
+        """Where the next command or service is installed."""
         self._uid = service_uid
         self._ports = free_ports(6)
 
@@ -50,7 +52,7 @@ class Machines:
         done = subprocess.run(
             ["bash", "-c", f"set -eux\n{script}"],
             cwd=self.directory,
-            env={**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"},
+            env={**os.environ, "PATH": f"{self.programs}:{os.environ['PATH']}"},
             capture_output=True,
             text=True,
             timeout=120,
@@ -70,7 +72,7 @@ class Machines:
         words = shlex.split(self.text(command, machine).replace("\\\n", ""))
         with (self.directory / f"db{machine}.log").open("wb") as log:
             return subprocess.Popen(
-                [BIN / Path(words[0]).name, *words[1:], *flags],
+                [self.programs / Path(words[0]).name, *words[1:], *flags],
                 cwd="/",
                 stdout=log,
                 stderr=log,
@@ -102,9 +104,9 @@ class Machines:
         assert codes == [0, 0, 0]
 
 
-def sections() -> dict[str, list[Block]]:
-    """Return the guide's examples by section title."""
-    page = (ROOT / "docs/guides/operations.md").read_text()
+def sections(tree: Path = ROOT) -> dict[str, list[Block]]:
+    """Return the examples of the guide in this source tree, by section title."""
+    page = (tree / "docs/guides/operations.md").read_text()
     return {
         part.partition("\n")[0]: [
             Block(*match) for match in re.findall(r"```(\w+)\n(.*?)```", part, re.DOTALL)
