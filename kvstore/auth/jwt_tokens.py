@@ -1,7 +1,10 @@
-"""JSON web tokens: claims `username`, `revision` and `exp`, as etcd signs and reads them."""
+"""JSON web tokens: claims `username`, `revision` and `exp`, as etcd signs and reads them.
+
+One more claim, which etcd and older releases ignore, ties a token to the password of its login.
+"""
 
 from collections import OrderedDict
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import jwt
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -14,6 +17,7 @@ from kvstore.auth.problems import JwtProblem
 from kvstore.base.errors import TokensNotIssued
 
 _CERTIFICATE = b"-----BEGIN CERTIFICATE-----"
+_STAMP_CLAIM = "kvstore_stamp"
 _VERIFIED_MAX = 4096
 """The size of the cache of tokens whose signature has been verified."""
 
@@ -22,6 +26,14 @@ METHODS = frozenset(
     [f"{family}{bits}" for family in ("RS", "PS", "ES", "HS") for bits in (256, 384, 512)]
     + ["EdDSA"]
 )
+
+
+class Claims(NamedTuple):
+    """What a token with a valid signature says."""
+
+    identity: Identity
+    stamp: str | None
+    """The stamp of the user's password; None in a token of etcd or of another issuer."""
 
 
 class JwtKeys:
@@ -40,9 +52,9 @@ class JwtKeys:
         self._method = method
         self._ttl_s = ttl_s
         self._signing, self._verifying = _keys(method, private_key, public_key)
-        self._verified: OrderedDict[str, tuple[Identity, float, float]] = OrderedDict()
+        self._verified: OrderedDict[str, tuple[Claims, float, float]] = OrderedDict()
 
-    def sign(self, user: Identity, *, now: float) -> str:
+    def sign(self, user: Identity, stamp: str, *, now: float) -> str:
         """Return a token for `user`; `now` is a Unix timestamp.
 
         Raises:
@@ -54,11 +66,12 @@ class JwtKeys:
             "username": user.name,
             "revision": user.revision,
             "exp": int(now + self._ttl_s),
+            _STAMP_CLAIM: stamp,
         }
         return jwt.encode(claims, self._signing, algorithm=self._method)  # type: ignore[arg-type]  # the method fits the key
 
-    def identity_of(self, token: str, *, now: float) -> Identity | None:
-        """Return the token's user, or None if the token is invalid or expired."""
+    def claims_of(self, token: str, *, now: float) -> Claims | None:
+        """Return the token's claims, or None if the token is invalid or expired."""
         known = self._verified.get(token)
         if known is None:
             known = self._verify(token)
@@ -67,18 +80,18 @@ class JwtKeys:
             self._verified[token] = known
             if len(self._verified) > _VERIFIED_MAX:
                 self._verified.popitem(last=False)
-        identity, not_before, expires = known
-        return identity if not_before <= now < expires else None
+        claims, not_before, expires = known
+        return claims if not_before <= now < expires else None
 
-    def _verify(self, token: str) -> tuple[Identity, float, float] | None:
-        """Return the identity in a token, and the start and end of its validity."""
+    def _verify(self, token: str) -> tuple[Claims, float, float] | None:
+        """Return the claims of a token, and the start and end of its validity."""
         try:
             claims = jwt.decode(
                 token,
                 self._verifying,  # type: ignore[arg-type]  # the method fits the key
                 algorithms=[self._method],
                 options={
-                    "verify_exp": False,  # `identity_of` compares the dates itself
+                    "verify_exp": False,  # `claims_of` compares the dates itself
                     "verify_nbf": False,
                     "verify_iat": False,
                     "verify_aud": False,
@@ -89,15 +102,18 @@ class JwtKeys:
             return None
         name, revision = claims.get("username"), claims.get("revision")
         expires, not_before = claims.get("exp", float("inf")), claims.get("nbf", 0)
+        stamp = claims.get(_STAMP_CLAIM)
         if (
             not isinstance(name, str)
             or not _is_utf8(name)
+            or not isinstance(stamp, str | None)
             or not isinstance(revision, int | float)
             or not isinstance(expires, int | float)
             or not isinstance(not_before, int | float)
         ):
             return None
-        return Identity(name, max(0, int(revision))), float(not_before), float(expires)
+        identity = Identity(name, max(0, int(revision)))
+        return Claims(identity, stamp), float(not_before), float(expires)
 
 
 def _is_utf8(text: str) -> bool:

@@ -2,6 +2,7 @@
 
 import hmac
 from base64 import b64decode, b64encode
+from hashlib import sha256
 from typing import Final
 
 import bcrypt
@@ -14,6 +15,7 @@ PASSWORD_BYTES_MAX = 72
 """bcrypt ignores any further bytes."""
 PROVEN_MAX: Final = 10_000
 """The number of verified passwords that a member caches; the oldest is evicted first."""
+_STAMP_DIGITS: Final = 16
 
 
 class PasswordTooLong(ValueError):
@@ -41,6 +43,14 @@ def matches(password: str, stored: bytes) -> bool:
         return bcrypt.checkpw(password.encode()[:PASSWORD_BYTES_MAX], stored)
     except ValueError:
         return False
+
+
+def stamp_of(stored: bytes) -> str:
+    """Return a name for one setting of a password, given its hash.
+
+    It is of no use for guessing the password, because the hash has a secret, random salt.
+    """
+    return sha256(stored).hexdigest()[:_STAMP_DIGITS]
 
 
 class VerifiedPasswords:

@@ -14,6 +14,7 @@ from hashlib import sha256
 from struct import Struct
 
 from kvstore.auth.identity import ROOT_ROLE, ROOT_USER, Identity
+from kvstore.auth.passwords import stamp_of
 from kvstore.auth.permissions import Access, UserPermissions, is_valid_range
 from kvstore.auth.simple_tokens import SimpleTokens
 from kvstore.backend.backend import KEY_BYTES_MAX, Reader, WriteTxn
@@ -67,6 +68,8 @@ class AuthStore:
         self._roles: dict[str, auth_pb2.Role] = {}
         self._permissions: dict[str, UserPermissions | None] = {}
         """Each user's `restrictions`, computed on first use after a change."""
+        self._stamps: dict[str, str] = {}
+        """The same for `password_stamp`."""
 
     @classmethod
     def load(cls, stored: Reader) -> "AuthStore":
@@ -177,6 +180,13 @@ class AuthStore:
         if found.options.no_password:
             raise NoPasswordUser
         return found.password
+
+    def password_stamp(self, user: str) -> str | None:
+        """Return the stamp of a user's current password; None if there is no such user."""
+        stamp = self._stamps.get(user)
+        if stamp is None and user in self._users:
+            stamp = self._stamps[user] = stamp_of(self._users[user].password)
+        return stamp
 
     def records(self) -> tuple[list[auth_pb2.User], list[auth_pb2.Role]]:
         """Return the users and the roles as `adopt` takes them, sorted by name."""
@@ -426,6 +436,7 @@ class AuthStore:
     def _changed(self, txn: WriteTxn) -> None:
         self.revision += 1
         self._permissions.clear()
+        self._stamps.clear()
         txn.put(Tree.AUTH, _REVISION, _REVISION_STRUCT.pack(self.revision))
 
 

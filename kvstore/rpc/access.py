@@ -18,6 +18,7 @@ from kvstore.base.key_range import KeyRange
 from kvstore.member import Member
 from kvstore.member.loop.proposals import Done
 from kvstore.rpc.call import StreamCall, StreamHandler
+from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import rpc_pb2
 
 _BEARER: Final = "Bearer "
@@ -47,22 +48,10 @@ class Caller(Protocol):
         ...
 
 
-class Tokens(Protocol):
-    """Resolves auth tokens to users."""
-
-    def identity_of(self, token: str, store: AuthStore) -> Identity | None:
-        """Return the user of `token`; None if it is invalid, expired or not applied yet."""
-        ...
-
-    def assigned_at(self, token: str) -> int:
-        """Return the log index at which `token` was assigned; 0 for stateless tokens."""
-        ...
-
-
 class AccessControl:
     """Authenticates callers and rejects calls that lack permission."""
 
-    def __init__(self, member: Member, tokens: Tokens, *, trusts_certificates: bool) -> None:
+    def __init__(self, member: Member, tokens: TokenProvider, *, trusts_certificates: bool) -> None:
         """With `trusts_certificates`, a client certificate's common name is a user name."""
         self._member = member
         self._keyspace = member.keyspace
@@ -86,6 +75,7 @@ class AccessControl:
 
         Raises:
             InvalidAuthToken: the token is invalid or expired.
+            AuthRevisionOld: it is a JWT, and its user's password has changed.
         """
         store = self.store
         token = _token_of(caller.metadata)
@@ -99,14 +89,12 @@ class AccessControl:
         return ANONYMOUS
 
     def must_wait(self, metadata: Mapping[str, str]) -> bool:
-        """Whether the caller's token was assigned by an entry that this member has not applied.
+        """Whether the caller's token depends on an entry that this member has not applied.
 
         In that case this member may not even know yet that authentication is enabled.
         """
         token = _token_of(metadata)
-        return token is not None and (
-            self._tokens.assigned_at(token) > self._keyspace.applied_index
-        )
+        return token is not None and self._tokens.is_ahead(token, self._keyspace)
 
     def when_known(self, then: Callable[[RpcError | None], None]) -> None:
         """Call `then` once this member has applied every token issued so far."""

@@ -1,15 +1,19 @@
 """Authentication on real clusters: tokens on every member, restarts, and no secret on disk."""
 
 import secrets
+import shutil
 from collections.abc import Iterator
+from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.conformance.auth_world import auth, build, enable, token
+from tests.conformance.auth_world import PASSWORD, auth, build, enable, token
 from tests.support.any_rpc import AnyRpc, Metadata
 from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.commands import ctl
 
 pytestmark = pytest.mark.slow
 
@@ -128,9 +132,17 @@ def test_a_snapshot_carries_users_and_roles() -> None:
         late.close()
 
 
-def test_no_password_or_token_is_stored_or_logged_in_cleartext() -> None:
+@pytest.fixture(params=["simple", "jwt"])
+def token_flags(request: pytest.FixtureRequest, tmp_path: Path) -> list[str]:
+    key = tmp_path / "jwt.key"
+    key.write_text(secrets.token_hex(32))
+    jwt = [f"--auth-token=jwt,sign-method=HS256,priv-key={key},ttl=1h"]
+    return [*FLAGS, *(jwt if request.param == "jwt" else [])]
+
+
+def test_no_password_or_token_is_stored_or_logged_in_cleartext(token_flags: list[str]) -> None:
     password, wrong = secrets.token_hex(16), secrets.token_hex(16)
-    with ClusterProcess(KVSTORED, flags=FLAGS) as cluster:
+    with ClusterProcess(KVSTORED, flags=token_flags) as cluster:
         rpc = AnyRpc(cluster.endpoints[0])
         build(rpc)
         for request in (
@@ -141,7 +153,9 @@ def test_no_password_or_token_is_stored_or_logged_in_cleartext() -> None:
         changed = rpc_pb2.AuthUserChangePasswordRequest(name="secretive", password=password)
         assert auth(rpc, "UserChangePassword", changed).code == "OK"
         enable(rpc)
-        logged_in = dict(token(rpc, "secretive", password))["token"]
+        login = token(rpc, "secretive", password)
+        assert rpc.call(PUT, rpc_pb2.PutRequest(key=b"k"), login).code == "PERMISSION_DENIED"
+        logged_in = max(dict(login)["token"].split("."), key=len)
         failed = rpc_pb2.AuthenticateRequest(name="secretive", password=wrong)
         assert auth(rpc, "Authenticate", failed).code == "INVALID_ARGUMENT"
         cluster.members[0].stop()
@@ -151,5 +165,49 @@ def test_no_password_or_token_is_stored_or_logged_in_cleartext() -> None:
                 content = opened.read(WRITTEN_BYTES_MAX)
             assert password.encode() not in content, file
             assert wrong.encode() not in content, file
-        assert logged_in not in cluster.members[0].log_file.read_text()
+            assert logged_in.encode() not in content, file
         rpc.close()
+
+
+def test_a_restored_cluster_refuses_the_tokens_of_the_abandoned_history(
+    token_flags: list[str], tmp_path: Path
+) -> None:
+    def change_password(old: str, new: str) -> None:
+        request = rpc_pb2.AuthUserChangePasswordRequest(name="root", password=new)
+        assert auth(rpc, "UserChangePassword", request, token(rpc, "root", old)).code == "OK"
+
+    def is_accepted(login: Metadata) -> bool:
+        written = rpc.call(PUT, rpc_pb2.PutRequest(key=b"k"), login)
+        listed = auth(rpc, "UserList", rpc_pb2.AuthUserListRequest(), login)
+        return "OK" in {written.code, listed.code}
+
+    with ClusterProcess(KVSTORED, flags=token_flags) as cluster:
+        (member,), backup = cluster.members, str(tmp_path / "backup")
+        with closing(AnyRpc(member.endpoint)) as rpc:
+            build(rpc)
+            enable(rpc)
+            ctl(
+                f"--endpoints={member.endpoint}",
+                f"--user=root:{PASSWORD}",
+                "snapshot",
+                "save",
+                backup,
+            )
+            change_password(PASSWORD, "abandoned")
+            change_password("abandoned", "abandoned")
+            abandoned = token(rpc, "root", "abandoned")
+            assert is_accepted(abandoned)
+        member.stop()
+        shutil.rmtree(member.data_dir)
+        ctl(
+            *("snapshot", "restore", backup, f"--data-dir={member.data_dir}"),
+            *(f"--name={member.name}", f"--initial-advertise-peer-urls={member.peer_url}"),
+        )
+        cluster.start()
+
+        with closing(AnyRpc(member.endpoint)) as rpc:
+            # The auth revision is below that of the token, reaches it, and passes it.
+            for old, new in pairwise([PASSWORD, "first", "second", "third", "fourth"]):
+                assert not is_accepted(abandoned), f"while the password is {old}"
+                assert is_accepted(token(rpc, "root", old))
+                change_password(old, new)

@@ -201,7 +201,7 @@ class AuthService:
         def verify() -> str | None:
             if not is_proven and not matches(password, stored):
                 return None
-            return "" if prefix else self._tokens.signed(checked)
+            return "" if prefix else self._tokens.signed(checked, stored)
 
         def done(token: str | BaseException | None) -> None:
             if not call.is_open:

@@ -3,6 +3,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvstore.auth import ANONYMOUS, Access, AuthStore, Identity
+from kvstore.auth.simple_tokens import digest_of
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.errors import (
     AuthenticationFailed,
@@ -176,7 +177,7 @@ def test_users_and_roles_survive_a_reload(world: World) -> None:
 def test_changing_a_password_invalidates_the_users_tokens(world: World) -> None:
     world.user("u")
     world.enabled()
-    world.store.assign_token("u", "t.1", checked_revision=world.store.revision)
+    world.store.assign_token("u", digest_of("t"), 1, checked_revision=world.store.revision)
     assert world.store.tokens.user_of("t.1", now=0.0, ttl_s=1.0) == "u"
 
     world.store.change_password(world.txn, "u", b"another")
@@ -191,10 +192,10 @@ def test_a_password_verified_before_an_auth_change_yields_no_token(world: World)
     world.store.change_password(world.txn, "u", b"another")
 
     with pytest.raises(AuthRevisionOld):
-        world.store.assign_token("u", "t.1", checked_revision=checked)
+        world.store.assign_token("u", digest_of("t"), 1, checked_revision=checked)
     world.store.delete_user(world.txn, "u")
     with pytest.raises(AuthenticationFailed):
-        world.store.assign_token("u", "t.1", checked_revision=world.store.revision)
+        world.store.assign_token("u", digest_of("t"), 1, checked_revision=world.store.revision)
 
 
 def test_a_user_without_a_password_has_no_hash(world: World) -> None:
@@ -207,7 +208,7 @@ def test_a_user_without_a_password_has_no_hash(world: World) -> None:
 
 def test_disabling_authentication_invalidates_every_token(world: World) -> None:
     world.enabled()
-    world.store.assign_token("root", "t.1", checked_revision=world.store.revision)
+    world.store.assign_token("root", digest_of("t"), 1, checked_revision=world.store.revision)
 
     world.store.disable(world.txn)
 

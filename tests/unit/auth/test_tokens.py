@@ -6,20 +6,20 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from kvstore.auth import Identity, simple_tokens
-from kvstore.auth.jwt_tokens import JwtKeys
+from kvstore.auth.jwt_tokens import Claims, JwtKeys
 from kvstore.auth.passwords import PasswordTooLong, decode_hash, encode_hash, hashed, matches
 from kvstore.auth.problems import JwtProblem
-from kvstore.auth.simple_tokens import SimpleTokens, draw_prefix, index_of
+from kvstore.auth.simple_tokens import SimpleTokens, digest_of, draw_prefix, index_of
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import NoPasswordUser, TokensNotIssued
 from kvstore.server.tls.certificates import self_signed
 
-USER = Identity("alice", 7)
+CLAIMS = Claims(Identity("alice", 7), "stamp")
 
 
 def test_using_a_token_refreshes_its_ttl() -> None:
     tokens = SimpleTokens()
-    tokens.assign("t.1", "alice")
+    tokens.assign(digest_of("t"), 1, "alice")
 
     assert tokens.user_of("t.1", now=100.0, ttl_s=10.0) == "alice"
     assert tokens.user_of("t.1", now=109.0, ttl_s=10.0) == "alice"
@@ -29,7 +29,7 @@ def test_using_a_token_refreshes_its_ttl() -> None:
 
 def test_a_token_that_is_never_used_expires_too() -> None:
     tokens = SimpleTokens()
-    tokens.assign("t.1", "alice")
+    tokens.assign(digest_of("t"), 1, "alice")
     tokens.sweep(now=0.0, ttl_s=10.0)
     tokens.sweep(now=9.0, ttl_s=10.0)
     assert len(tokens) == 1
@@ -43,10 +43,37 @@ def test_the_oldest_token_is_evicted_beyond_the_limit(monkeypatch: pytest.Monkey
     monkeypatch.setattr(simple_tokens, "TOKENS_MAX", 2)
     tokens = SimpleTokens()
     for number in range(3):
-        tokens.assign(f"t.{number}", "alice")
+        tokens.assign(digest_of("t"), number, "alice")
 
     assert tokens.user_of("t.0", now=0.0, ttl_s=1.0) is None
     assert tokens.user_of("t.2", now=0.0, ttl_s=1.0) == "alice"
+
+
+def test_only_the_prefix_with_its_own_index_is_the_token() -> None:
+    tokens, digest = SimpleTokens(), digest_of("t")
+    tokens.assign(digest, 1, "alice")
+    others = ["t", "t.2", "t.01", "u.1", ".1", f"{digest.hex()}.1", digest.decode("latin-1") + ".1"]
+
+    assert {tokens.user_of(other, now=0.0, ttl_s=1.0) for other in [*others, "\ud800.1"]} == {None}
+    assert tokens.user_of("t.1", now=0.0, ttl_s=1.0) == "alice"
+
+
+def test_a_token_is_hashed_once_and_not_remembered_after_its_eviction(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    seen: list[str] = []
+    monkeypatch.setattr(simple_tokens, "TOKENS_MAX", 1)
+    monkeypatch.setattr(
+        simple_tokens, "digest_of", lambda text: seen.append(text) or digest_of(text)
+    )
+    tokens = SimpleTokens()
+    tokens.assign(digest_of("t"), 1, "alice")
+    assert {tokens.user_of("t.1", now=0.0, ttl_s=1.0) for _ in range(3)} == {"alice"}
+    assert seen == ["t"]
+
+    tokens.assign(digest_of("u"), 2, "bob")
+
+    assert tokens.user_of("t.1", now=0.0, ttl_s=1.0) is None
 
 
 def test_a_token_contains_the_index_that_assigned_it() -> None:
@@ -85,11 +112,11 @@ def test_a_signed_token_identifies_its_user_until_it_expires(method: str) -> Non
     private, public = KEYS[method]
     keys = JwtKeys(method, private_key=private, public_key=public, ttl_s=60.0)
 
-    token = keys.sign(USER, now=1000.0)
+    token = keys.sign(*CLAIMS, now=1000.0)
 
-    assert keys.identity_of(token, now=1001.0) == USER
-    assert keys.identity_of(token, now=1061.0) is None
-    assert keys.identity_of(token[:-4] + "AAAA", now=1001.0) is None
+    assert keys.claims_of(token, now=1001.0) == CLAIMS
+    assert keys.claims_of(token, now=1061.0) is None
+    assert keys.claims_of(token[:-4] + "AAAA", now=1001.0) is None
 
 
 def test_a_member_with_the_public_key_alone_verifies_and_does_not_sign() -> None:
@@ -97,9 +124,9 @@ def test_a_member_with_the_public_key_alone_verifies_and_does_not_sign() -> None
     signer = JwtKeys("ES256", private_key=private, public_key=None, ttl_s=60.0)
     verifier = JwtKeys("ES256", private_key=None, public_key=public, ttl_s=60.0)
 
-    assert verifier.identity_of(signer.sign(USER, now=0.0), now=1.0) == USER
+    assert verifier.claims_of(signer.sign(*CLAIMS, now=0.0), now=1.0) == CLAIMS
     with pytest.raises(TokensNotIssued):
-        verifier.sign(USER, now=0.0)
+        verifier.sign(*CLAIMS, now=0.0)
 
 
 def test_the_public_key_may_be_a_certificate() -> None:
@@ -108,7 +135,7 @@ def test_the_public_key_may_be_a_certificate() -> None:
     private, _ = pem(made.key)
     signer = JwtKeys("ES256", private_key=private, public_key=certificate, ttl_s=60.0)
     verifier = JwtKeys("ES256", private_key=None, public_key=certificate, ttl_s=60.0)
-    assert verifier.identity_of(signer.sign(USER, now=0.0), now=1.0) == USER
+    assert verifier.claims_of(signer.sign(*CLAIMS, now=0.0), now=1.0) == CLAIMS
 
 
 def test_a_token_with_another_signing_method_is_rejected() -> None:
@@ -119,8 +146,8 @@ def test_a_token_with_another_signing_method_is_rejected() -> None:
     unsigned = jwt.encode(claims, None, algorithm="none")
     secret = jwt.encode(claims, b"x" * 32, algorithm="HS256")
 
-    assert keys.identity_of(unsigned, now=0.0) is None
-    assert keys.identity_of(secret, now=0.0) is None
+    assert keys.claims_of(unsigned, now=0.0) is None
+    assert keys.claims_of(secret, now=0.0) is None
 
 
 @pytest.mark.parametrize(
@@ -131,6 +158,7 @@ def test_a_token_with_another_signing_method_is_rejected() -> None:
         {"username": 3, "revision": 1},
         {"username": "\ud800", "revision": 1},
         {"username": "u", "revision": "1"},
+        {"username": "u", "revision": 1, "kvstore_stamp": 5},
         {"username": "u", "revision": 1, "nbf": datetime.datetime(2050, 1, 1, tzinfo=datetime.UTC)},
     ],
 )
@@ -138,7 +166,7 @@ def test_a_token_without_the_required_claims_is_rejected(claims: dict[str, objec
     secret, _ = KEYS["HS256"]
     keys = JwtKeys("HS256", private_key=secret, public_key=None, ttl_s=60.0)
 
-    assert keys.identity_of(jwt.encode(claims, secret, algorithm="HS256"), now=1.0) is None
+    assert keys.claims_of(jwt.encode(claims, secret, algorithm="HS256"), now=1.0) is None
 
 
 @pytest.mark.parametrize(
@@ -180,7 +208,7 @@ def test_a_password_that_bcrypt_would_truncate_is_refused() -> None:
 def test_replaying_the_log_after_a_restart_does_not_restore_tokens() -> None:
     tokens = SimpleTokens()
     tokens.lose(7)
-    tokens.assign("before.7", "ann")
-    tokens.assign("after.8", "ann")
+    tokens.assign(digest_of("before"), 7, "ann")
+    tokens.assign(digest_of("after"), 8, "ann")
     assert tokens.user_of("before.7", now=0, ttl_s=300) is None
     assert tokens.user_of("after.8", now=0, ttl_s=300) == "ann"
