@@ -167,7 +167,7 @@ class Node:
     def stop(self) -> None:
         """Stop serving. Workers may still have running jobs."""
         self._snapshots.close()
-        self.repairs.donor.close()
+        self.repairs.donor.transfers.close()
         self.member.stop(Stopped())
 
     def close(self) -> None:
@@ -200,7 +200,7 @@ class Node:
         self.corruption.tick()
 
     def _lowest_sent_index(self) -> LogIndex | None:
-        sent = (self._snapshots.lowest_sent_index(), self.repairs.donor.lowest_sent_index())
+        sent = (self._snapshots.lowest_sent_index(), self.repairs.donor.transfers.lowest_index())
         return min((index for index in sent if index is not None), default=None)
 
     def _cancel_defragmentation(self) -> None:

@@ -144,6 +144,26 @@ def test_two_damaged_keyspaces_are_fetched_with_tls_users_and_crashes(tmp_path: 
         assert kept.read_bytes() == b"damaged"
 
 
+def test_the_last_keyspace_is_fetched_from_a_member_with_a_damaged_log(tmp_path: Path) -> None:
+    with ClusterProcess(KVSTORED, 3, tls=TlsFiles(tmp_path)) as cluster:
+        without_log, *others = cluster.members
+        with Client(cluster.endpoints) as client:
+            client.put("old", bytes(1_000_000))
+            without_log.stop()
+            client.put("new", "v")
+        for member in others:
+            member.kill()
+            damage_keyspace(member)
+        min(without_log.data_dir.glob("member/wal/*.wal")).write_bytes(b"damaged")
+
+        for member in cluster.members:
+            member.start()
+        for member in cluster.members:
+            member.wait_for_log(READY_LINE, timeout_s=60)
+            with Client(member.endpoint) as client:
+                assert [len(kv.value) for kv in client.range(prefix("")).kvs] == [1, 1_000_000]
+
+
 def status_of(url: str, body: bytes | None = None) -> int | None:
     try:
         with urllib.request.urlopen(url, body, timeout=30) as response:

@@ -70,7 +70,7 @@ class Responder:
             if asked_at > since and one in cluster.applied.members and not self._is_connected(one)
         }
         successors = dict.fromkeys(cluster.successors & cluster.applied.joining, "catching_up")
-        return successors | waiting | dict.fromkeys(self.donor.recipients, "catching_up")
+        return successors | waiting | dict.fromkeys(self.donor.transfers.recipients, "catching_up")
 
     def _decide(self, request: Request, *, is_trusted: bool, is_confirmed: bool) -> Response:
         member = self._member
@@ -91,9 +91,10 @@ class Responder:
             return replace(response, verdict=Verdict.UNTRUSTED)
         # The birth ID also shows that both have the same history: a restore chooses new ones.
         may_fetch = is_trusted and response.knows_birth and not request.new
-        if may_fetch and (index := self.donor.offered_index(request)):
+        has_place = self._is_in_place(request, holder)
+        if may_fetch and has_place and (index := self.donor.offered_index(request)):
             return replace(response, donor=member.id, offered_index=index)
-        if is_confirmed and not self._is_in_place(request, holder):
+        if is_confirmed and not has_place:
             # An earlier release knows only this verdict for a duplicate.
             is_earlier = request.dialed_as is None
             return replace(response, verdict=Verdict.CONNECTED if is_earlier else Verdict.ELSEWHERE)

@@ -51,7 +51,7 @@ class WorkCollector(Collector):
         yield counter(
             "kvstore_member_keyspace_transfers_total",
             "Number of times that a member with a damaged keyspace began to fetch this one.",
-            node.repairs.donor.transfers_begun,
+            node.repairs.donor.transfers.begun,
         )
 
     def _versions(self) -> Iterable[Metric]:

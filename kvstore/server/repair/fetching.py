@@ -2,11 +2,11 @@
 
 import asyncio
 import logging
-from typing import Final, Self
+from typing import Final
 
 from kvstore.apply.meta import too_old
 from kvstore.base.entropy import SystemEntropy
-from kvstore.base.errors import MemberFailed, ProtocolError, StorageFull
+from kvstore.base.errors import ProtocolError, StorageFull
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.repair.messages import Chunk, Request, Response
 from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
@@ -23,6 +23,20 @@ _FULL_DISK_RETRY_S: Final = 15.0
 """Longer, since each attempt makes a peer send as much as fits."""
 
 
+def storage_of(config: ServerConfig, files: RepairDirectory) -> Storage | None:
+    """Return the storage of a member that is not running; None if it has no identity."""
+    if (identity := files.identity()) is None:
+        return None
+    return Storage(
+        identity=identity,
+        keyspaces=LmdbKeyspaces(files.member, config.limits),
+        wal_directory=config.wal_directory,
+        disk=RealDisk(),
+        limits=config.limits,
+        entropy=SystemEntropy(),
+    )
+
+
 class KeyspaceFetch:
     """The attempts of one process. The caller holds the directory's lock."""
 
@@ -32,25 +46,7 @@ class KeyspaceFetch:
         self._version_max = config.versions.version_max
         self._files = files
         self._storage = storage
-        self.log = log
-
-    @classmethod
-    def after(
-        cls, failure: MemberFailed, config: ServerConfig, files: RepairDirectory
-    ) -> Self | None:
-        """Prepare to fetch a keyspace; None if the member has lost more than that."""
-        if (identity := files.identity()) is None:
-            return None
-        storage = Storage(
-            identity=identity,
-            keyspaces=LmdbKeyspaces(files.member, config.limits),
-            wal_directory=config.wal_directory,
-            disk=RealDisk(),
-            limits=config.limits,
-            entropy=SystemEntropy(),
-        )
-        log = storage.intact_log(failure)
-        return None if log is None else cls(config, files, storage, log)
+        self._log = log
 
     async def run(
         self, url: str, context_for: ContextFor, request: Request, offer: Response
@@ -63,7 +59,7 @@ class KeyspaceFetch:
         if offer.cluster_version > self._version_max:
             raise too_old(f"member {offer.donor:x} has a newer cluster version", self._version_max)
         logger.info("fetching a keyspace", extra={"from": f"{offer.donor:x}", "url": url})
-        recipient = Recipient(self._storage, self.log, request)
+        recipient = Recipient(self._storage, self._log, request)
         try:
             try:
                 problem = await _transfer(url, context_for, recipient)
@@ -73,7 +69,10 @@ class KeyspaceFetch:
             logger.error(  # noqa: TRY400 - a traceback would hide the advice
                 "no disk space for a new keyspace: free space, or move the damaged one to another "
                 "disk. The repair then continues",
-                extra={"why": str(full), "damaged": str(self._files.keyspace(self.log.generation))},
+                extra={
+                    "why": str(full),
+                    "damaged": str(self._files.keyspace(self._log.generation)),
+                },
             )
             await asyncio.sleep(_FULL_DISK_RETRY_S)
             return True  # a start removes a complete copy that the WAL had no space to name
@@ -81,7 +80,7 @@ class KeyspaceFetch:
             logger.warning("the transfer failed, and starts over", extra={"why": problem})
             await asyncio.sleep(_RETRY_S)
             return False
-        aside = self._files.set_keyspace_aside(request.old, self.log.generation)
+        aside = self._files.set_keyspace_aside(request.old, self._log.generation)
         fields = {"from": f"{offer.donor:x}", "set-aside": str(aside or "")}
         logger.warning("the keyspace was fetched, and the member restarts", extra=fields)
         return True

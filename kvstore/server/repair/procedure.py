@@ -31,6 +31,7 @@ from kvstore.base.etcd_ids import cluster_id, member_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.urls import url_texts
 from kvstore.member.bootstrap import Identity, OpenedMember, new_birth, store_identity
+from kvstore.member.repair.donor import WaitingDonor
 from kvstore.member.repair.messages import CAUSE_CHARACTERS_MAX, NOBODY, Request, Response
 from kvstore.member.repair.requester import (
     Fetch,
@@ -48,7 +49,7 @@ from kvstore.raft.journal import FIRST_INDEX
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.net.sockets import ListeningSockets
 from kvstore.server.repair.directory import COPIES_MAX, SET_ASIDE, RepairDirectory, size_bytes
-from kvstore.server.repair.fetching import KeyspaceFetch
+from kvstore.server.repair.fetching import KeyspaceFetch, storage_of
 from kvstore.server.repair.place_file import PlaceFile
 from kvstore.server.tls_setup import make_tls
 from kvstore.transport.callers import noting_callers
@@ -165,15 +166,18 @@ async def repair(config: ServerConfig, failure: MemberFailed) -> bool:
             raise failure
         logger.error("the member's data is unusable: repairing it", extra={"cause": request.cause})
         with _until_signal():
-            fetch = None if stored else KeyspaceFetch.after(failure, config, files)
+            storage = None if stored else storage_of(config, files)
+            log = storage.intact_log(failure) if storage else None
+            fetch = KeyspaceFetch(config, files, storage, log) if storage and log else None
             requester = Requester(
                 replace(request, name=config.name),
                 failure,
                 _ENTROPY,
-                fetch.log if fetch else None,
+                log,
                 is_copy=PlaceFile(config.data_dir).is_copy(),
             )
-            async with _listening(config, requester) as context_for:
+            donor = WaitingDonor(storage, failure) if storage else None
+            async with _listening(config, requester, donor) as context_for:
                 join = await _negotiate(files, requester, contacts, fetch, context_for)
             if join:
                 _start_over(config, files, join)
@@ -207,13 +211,25 @@ def _not_attempted_because(
 
 
 @contextlib.asynccontextmanager
-async def _listening(config: ServerConfig, requester: Requester) -> AsyncIterator[ContextFor]:
+async def _listening(
+    config: ServerConfig, requester: Requester, donor: WaitingDonor | None
+) -> AsyncIterator[ContextFor]:
     """Tell `requester` whom the peers dial at this process; yield the contexts for dialing them."""
     tls = await make_tls(config.listen, config.data_dir, SystemClock())
     urls = config.listen.peer_urls
     sockets = ListeningSockets(urls, {})
-    async with noting_callers(url_texts(urls), sockets.at, tls.peers, requester.on_dialed):
-        yield tls.context_for_peer
+
+    def serve(request: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
+        return donor.serve(request, is_trusted) if donor else None
+
+    try:
+        async with noting_callers(
+            url_texts(urls), sockets.at, tls.peers, requester.on_dialed, serve
+        ):
+            yield tls.context_for_peer
+    finally:
+        if donor:
+            donor.close()
 
 
 async def _negotiate(

@@ -14,6 +14,7 @@ from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.errors import DataLost, KeyspaceDamaged, ProtocolError
 from kvstore.base.ids import MemberId, Term
 from kvstore.member.bootstrap import Identity
+from kvstore.member.repair.donor import WaitingDonor
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response
 from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
 from kvstore.member.repair.requester import (
@@ -107,6 +108,8 @@ class Site:
             if host.is_alive and not self.network.is_cut(sender, host.id)
         ]
         is_open = True
+        responses += self._offers_of_waiting_hosts(sender, request)
+        expected = len(peers) + len(responses)
 
         def finish() -> None:
             nonlocal is_open
@@ -117,7 +120,7 @@ class Site:
         def respond(data: bytes) -> None:
             if is_open and self.random.random() >= self.trouble:
                 responses.append(Response.decode(data))
-                if len(responses) == len(peers):
+                if len(responses) == expected:
                     self.sim.after(0.001, finish)
 
         for peer in peers:
@@ -128,6 +131,14 @@ class Site:
                 delay_s = self.random.uniform(_TIMEOUT_S, 4 * _TIMEOUT_S)
             peer.post(delay_s, peer.node.repairs.serve, request.encode(), True, respond)
         self.sim.after(_TIMEOUT_S if peers else 0.01, finish)
+
+    def _offers_of_waiting_hosts(self, sender: MemberId, request: Request) -> list[Response]:
+        offers = [
+            host.serve_while_waiting(request)
+            for host in self.hosts.values()
+            if host.id != sender and not self.network.is_cut(sender, host.id)
+        ]
+        return [Response.decode(offer) for offer in offers if offer]
 
     def ask_for_chunk(
         self, sender: MemberId, donor: MemberId, request: Request, done: Callable[[Chunk], None]
@@ -145,8 +156,11 @@ class Site:
             self.sim.after(0.001, finish, Chunk.decode(data))
 
         is_lost = self.random.random() < self.trouble / _CHUNKS_PER_TROUBLE
-        if peer.is_alive and not (is_lost or self.network.is_cut(sender, donor)):
-            peer.post(0.001, peer.node.repairs.serve, request.encode(), True, respond)
+        if not (is_lost or self.network.is_cut(sender, donor)):
+            if peer.is_alive:
+                peer.post(0.001, peer.node.repairs.serve, request.encode(), True, respond)
+            elif chunk := peer.serve_while_waiting(request):
+                respond(chunk)
         self.sim.after(_TIMEOUT_S, finish, Chunk(Term(0), b""))
 
 
@@ -169,12 +183,18 @@ class Host(Machine):
         self._marked: int | None = None
         """The generation of the keyspace that is marked as damaged."""
         self._log: IntactLog | None = None
+        self._donor: WaitingDonor | None = None
         self._is_empty = False
         self._is_repairing = False
 
     def is_at(self, urls: tuple[str, ...]) -> bool:
         """Whether one of these URLs leads to this host."""
         return not set(self.urls).isdisjoint(urls)
+
+    def serve_while_waiting(self, request: Request) -> bytes | None:
+        """Respond to another member under repair, if this one is under repair too."""
+        is_listening = self._is_repairing and not self._is_empty
+        return self._donor.serve(request.encode(), True) if is_listening and self._donor else None
 
     def link_up(self, peer: MemberId) -> None:
         if self._site.hosts[peer].is_at(self.node.member.cluster.peers.get(peer, ())):
@@ -284,6 +304,7 @@ class Host(Machine):
             self.stored = request
         self._is_repairing = True
         self._heal_disk()
+        self._donor = None if self.stored else WaitingDonor(self._storage(), failure)
         self._log = None if self.stored else self._storage().intact_log(failure)
         self._ask(Requester(request, failure, SeededEntropy(self._site.random), self._log))
 

@@ -7,10 +7,11 @@ from random import Random
 import pytest
 
 from kvstore.apply.snapshot import CorruptSnapshot
-from kvstore.base.errors import CorruptWal, KeyspaceDamaged, LogBehindKeyspace
+from kvstore.base.errors import BirthRefused, CorruptWal, KeyspaceDamaged, LogBehindKeyspace
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.base.limits import Limits
-from kvstore.member.repair.messages import Chunk, Request
+from kvstore.member.repair.donor import WaitingDonor
+from kvstore.member.repair.messages import Chunk, Request, Response
 from kvstore.member.repair.recipient import Recipient
 from kvstore.member.repair.requester import Fetch, Requester, Store
 from kvstore.raft.journal import Journal
@@ -36,7 +37,12 @@ def damaged_follower(lab):
     lab.elapse(0.01)
     log = host._storage().intact_log(DAMAGE)
     request = Request(
-        cluster_id=CLUSTER, peer_urls=host.urls, old=host.id, birth=host.birth, cause="test"
+        cluster_id=CLUSTER,
+        peer_urls=host.urls,
+        old=host.id,
+        birth=host.birth,
+        cause="test",
+        dialed_as=host.id,
     )
     return host, log, replace(request, base_index=log.base_index, base_term=log.base_term)
 
@@ -100,6 +106,39 @@ def test_a_damaged_keyspace_and_a_damaged_log_are_repaired_in_turn():
     lab.elapse(8.0)
     lab.check_replaced(without_log)
     assert lab.membership.removed == {without_log.id}
+
+
+def test_the_last_keyspace_may_be_that_of_a_member_without_its_log():
+    lab = RepairLab()
+    without_log, *others = lab.site.hosts.values()
+    lab.put(lab.leader(), b"later", b"v")
+    without_log.kill()
+    without_log.damage_log()
+    for host in others:
+        host.find_damage()
+    without_log.start()
+    lab.elapse(15.0)
+    assert lab.value(lab.check_replaced(without_log), b"later") == b"v"
+    assert lab.membership.removed == {without_log.id}
+
+
+def test_a_member_without_its_log_offers_its_keyspace_only_to_its_peers():
+    lab = RepairLab()
+    _, _, request = damaged_follower(lab)
+    host = lab.stopped_follower()
+    donor = WaitingDonor(host._storage(), CorruptWal())
+    assert Response.decode(donor.serve(request.encode(), True)).donor == host.id
+    assert donor.serve(request.encode(), False) is None
+    for wrong in (
+        {"birth": 99},
+        {"cluster_id": 99},
+        {"base_index": 99},
+        {"base_index": 0},
+        {"old": host.id, "birth": host.birth},
+        {"name": "staging", "peer_urls": ("http://staging:2380",)},
+    ):
+        assert donor.serve(replace(request, **wrong).encode(), True) is None, wrong
+    assert WaitingDonor(host._storage(), BirthRefused()).serve(request.encode(), True) is None
 
 
 def test_a_donor_that_restarts_alone_learns_from_the_request_how_far_to_apply():
@@ -197,6 +236,7 @@ def test_the_keyspace_goes_only_to_its_own_member_with_a_certificate():
     assert not chunk_from(donor, replace(first, birth=host.birth + 1)).data
     assert not chunk_from(donor, replace(first, base_term=request.base_term + 1)).data
     assert not chunk_from(donor, replace(first, old=MemberId(99))).data
+    assert not chunk_from(donor, replace(first, dialed_as=MemberId(0))).data, "a copy of its disk"
     assert chunk_from(donor, first).data
     host.start()
     lab.elapse(1.0)
