@@ -552,6 +552,10 @@ class WrongDataDirectory(MemberFailed):
     """The data directory belongs to another member, cluster or format version."""
 
 
+class ForeignDataDirectory(WrongDataDirectory):
+    """A majority of the peers has another history. Only the operator knows which one is wanted."""
+
+
 class DamagedDataDirectory(WrongDataDirectory):
     """The data directory has lost its log, or its identity is unreadable."""
 

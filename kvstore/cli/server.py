@@ -17,6 +17,7 @@ from typing import NoReturn
 from kvstore.base.errors import (
     DiskSpaceLost,
     DuplicateMember,
+    ForeignDataDirectory,
     MemberFailed,
     MemberRemoved,
     MemberReplaced,
@@ -148,7 +149,9 @@ def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
             "disk full: the member starts once there is space", extra={"why": str(problem)}
         )
         return EXIT_DISK_FULL
-    if isinstance(problem, OSError | MemberTooOld | MemberReplaced | DuplicateMember):
+    if isinstance(
+        problem, OSError | MemberTooOld | MemberReplaced | DuplicateMember | ForeignDataDirectory
+    ):
         # These need no traceback.
         logger.critical("the member cannot run", extra={"error": str(problem)})
     else:

@@ -1,12 +1,15 @@
 """Decides which member of which cluster this process is, from its data directory or its flags."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import WrongDataDirectory
-from kvstore.base.etcd_ids import cluster_id, member_id
+from kvstore.base.etcd_ids import cluster_id, may_be_restored_as, member_id
+from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.urls import cluster_urls, url_texts
 from kvstore.member.bootstrap import Identity, new_birth, store_identity, stored_identity
+from kvstore.member.repair.messages import Response, Verdict
 from kvstore.raft.consensus import Membership
 from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
@@ -47,8 +50,8 @@ async def load_identity(
     problems = await run_in_thread(config.bootstrap_problems)
     if problems:
         raise ConfigurationRefused(problems)
-    await procedure.check_first_start(config, context_for)
-    cluster = cluster_id(initial.voters)
+    responses = await procedure.check_first_start(config, context_for)
+    cluster = cluster_to_join(cluster_id(initial.voters), own_id, responses)
     if config.cluster.state == "existing":
         own_id, cluster, initial = await join_cluster(config, context_for)
     identity = Identity(
@@ -60,6 +63,22 @@ async def load_identity(
     )
     store_identity(config.data_dir, identity)
     return identity, initial
+
+
+def cluster_to_join(derived: ClusterId, own: MemberId, responses: Sequence[Response]) -> ClusterId:
+    """Return the cluster ID for a first start: that of restored peers which wait for this member.
+
+    Without such peers, or if they differ, it is `derived`, the one that the flags give.
+    """
+    waiting = [
+        response
+        for response in responses
+        if (response.verdict, response.holder) == (Verdict.UNSTARTED, own)
+        and may_be_restored_as(derived, response.cluster_id)
+    ]
+    confirmed = [response for response in waiting if response.is_confirmed]
+    found = {response.cluster_id for response in confirmed or waiting}
+    return found.pop() if len(found) == 1 else derived
 
 
 async def _discover(config: ServerConfig) -> str:

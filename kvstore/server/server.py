@@ -55,7 +55,7 @@ from kvstore.server.metrics.rpc_counters import rpc_tallies
 from kvstore.server.net.listener import Listener
 from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
-from kvstore.server.refusals import handle_refusal
+from kvstore.server.refusals import Refusals
 from kvstore.server.repair import procedure
 from kvstore.server.repair.directory import PeersFile, RepairDirectory
 from kvstore.server.repair.duplicates import DuplicateGuard
@@ -230,6 +230,7 @@ class Server:
             round_confirmed=None if poller is None else poller.round_confirmed,
         )
         self._member = self._node.member
+        self._refusals = Refusals(self._member, repairs_itself=config.cluster.repairs_itself)
         self.peer_message = self._member.receive  # bound directly, to save a call per message
         if identity.member_id in self._member.cluster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
@@ -451,8 +452,7 @@ class Server:
 
     def peer_refused(self, member: MemberId, reason: Refusal) -> None:
         """Handle a refused connection, which may stop the member."""
-        repairs_itself = self._config.cluster.repairs_itself
-        handle_refusal(self._member, member, reason, repairs_itself=repairs_itself)
+        self._refusals.handle(member, reason)
 
     def _flush_responses(self) -> None:
         if self._grpc_listener is not None:

@@ -15,6 +15,7 @@ from kvstore.transport.session import (
     Channel,
     HelloReceived,
     Message,
+    PeerRefused,
     PeerSession,
     PeerTimedOut,
     Refusal,
@@ -52,7 +53,7 @@ class PeerInbox(Protocol):
         ...
 
     def peer_refused(self, member: MemberId, reason: Refusal) -> None:
-        """`member` refused the connection. After `Refusal.REMOVED` this member must stop."""
+        """`member` refused the connection. This member may have to stop."""
         ...
 
 
@@ -168,6 +169,9 @@ class Connection(asyncio.Protocol):
                     return
         except ProtocolError as problem:
             self._fail(problem)
+            reason = problem.reason if isinstance(problem, PeerRefused) else None
+            if reason is Refusal.ALREADY_BOOTSTRAPPED and self.dialed is not None:
+                self._inbox.peer_refused(self.dialed, Refusal.OTHER_BIRTH)
             return
         if session.control:
             self.flush()

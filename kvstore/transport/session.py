@@ -72,6 +72,8 @@ class Refusal(IntEnum):
     """The member ID is known with another data directory, so its votes and log are lost."""
     TOO_OLD = 6
     """Never sent: the dialed member's hello has a cluster version that this member lacks."""
+    OTHER_BIRTH = 7
+    """Never sent: this member has refused the one that it dialed as `ALREADY_BOOTSTRAPPED`."""
 
 
 class PeerIdentity(NamedTuple):

@@ -92,8 +92,8 @@ def _has_asked_with_other_flags(config: ServerConfig, files: RepairDirectory) ->
     return set(stored.peer_urls).isdisjoint(_request_by_flags(config).peer_urls)
 
 
-async def check_first_start(config: ServerConfig, context_for: ContextFor) -> None:
-    """Ask the peers whether the member of an empty data directory has run before.
+async def check_first_start(config: ServerConfig, context_for: ContextFor) -> list[Response]:
+    """Ask the peers whether the member of an empty data directory has run; return their responses.
 
     Raises:
         DataLost: it has.
@@ -101,7 +101,7 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> No
     files = RepairDirectory(config.data_dir, config.wal_directory)
     request, contacts = _request_by_flags(config), _contacts(config, files)
     if not (config.cluster.repairs_itself and contacts):
-        return
+        return []
     responses, _ = await ask_peers(contacts, request, context_for)
     if has_run_before([*responses.values()], request.derived):
         lost = DataLost(f"{config.data_dir} is empty, but its member has already been bootstrapped")
@@ -110,6 +110,7 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> No
             files.store_request(replace(request, cause=_cause(lost)))
             files.store_peers(contacts)
         raise lost
+    return [*responses.values()]
 
 
 async def check_not_replaced(config: ServerConfig) -> None:

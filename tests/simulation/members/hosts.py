@@ -27,17 +27,16 @@ from kvstore.member.repair.requester import (
     Wait,
     has_run_before,
     is_stored_at_once,
-    on_birth_refusal,
-    on_removal,
 )
 from kvstore.raft.consensus import Membership
-from kvstore.raft.journal import FIRST_INDEX
+from kvstore.server.refusals import Refusals
 from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces
 from kvstore.simulation.fakes.peer_network import SimNetwork
 from kvstore.simulation.fakes.simulator import SeededEntropy, Simulator
 from kvstore.simulation.machine import _WAL, CLUSTER, Machine, MachineProfile
 from kvstore.simulation.oracle import Oracle
+from kvstore.transport.session import Refusal
 from kvstore.wal.segment import SUFFIX
 
 _TIMEOUT_S = 5.0
@@ -73,19 +72,18 @@ class Site:
         return host
 
     def shakes_hands(self, one: MemberId, two: MemberId) -> bool:
-        """Whether two members accept each other's hello. One that is refused stops."""
+        """Whether two members accept each other's hello. One that is refused may stop."""
+        is_accepted = True
         for host, peer in ((self.hosts[one], self.hosts[two]), (self.hosts[two], self.hosts[one])):
-            if host.birth == host.id:
-                continue  # its disk was never emptied
-            member, known = host.node.member, peer.node.member.machine.attributes.get(host.id)
-            has_entries = member.consensus.last_index > FIRST_INDEX
+            known = peer.node.member.machine.attributes.get(host.id)
             if peer.refuses(host.id):
-                host.post(0.0, member.stop, on_removal(has_entries=has_entries))
-                return False
-            if known is not None and known.birth != host.birth:
-                host.post(0.0, member.stop, on_birth_refusal(host.id, has_entries=has_entries))
-                return False
-        return True
+                host.post(0.0, host.on_refusal, peer.id, Refusal.REMOVED)
+                is_accepted = False
+            elif known is not None and known.birth not in {0, host.birth}:
+                host.post(0.0, host.on_refusal, peer.id, Refusal.ALREADY_BOOTSTRAPPED)
+                peer.post(0.0, peer.on_refusal, host.id, Refusal.OTHER_BIRTH)
+                is_accepted = False
+        return is_accepted
 
     def dialed_at(self, host: "Host") -> list[MemberId]:
         """Return the members that running peers dial at the address of `host`."""
@@ -263,6 +261,15 @@ class Host(Machine):
                     raise
                 self._disk.kill()
                 self._begin_repair(failure)
+            if self.is_alive:
+                self._refusals = Refusals(self.node.member, repairs_itself=True)
+
+    def on_refusal(self, peer: MemberId, reason: Refusal) -> None:
+        """Let the member decide on a refused connection, as the server does."""
+        if (failure := self._refusals.decide(peer, reason)) is not None:
+            # A member that was removed before it got an entry must ask whether it was replaced.
+            self.is_damaged |= reason is Refusal.REMOVED and isinstance(failure, DataLost)
+            self.node.member.stop(failure)
 
     def _stopped(self, failure: BaseException) -> None:
         if self.is_damaged and isinstance(failure, REPAIRABLE):

@@ -1,0 +1,152 @@
+"""Which refusals stop a member: those of a majority, or any if its data may be lost."""
+
+import pytest
+
+from kvstore.base.errors import (
+    DiskEmptied,
+    ForeignDataDirectory,
+    MemberFailed,
+    MemberRemoved,
+    MemberTooOld,
+)
+from kvstore.base.etcd_ids import restored_cluster_id
+from kvstore.base.ids import ClusterId, MemberId
+from kvstore.member.repair.messages import Response, Verdict
+from kvstore.member.repair.requester import REPAIRABLE
+from kvstore.raft.consensus import Membership
+from kvstore.server.identity import cluster_to_join
+from kvstore.server.refusals import FOREIGN_AFTER_S, Refusals
+from kvstore.simulation.machine import Machine
+from kvstore.transport.session import Refusal
+from tests.support.sim_member_lab import MemberLab
+
+pytestmark = pytest.mark.slow
+
+FOREIGN = [Refusal.WRONG_CLUSTER, Refusal.ALREADY_BOOTSTRAPPED, Refusal.OTHER_BIRTH]
+
+
+def running(members: int = 3) -> MemberLab:
+    lab = MemberLab(members)
+    lab.put(lab.leader(), b"k", b"v")
+    lab.elapse(1.0)
+    return lab
+
+
+def refused(  # noqa: PLR0913 - keyword options
+    lab: MemberLab,
+    machine: Machine,
+    peers: list[Machine],
+    reason: Refusal,
+    *,
+    for_s: float = FOREIGN_AFTER_S + 2,
+    every_s: float = 1.0,
+) -> MemberFailed | None:
+    """Have `peers` refuse `machine` again and again; return the failure that stops it."""
+    refusals = Refusals(machine.node.member, repairs_itself=True)
+    for _ in range(int(for_s / every_s)):
+        for peer in peers:
+            if failure := refusals.decide(peer.id, reason):
+                return failure
+        lab.elapse(every_s)
+    return None
+
+
+def cut_off(lab: MemberLab) -> tuple[Machine, list[Machine]]:
+    machine, *peers = lab.machines
+    lab.isolate(machine)
+    lab.elapse(0.1)
+    return machine, peers
+
+
+def restarted(lab: MemberLab) -> tuple[Machine, list[Machine]]:
+    """Restart a member alone, with its whole log in its checkpoint."""
+    machine, peers = cut_off(lab)
+    machine.node.housekeeping.when_checkpointed(lambda: None)
+    lab.elapse(1.0)
+    machine.kill()
+    machine.start()
+    return machine, peers
+
+
+@pytest.mark.parametrize("reason", list(Refusal))
+@pytest.mark.parametrize(("members", "minority"), [(3, 1), (5, 2)])
+def test_a_minority_does_not_stop_a_member(reason: Refusal, members: int, minority: int) -> None:
+    lab = running(members)
+    machine, peers = cut_off(lab)
+    assert refused(lab, machine, peers[:minority], reason) is None
+
+
+@pytest.mark.parametrize(
+    ("reason", "kind"), [(Refusal.REMOVED, MemberRemoved), (Refusal.TOO_OLD, MemberTooOld)]
+)
+@pytest.mark.parametrize("members", [2, 3])
+def test_a_member_that_can_have_no_quorum_stops_at_once(
+    reason: Refusal, kind: type, members: int
+) -> None:
+    lab = running(members)
+    machine, peers = cut_off(lab)
+    assert isinstance(refused(lab, machine, peers, reason, for_s=1), kind)
+
+
+@pytest.mark.parametrize("reason", FOREIGN)
+def test_a_member_with_another_history_than_the_majority_stops_unrepaired(reason: Refusal) -> None:
+    lab = running()
+    machine, peers = cut_off(lab)
+    failure = refused(lab, machine, peers, reason)
+    assert isinstance(failure, ForeignDataDirectory)
+    assert not isinstance(failure, REPAIRABLE)
+    assert "members 2, 3" in str(failure)
+    assert "move the data directory away" in str(failure)
+
+
+def test_refusals_that_pass_or_pause_stop_nobody() -> None:
+    lab = running()
+    machine, peers = cut_off(lab)
+    assert refused(lab, machine, peers, Refusal.WRONG_CLUSTER, for_s=FOREIGN_AFTER_S - 1) is None
+    assert refused(lab, machine, peers, Refusal.OTHER_BIRTH, for_s=30, every_s=6) is None
+
+
+def test_a_stranger_at_the_url_of_a_connected_peer_does_not_count() -> None:
+    lab = running()
+    machine, *peers = lab.machines
+    assert refused(lab, machine, peers, Refusal.WRONG_CLUSTER) is None
+
+
+def test_a_member_without_data_stops_at_the_first_refusal() -> None:
+    lab = MemberLab(3)
+    machine, peers = cut_off(lab)
+    failure = refused(lab, machine, peers[:1], Refusal.ALREADY_BOOTSTRAPPED, for_s=1)
+    assert isinstance(failure, DiskEmptied)
+
+
+def test_a_starting_member_believes_a_peer_of_its_own_history_that_it_was_removed() -> None:
+    lab = running()
+    lab.publish()
+    machine, peers = restarted(lab)
+    assert isinstance(refused(lab, machine, peers[:1], Refusal.REMOVED, for_s=1), MemberRemoved)
+
+
+def test_a_starting_member_does_not_believe_a_peer_that_it_has_never_seen() -> None:
+    lab = running()
+    machine, peers = restarted(lab)
+    assert refused(lab, machine, peers[:1], Refusal.REMOVED) is None
+
+
+def test_an_empty_member_takes_the_id_of_the_restored_cluster_that_waits_for_it() -> None:
+    derived, own = ClusterId(5), MemberId(1)
+    first, second = (restored_cluster_id(derived, state) for state in (b"first", b"second"))
+
+    def response(cluster: ClusterId, holder: MemberId = own, *, leads: bool = False) -> Response:
+        return Response(
+            verdict=Verdict.UNSTARTED,
+            is_confirmed=leads,
+            cluster_id=cluster,
+            membership=Membership(),
+            holder=holder,
+        )
+
+    assert cluster_to_join(derived, own, [response(first)]) == first
+    assert cluster_to_join(derived, own, [response(first), response(second, leads=True)]) == second
+    assert cluster_to_join(derived, own, [response(first), response(second)]) == derived
+    assert cluster_to_join(derived, own, [response(first, MemberId(2))]) == derived
+    assert cluster_to_join(derived, own, [response(ClusterId(6))]) == derived
