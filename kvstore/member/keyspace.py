@@ -169,6 +169,12 @@ class Keyspace:
         self.readers += 1
         return view
 
+    def open_applied_view(self) -> ReadView:
+        """Like `open_view`, but for no client, and without applying deferred entries."""
+        view = self.machine.store.view()
+        self.readers += 1
+        return view
+
     def open_trees(self, *, is_for_client: bool = True) -> ReadTxn:
         """Open a private read transaction over all trees. The caller must pass it to `close`.
 

@@ -76,6 +76,8 @@ class Raft(State):
         self._leader_rules = Leader(self, self._transfer, limits)
         self._reads = ReadIndex(self, self._leader_rules, first_round=entropy.bits(62))
         self._is_applying = False
+        self.batch_end = LogIndex(0)
+        """No applied batch goes past this index, so that the host sees the state at it."""
         self._advanced_commit = LogIndex(0)
         """The commit index at the end of the last `advance`."""
         self._enter()
@@ -112,7 +114,8 @@ class Raft(State):
         if commit <= applied:
             return
         self._enter()
-        entries = self.journal.batch(LogIndex(applied + 1), self._step_bytes, upto=commit)
+        upto = self.batch_end if applied < self.batch_end < commit else commit
+        entries = self.journal.batch(LogIndex(applied + 1), self._step_bytes, upto=upto)
         # Stays set if the host raises: the member must stop rather than apply twice (F18).
         self._is_applying = True
         is_taken = self.host.apply(entries)
@@ -120,6 +123,8 @@ class Raft(State):
         if is_taken:
             self.applied_index = entries[-1].index
         self._report()
+        if self.applied_index == upto < commit:
+            self.apply()  # the rest of what would have been one batch
 
     def receive(self, sender: MemberId, message: bytes) -> bool:
         """Handle a Raft message from `sender`; return whether it left work for `advance`.

@@ -122,7 +122,9 @@ class Refusals:
     def _foreign(self, reason: Refusal) -> ForeignDataDirectory | None:
         member = self._member
         lasting = {
-            peer for peer, run in self._runs.items() if run.last_at - run.first_at >= FOREIGN_AFTER_S
+            peer
+            for peer, run in self._runs.items()
+            if run.last_at - run.first_at >= FOREIGN_AFTER_S
         }
         if not member.consensus.membership.has_majority(lasting):
             return None

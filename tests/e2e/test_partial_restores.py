@@ -22,7 +22,7 @@ def cluster(tmp_path: Path) -> Iterator[ClusterProcess]:
     """A cluster with a backup, and a write that the backup lacks."""
     with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"], tls=TlsFiles(tmp_path)) as running:
         with Client(running.endpoints) as client:
-            client.put("k", "saved", lease=client.lease_grant(600).id)
+            client.put("k", "saved", lease=client.grant(600).lease_id)
             client.user_add(ROOT["user"], ROOT["password"])
             client.user_grant_role(ROOT["user"], "root")
             client.auth_enable()

@@ -3,6 +3,7 @@
 * `housekeeping`: checkpoints, log trimming, and the removal of compacted history.
 * `snapshots`: sends the whole keyspace to a member that lags behind the log.
 * `auto_compaction`, `defragmentation`, `corruption`: etcd's features of these names.
+* `hashing`: hashes the keyspace for `corruption`.
 * `integrity`: gives the keyspace checksums, scrubs it, and stops the member on damage.
 * `timekeeper`: maps times to revisions, using the series stored by `revision_times`.
 """

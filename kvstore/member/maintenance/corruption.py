@@ -1,33 +1,33 @@
-"""Detects corruption by comparing keyspace hashes between members.
+"""Detects corruption by comparing the members' keyspaces at one applied index.
 
-    request  := "q" number (u64) revision (i64)
+    request  := "q" number (u64) revision, or negated index (i64)
     response := "h" number (u64) found (u8) hash (u32) hashed, compacted, current (i64 each)
 
-`found` is 0 if the member has not reached that revision or has compacted it. Two hashes are
-comparable only if both their revisions and their compact revisions are equal.
+`found` is 0 if the member does not have that state. An earlier release takes a negated index for a
+revision, and returns it as `hashed`. It is then asked for the leader's revision at that index, and
+counts only if it has the same compact revision, or is ahead of the leader.
 
-The leader compares the current revision every `--corrupt-check-time`, and the last compacted one
-every `--compact-hash-check-time`. It raises the CORRUPT alarm for members whose hash differs from
-the majority's, or for member 0 if no hash has a majority. With `InitialCorruptCheck` a member
-checks itself once before it serves clients. Hashing runs in time slices.
+The leader compares every `--corrupt-check-time`, and after a compaction every
+`--compact-hash-check-time`. It raises the CORRUPT alarm for members whose revision, compact
+revision or hash differs from a majority of the voters, or for member 0 if no majority agrees. With
+`InitialCorruptCheck` a member checks itself once before it serves clients.
 """
 
 import logging
-from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from functools import partial
 from struct import Struct
 
 from kvstore.apply import Outcome
 from kvstore.apply.alarms import CORRUPT
 from kvstore.apply.command import OperationKind
 from kvstore.base.errors import ProtocolError, RpcError
-from kvstore.base.ids import MemberId
+from kvstore.base.ids import LogIndex, MemberId
 from kvstore.member.config import CorruptionConfig
 from kvstore.member.loop.proposals import first_number
+from kvstore.member.maintenance.hashing import Hasher, HashResponse, Job
 from kvstore.member.member import Member
-from kvstore.mvcc import HashResult, HashSlices, ReadView
+from kvstore.mvcc import HashResult
+from kvstore.raft.consensus import Membership
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 
@@ -39,53 +39,50 @@ _REQUEST_KIND = b"q"
 _RESPONSE_KIND = b"h"
 NO_MEMBER = MemberId(0)
 
-
-@dataclass(frozen=True, slots=True)
-class HashResponse:
-    """A member's response to a hash request."""
-
-    hash: HashResult | None
-    """None if the member could not hash the requested revision."""
-    current: int
-    """The member's revision when it responded."""
-    compacted: int
+States = Mapping[MemberId, HashResult | None]
+"""The compared members' states. None is one that is only known to differ from the leader's."""
 
 
-Compared = Callable[[Mapping[MemberId, HashResponse]], None]
+def contradicted(membership: Membership, states: States) -> set[MemberId]:
+    """Return the members that differ from a majority of the voters; `NO_MEMBER` if none agrees.
 
-
-def contradicted(
-    own: MemberId, voters: int, responses: Mapping[MemberId, HashResponse]
-) -> set[MemberId]:
-    """Return the members whose hash differs from the majority's; `NO_MEMBER` without a majority.
-
-    Only hashes that are comparable with this member's own count.
+    Learners have no say, because they may have copied a wrong leader.
     """
-    mine = responses[own].hash
-    if mine is None:
+    distinct = set(states.values())
+    if len(distinct) <= 1:
         return set()
-    hashes = {
-        member: response.hash.crc
-        for member, response in responses.items()
-        if response.hash is not None and response.hash[1:] == mine[1:]
-    }
-    if len(set(hashes.values())) <= 1:
-        return set()
-    crc, count = Counter(hashes.values()).most_common(1)[0]
-    if count <= max(voters, len(hashes)) // 2:  # the hashes include those of learners
-        return {NO_MEMBER}
-    return {member for member, found in hashes.items() if found != crc}
+    for state in distinct - {None}:
+        agreeing = {member for member, found in states.items() if found == state}
+        if membership.has_majority(agreeing):
+            return states.keys() - agreeing
+    return {NO_MEMBER}
 
 
 class _Round:
     """A comparison in progress."""
 
-    def __init__(self, members: set[MemberId], compared: Compared) -> None:
+    def __init__(
+        self, members: set[MemberId], index: LogIndex | None, compared: Callable[["_Round"], None]
+    ) -> None:
         self.waiting = members
+        self.index = index
+        """The applied index to compare at; None to compare at this member's revision."""
+        self.by_revision = set(members) if index is None else set()
+        """The members that are asked for a revision."""
         self.deadline = float("inf")
-        """Set once this member has hashed its own keyspace."""
         self.compared = compared
         self.responses: dict[MemberId, HashResponse] = {}
+
+    def states(self, own: MemberId) -> dict[MemberId, HashResult | None]:
+        """Return the hashes that are comparable with that of `own`, which is among them."""
+        mine = self.responses[own].hash
+        return {
+            member: response.hash
+            for member, response in self.responses.items()
+            if mine is not None
+            and response.hash is not None
+            and (member not in self.by_revision or response.hash[1:] == mine[1:])
+        }
 
 
 class CorruptionCheck:
@@ -94,6 +91,7 @@ class CorruptionCheck:
     def __init__(self, member: Member, config: CorruptionConfig) -> None:
         self._member = member
         self._config = config
+        self._hasher = Hasher(member)
         self._next_number = first_number(member.incarnation)
         self._rounds: dict[int, _Round] = {}
         self._hashing_for: dict[MemberId, int] = {}
@@ -102,109 +100,149 @@ class CorruptionCheck:
         self._due = now + config.interval_s
         self._compaction_due = now + config.compaction_interval_s
         self._compared_compaction = 0
+        self._compared_at: dict[MemberId, float] = {}
         member.register(receivers={Channel.HASH: self._receive})
+
+    def compared_at(self) -> dict[MemberId, float]:
+        """Return when this process last compared each member with another; Unix time, or 0."""
+        members = self._member.cluster.applied.members
+        return {member: self._compared_at.get(member, 0.0) for member in sorted(members)}
 
     def tick(self) -> None:
         """Start the comparisons that are due, and finish those that have timed out."""
-        now = self._member.clock.monotonic()
-        for number, one in list(self._rounds.items()):
-            if now >= one.deadline:
-                self._finish(number, one)
-        config, keyspace = self._config, self._member.keyspace
-        if config.interval_s > 0 and now >= self._due:
+        member, config = self._member, self._config
+        now = member.clock.monotonic()
+        self._hasher.poll()  # a snapshot may have passed the index
+        for number, running in list(self._rounds.items()):
+            if member.id in running.responses:
+                if now >= running.deadline:
+                    self._finish(number, running)
+            elif running.index is not None and not member.is_leader:
+                del self._rounds[number]  # the index may never be reached
+        may_start = member.is_leader and not self._rounds
+        is_due = config.interval_s > 0 and now >= self._due
+        if is_due:
             self._due = now + config.interval_s
-            if self._member.is_leader and not self._rounds:
-                self._compare(keyspace.revision, self._verify)
         if config.compares_compactions and now >= self._compaction_due:
             self._compaction_due = now + config.compaction_interval_s
-            compacted = keyspace.compact_revision
-            if self._member.is_leader and compacted > self._compared_compaction:
-                self._compared_compaction = compacted
-                self._compare(compacted, self._verify)
+            compacted = member.keyspace.compact_revision
+            if may_start and compacted > self._compared_compaction:
+                self._compared_compaction, is_due = compacted, True
+        if may_start and is_due:
+            # No follower has applied a later entry, and it learns of one only after the request.
+            self._compare(member.consensus.last_index, self._verify)
 
     def check_itself(self, done: Callable[[bool], None]) -> None:
-        """Compare this member's hash with its peers', and call `done` with whether all match.
+        """Compare this member's hash with its peers', and call `done` with whether it may serve.
 
-        Peers that time out, or cannot hash the revision, are ignored.
+        It may if a majority agrees with it, or if no peer differs. Peers that time out, or cannot
+        hash the revision, are ignored.
         """
-        own = self._member.id
+        member = self._member
 
-        def compared(responses: Mapping[MemberId, HashResponse]) -> None:
-            mine = responses[own].hash
-            others = [response.hash for other, response in responses.items() if other != own]
-            done(
-                all(
-                    other is None or mine is None or other[1:] != mine[1:] or other == mine
-                    for other in others
-                )
-            )
+        def compared(finished: _Round) -> None:
+            found = contradicted(member.consensus.membership, finished.states(member.id))
+            done(found.isdisjoint({member.id, NO_MEMBER}))
 
-        self._compare(self._member.keyspace.revision, compared)
+        self._compare(None, compared)
 
     # --- comparing
 
-    def _compare(self, revision: int, compared: Compared) -> None:
+    def _compare(self, index: LogIndex | None, compared: Callable[[_Round], None]) -> None:
         member = self._member
-        others = set(member.consensus.membership.members) - {member.id}
-        linked = set(filter(member.links.is_linked, others))
+        others = member.consensus.membership.members - {member.id}
+        linked = sorted(filter(member.links.is_linked, others))
         number = self._next_number
         self._next_number += 1
         started = member.clock.monotonic()
-        one = self._rounds[number] = _Round({member.id, *linked}, compared)
+        running = self._rounds[number] = _Round({member.id, *linked}, index, compared)
 
         def hashed(response: HashResponse) -> None:
-            # Query the peers only now, so that they have had time to apply this revision. Their
+            # Ask for a revision only now, so that the peers have had time to apply it. Their
             # hashing may take as long as it took here.
             now = member.clock.monotonic()
-            one.deadline = now + 2 * (now - started) + member.config.request_timeout_s
-            for other in linked:
-                request = _REQUEST.pack(_REQUEST_KIND, number, revision)
-                member.links.send(other, Channel.HASH, request)
+            running.deadline = now + 2 * (now - started) + member.config.request_timeout_s
+            for other in sorted(running.by_revision - {member.id}):
+                self._ask(other, number, response.current)
             self._on_response(number, member.id, response)
 
-        self._hash(revision, hashed, is_wanted=lambda: number in self._rounds)
+        job = Job(hashed, is_wanted=lambda: number in self._rounds)
+        if index is None:
+            self._hasher.at_revision(0, job)
+            return
+        for other in linked:
+            self._ask(other, number, -index)
+        member.links.flush()  # before later entries, whose channel has priority
+        self._hasher.at_index(index, job)
+
+    def _ask(self, other: MemberId, number: int, state: int) -> None:
+        self._member.links.send(other, Channel.HASH, _REQUEST.pack(_REQUEST_KIND, number, state))
 
     def _on_response(self, number: int, sender: MemberId, response: HashResponse) -> None:
-        one = self._rounds.get(number)
-        if one is None or sender not in one.waiting:
+        running = self._rounds.get(number)
+        if running is None or sender not in running.waiting:
             return
-        one.waiting.discard(sender)
-        one.responses[sender] = response
-        if not one.waiting:
-            self._finish(number, one)
+        if response.hash is not None and response.hash.hash_revision < 0:  # an earlier release
+            if sender not in running.by_revision and (
+                own := running.responses.get(self._member.id)
+            ):
+                self._ask(sender, number, own.current)
+            running.by_revision.add(sender)
+            return
+        running.waiting.discard(sender)
+        running.responses[sender] = response
+        if not running.waiting:
+            self._finish(number, running)
 
-    def _finish(self, number: int, one: _Round) -> None:
+    def _finish(self, number: int, finished: _Round) -> None:
         del self._rounds[number]
-        one.compared(one.responses)
+        finished.compared(finished)
 
-    def _verify(self, responses: Mapping[MemberId, HashResponse]) -> None:
-        """Raise the alarm for members that differ, once a quorum has confirmed this leader."""
+    def _verify(self, finished: _Round) -> None:
+        """Judge the responses, once a quorum has confirmed this leader."""
+        member = self._member
 
         def confirmed(error: RpcError | None) -> None:
-            member = self._member
             if error is not None or not member.is_leader:
                 return
-            keyspace = member.keyspace
-            voters = len(member.consensus.membership.voters)
-            found = contradicted(member.id, voters, responses)
-            found |= {
-                other
-                for other, response in responses.items()
+            keyspace, states = member.keyspace, finished.states(member.id)
+            for other in finished.by_revision & finished.responses.keys():
+                response = finished.responses[other]
                 # Leadership was confirmed after the responses, so no member can be ahead.
-                if response.current > keyspace.revision
-                or response.compacted > keyspace.compact_revision
-            }
-            if not found:
-                logger.info("finished corruption check", extra={"members": len(responses)})
-            for other in sorted(found):
-                self._raise_alarm(other)
+                if (
+                    response.current > keyspace.revision
+                    or response.compacted > keyspace.compact_revision
+                ):
+                    states[other] = None
+            self._judge(states if len(states) > 1 else {})
 
-        self._member.read(confirmed)
+        member.read(confirmed)
+
+    def _judge(self, states: States) -> None:
+        membership = self._member.consensus.membership
+        now = self._member.clock.unix()
+        self._compared_at = self.compared_at() | dict.fromkeys(states, now)
+        found = contradicted(membership, states)
+        if not found:
+            skipped = [f"{other:x}" for other in sorted(membership.members - states.keys())]
+            fields = {"members": len(states), "not-compared": skipped}
+            logger.info("finished corruption check", extra=fields)
+            return
+        shown = {f"{other:x}": _described(state) for other, state in sorted(states.items())}
+        if NO_MEMBER in found:
+            logger.error(
+                "the members' data differ, and no majority agrees: it is unknown which is corrupt",
+                extra={"states": shown},
+            )
+        else:
+            corrupt = ",".join(f"{other:x}" for other in sorted(found))
+            logger.error("the members' data differ", extra={"corrupt": corrupt, "states": shown})
+        for other in sorted(found):
+            self._raise_alarm(other)
 
     def _raise_alarm(self, corrupt: MemberId) -> None:
         if (corrupt, CORRUPT) in self._member.keyspace.tables.alarms.raised(CORRUPT):
             return
-        logger.error("the members' data differ", extra={"corrupt": f"{corrupt:x}"})
         request = rpc_pb2.AlarmRequest(
             action=rpc_pb2.AlarmRequest.ACTIVATE, memberID=corrupt, alarm=rpc_pb2.CORRUPT
         )
@@ -215,56 +253,12 @@ class CorruptionCheck:
 
         self._member.propose(OperationKind.ALARM, request.SerializeToString(), done)
 
-    # --- hashing
-
-    def _hash(
-        self,
-        revision: int,
-        hashed: Callable[[HashResponse], None],
-        *,
-        is_wanted: Callable[[], bool],
-    ) -> None:
-        """Hash the keyspace at `revision` in time slices, as long as `is_wanted` returns True."""
-        keyspace = self._member.keyspace
-        view = keyspace.open_view(is_for_client=False)
-        try:
-            slices = view.hash_kv(revision)
-        except RpcError:
-            hashed(self._response(None, view))
-            keyspace.close(view)
-            return
-        self._slice(view, slices, hashed, is_wanted)
-
-    def _slice(
-        self,
-        view: ReadView,
-        slices: HashSlices,
-        hashed: Callable[[HashResponse], None],
-        is_wanted: Callable[[], bool],
-    ) -> None:
-        keyspace = self._member.keyspace
-        if not is_wanted():
-            keyspace.close(view)
-            return
-        try:
-            next(slices)
-        except StopIteration as end:
-            hashed(self._response(end.value, view))
-            keyspace.close(view)
-        else:
-            step = partial(self._slice, view, slices, hashed, is_wanted)
-            self._member.scheduler.soon(step)
-
-    @staticmethod
-    def _response(found: HashResult | None, view: ReadView) -> HashResponse:
-        return HashResponse(found, view.revision, view.compact_revision)
-
     # --- peer messages
 
     def _receive(self, sender: MemberId, message: bytes) -> None:
         if message[:1] == _REQUEST_KIND and len(message) == _REQUEST.size:
-            _, number, revision = _REQUEST.unpack(message)
-            self._serve(sender, number, revision)
+            _, number, state = _REQUEST.unpack(message)
+            self._serve(sender, number, state)
         elif message[:1] == _RESPONSE_KIND and len(message) == _RESPONSE.size:
             _, number, is_found, crc, hashed, compacted, current = _RESPONSE.unpack(message)
             found = HashResult(crc, compacted, hashed) if is_found else None
@@ -272,7 +266,7 @@ class CorruptionCheck:
         else:
             raise ProtocolError("unknown message on the hash channel")
 
-    def _serve(self, sender: MemberId, number: int, revision: int) -> None:
+    def _serve(self, sender: MemberId, number: int, state: int) -> None:
         self._hashing_for[sender] = number
 
         def hashed(response: HashResponse) -> None:
@@ -283,10 +277,20 @@ class CorruptionCheck:
                 number,
                 found is not None,
                 0 if found is None else found.crc,
-                revision if found is None else found.hash_revision,
+                state if found is None else found.hash_revision,
                 response.compacted,
                 response.current,
             )
             self._member.links.send(sender, Channel.HASH, message)
 
-        self._hash(revision, hashed, is_wanted=lambda: self._hashing_for.get(sender) == number)
+        job = Job(hashed, is_wanted=lambda: self._hashing_for.get(sender) == number)
+        if state < 0:
+            self._hasher.at_index(LogIndex(-state), job)
+        else:
+            self._hasher.at_revision(state, job)
+
+
+def _described(state: HashResult | None) -> str:
+    if state is None:
+        return "ahead of the leader"
+    return f"revision {state.hash_revision}, compacted {state.compact_revision}, hash {state.crc}"

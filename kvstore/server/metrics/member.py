@@ -29,6 +29,13 @@ class WorkCollector(Collector):
         yield from self._leases()
         yield from self._versions()
         yield from self._repairs()
+        compared_at = self._node.corruption.compared_at()
+        yield gauges(
+            "kvstore_member_last_compared_timestamp_seconds",
+            "When this process, as the leader, last compared each member's hash; 0 if never.",
+            ("member",),
+            [((f"{member:x}",), unix_s) for member, unix_s in compared_at.items()],
+        )
 
     def _repairs(self) -> Iterable[Metric]:
         node = self._node

@@ -1,7 +1,10 @@
 """Corruption checks on virtual time, with one member's stored bytes altered."""
 
+import logging
+
 import pytest
 
+from kvstore.apply import StateMachine
 from kvstore.apply.alarms import CORRUPT
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.ids import MemberId
@@ -9,10 +12,12 @@ from kvstore.member.config import CorruptionConfig
 from kvstore.member.maintenance.corruption import (
     NO_MEMBER,
     CorruptionCheck,
-    HashResponse,
     contradicted,
 )
+from kvstore.member.maintenance.hashing import Job
 from kvstore.mvcc import HashResult
+from kvstore.mvcc import meta as keyspace_meta
+from kvstore.raft.consensus import Membership
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.support.sim_member_lab import MemberLab
@@ -111,33 +116,122 @@ def test_the_initial_check_passes_if_no_peer_responds() -> None:
     assert received == [True]
 
 
-def hash_response(crc: int | None, compacted: int = -1, revision: int = 9) -> HashResponse:
-    found = None if crc is None else HashResult(crc, compacted, revision)
-    return HashResponse(found, revision, compacted)
+def test_the_initial_check_passes_a_member_that_a_majority_agrees_with() -> None:
+    lab = lab_with(CorruptionConfig())
+    flip_a_stored_byte(lab.leader())
+    received: list[bool] = []
+    lab.follower().node.corruption.check_itself(received.append)
+    lab.elapse(1.0)
+    assert received == [True]
+
+
+def shift(machine: Machine, *, revision: int, compacted: int) -> None:
+    """Give a member other revisions at the same index, as a restore with another bump does."""
+    member = machine.node.member
+    txn = member.machine.backend.begin_write()
+    keyspace_meta.put(txn, keyspace_meta.REVISION, member.keyspace.revision + revision)
+    if compacted:
+        keyspace_meta.put(txn, keyspace_meta.COMPACT_REVISION, compacted)
+    txn.commit()
+    member.keyspace.replace(StateMachine(member.machine.backend))
+
+
+def as_earlier_release(machine: Machine) -> None:
+    """Make a member take a negated index for a revision."""
+    hasher = machine.node.corruption._hasher
+
+    def at_index(index: int, job: Job) -> None:
+        hasher.at_revision(-index, job)
+
+    hasher.at_index = at_index
+
+
+def compared(lab: MemberLab) -> set[MemberId]:
+    return {member for member, at in lab.leader().node.corruption.compared_at().items() if at}
+
+
+@pytest.mark.parametrize("leads", [False, True])
+@pytest.mark.slow
+@pytest.mark.parametrize(("revision", "compacted"), [(1000, 0), (-1, 0), (0, 2)])
+def test_the_alarm_names_the_member_with_other_revisions(
+    leads: bool, revision: int, compacted: int
+) -> None:
+    lab = lab_with(PERIODIC)
+    odd = lab.leader() if leads else lab.follower()
+    shift(odd, revision=revision, compacted=compacted)
+    lab.elapse(6.0)
+    assert raised(lab) == [(odd.id, CORRUPT)]
+
+
+@pytest.mark.slow
+def test_every_round_compares_all_members_during_writes_and_compactions(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level(logging.INFO, "kvstore.member.maintenance.corruption")
+    lab = lab_with(CorruptionConfig(interval_s=0.1))
+    caplog.clear()
+    leader, results = lab.leader(), []
+    for number in range(1200):
+        lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"%d" % number), results)
+        if number % 20 == 0:
+            compact = rpc_pb2.CompactionRequest(revision=leader.node.member.keyspace.revision)
+            lab.submit(leader, "KV/Compact", compact, results)
+        lab.elapse(0.001)
+    rounds = [record.members for record in caplog.records if "corruption check" in record.msg]
+    assert len(rounds) >= 10
+    assert set(rounds) == {3}
+    assert raised(lab) == []
+
+
+def test_a_member_that_is_down_does_not_count_as_compared() -> None:
+    lab = lab_with(PERIODIC)
+    down = lab.follower()
+    down.kill()
+    lab.elapse(6.0)
+    assert compared(lab) == {ONE, TWO, THREE} - {down.id}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_corrupt", [False, True])
+def test_a_member_of_an_earlier_release_is_compared_by_revision(is_corrupt: bool) -> None:
+    lab = lab_with(PERIODIC)
+    old = lab.follower()
+    as_earlier_release(old)
+    if is_corrupt:
+        flip_a_stored_byte(old)
+    lab.elapse(6.0)
+    assert compared(lab) == {ONE, TWO, THREE}
+    assert raised(lab) == ([(old.id, CORRUPT)] if is_corrupt else [])
+
+
+def test_a_leader_behind_two_members_of_an_earlier_release_blames_neither() -> None:
+    lab = lab_with(PERIODIC)
+    leader = lab.leader()
+    for machine in lab.machines:
+        if machine is not leader:
+            as_earlier_release(machine)
+    shift(leader, revision=-1, compacted=0)
+    lab.elapse(6.0)
+    assert raised(lab) == [(NO_MEMBER, CORRUPT)]
 
 
 @pytest.mark.parametrize(
-    ("hashes", "expected"),
+    ("crcs", "expected"),
     [
-        ({ONE: hash_response(1), TWO: hash_response(1), THREE: hash_response(1)}, set()),
-        ({ONE: hash_response(1), TWO: hash_response(2), THREE: hash_response(1)}, {TWO}),
-        ({ONE: hash_response(1), TWO: hash_response(2), THREE: hash_response(3)}, {NO_MEMBER}),
-        ({ONE: hash_response(1), TWO: hash_response(2)}, {NO_MEMBER}),
-        (
-            {ONE: hash_response(1), TWO: hash_response(2, compacted=5), THREE: hash_response(1)},
-            set(),
-        ),
-        ({ONE: hash_response(1), TWO: hash_response(None), THREE: hash_response(1)}, set()),
-        ({ONE: hash_response(None), TWO: hash_response(2), THREE: hash_response(3)}, set()),
+        ([1, 1, 1], set()),
+        ([1, 1], set()),
+        ([1, 2, 1], {TWO}),
+        ([1, 2, 2], {ONE}),
+        ([1, 2, 3], {NO_MEMBER}),
+        ([1, 2], {NO_MEMBER}),
+        ([1, None, 1], {TWO}),
+        ([1, None, None], {NO_MEMBER}),
+        ([1, 2, 2, 1], {ONE, MemberId(4)}),  # a learner has copied the leader
     ],
 )
-def test_only_comparable_hashes_count(
-    hashes: dict[MemberId, HashResponse], expected: set[MemberId]
-) -> None:
-    assert contradicted(ONE, 3, hashes) == expected
-
-
-def test_a_learner_that_copied_the_leader_makes_no_majority_against_two_voters() -> None:
-    crcs = {ONE: 1, TWO: 2, THREE: 2, MemberId(4): 1}
-    hashes = {member: hash_response(crc) for member, crc in crcs.items()}
-    assert contradicted(ONE, 3, hashes) == {NO_MEMBER}
+def test_a_majority_of_the_voters_decides(crcs: list[int | None], expected: set[MemberId]) -> None:
+    states = {
+        MemberId(member): None if crc is None else HashResult(crc, -1, 9)
+        for member, crc in enumerate(crcs, start=1)
+    }
+    assert contradicted(Membership(voters=frozenset({ONE, TWO, THREE})), states) == expected
