@@ -64,7 +64,8 @@ class Refusals:
             fields = {"peer": f"{peer:x}", "why": reason.name}
             if reason in _FIXES:
                 fields["fix"] = _FIXES[reason]
-            logger.error("a peer refused the connection", extra=fields)
+            level = logging.WARNING if reason is Refusal.REMOVED else logging.ERROR
+            logger.log(level, "a peer refused the connection", extra=fields)
         if (failure := self.decide(peer, reason)) is not None:
             self._member.stop(failure)
 

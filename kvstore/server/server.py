@@ -176,8 +176,13 @@ class Server:
             identity = procedure.renew_unused_birth(config.data_dir, opened)
         give_back_memory()
         incarnation = self._entropy.bits(63)
-        peer = PeerIdentity(identity.cluster_id, identity.member_id, incarnation, identity.birth)
-        peer = peer._replace(version_max=config.versions.version_max)
+        peer = PeerIdentity(
+            identity.cluster_id,
+            identity.member_id,
+            incarnation,
+            identity.birth,
+            version_max=config.versions.version_max,
+        )
         timing = RaftTiming(
             heartbeat_s=config.raft.heartbeat_interval_ms / 1000,
             election_s=config.raft.election_timeout_ms / 1000,

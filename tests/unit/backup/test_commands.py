@@ -19,6 +19,7 @@ from kvstore.backup.errors import TargetUnavailable
 from kvstore.backup.names import Changes, Origin
 from kvstore.backup.source import stored_source
 from kvstore.base.errors import StorageFull
+from kvstore.base.etcd_ids import restored_cluster_id
 from kvstore.base.limits import GIB
 from kvstore.ctl.commands import run
 from kvstore.mvcc import Store
@@ -308,6 +309,17 @@ def test_a_target_with_two_clusters_needs_a_choice(backup: Backup, root: Path) -
     DirectoryTarget(root).put(f"{replace(chain, cluster_id=7, id='0000000a')}/full/x", b"")
     assert "holds several clusters; choose with --chain" in backup("restore")[1]
     assert backup("restore", f"--chain={chain.id}")[0] == 0
+
+
+def test_a_cluster_from_a_snapshot_of_the_same_members_needs_no_choice(
+    backup: Backup, root: Path
+) -> None:
+    (chain,) = list_chains(DirectoryTarget(root))
+    restored = restored_cluster_id(chain.cluster_id, b"snapshot")
+    later = replace(chain, cluster_id=restored, revision=1000, id="0000000a")
+    DirectoryTarget(root).put(f"{later}/full/x", b"")
+    code, said = backup("restore", "--to-revision=5")
+    assert code == 0, said
 
 
 def test_an_older_chain_does_not_pass_for_a_newer_one_without_a_full_backup(

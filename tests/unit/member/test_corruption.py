@@ -171,7 +171,7 @@ def test_every_round_compares_all_members_during_writes_and_compactions(
     lab = lab_with(CorruptionConfig(interval_s=0.1))
     caplog.clear()
     leader, results = lab.leader(), []
-    for number in range(1200):
+    for number in range(1500):
         lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"%d" % number), results)
         if number % 20 == 0:
             compact = rpc_pb2.CompactionRequest(revision=leader.node.member.keyspace.revision)
