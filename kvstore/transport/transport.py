@@ -7,8 +7,8 @@ so that the cluster keeps its quorum and the URLs can be corrected.
 Heartbeats and other short messages use a second, priority connection (see `session`). Without one,
 as with a peer of an older version, all messages share the main connection.
 
-A *probe* is a priority connection without a main one. It shows which process is at a peer URL,
-shows that process that the URL leads to it, and changes no link.
+A *probe* is a connection that ends after the hellos. It shows which process is at a peer URL, and
+shows that process that the URL leads to it. As a priority connection, it changes no link.
 """
 
 import asyncio
@@ -425,8 +425,11 @@ class PeerTransport:
         """End the link to `member` if its URL leads to `newcomer`, which then gets the next one."""
         link = self._link(member)
         contested = link.outgoing
+        # An earlier release responds only on a main connection. That would end a link to the
+        # process at the URL, so it is used only if the link is to one that could not be dialed.
+        was_dialed = contested is None or contested.is_outgoing
         try:
-            at_url = await self._probe(member)
+            at_url = await self._probe(member, is_priority=was_dialed)
         finally:
             self._contested.discard(member)
         if contested is None or contested.is_closed:
@@ -441,13 +444,13 @@ class PeerTransport:
                 extra={"peer": f"{member:x}"},
             )
 
-    async def _probe(self, member: MemberId) -> int | None:
-        """Return the incarnation at the URLs of `member`.
+    async def _probe(self, member: MemberId, *, is_priority: bool = True) -> int | None:
+        """Return the incarnation at the URLs of `member`; None if none responds.
 
-        None if there is none, or it is already linked to this member, or of an earlier release.
+        A process that is already linked to this member does not respond.
         """
         for url in self._addresses.get(member, ()):
-            connection = self._connection(dialed=member, is_priority=True)
+            connection = self._connection(dialed=member, is_priority=is_priority)
             self._probes.add(connection)
             try:
                 if await self._connect(connection, url, _DIAL_TIMEOUT_S) is None:

@@ -1,14 +1,23 @@
 """A member repairs itself during an upgrade, as soon as the leader can replace it.
 
+A copy of a member's disk does not get in meanwhile.
+
 `make upgrade` runs this, as `python -m tests.compatibility.repairs`.
 """
 
+import contextlib
 import shutil
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
 
 from kvstore.client import Client
 from kvstore.testing import KVSTORED, Cluster, Member, Program
 from kvstore.testing.waiting import wait_until
 from tests.compatibility.released import RELEASED, UNVERSIONED, released
+from tests.support import cluster_process
+from tests.support.cluster_process import READY_LINE, MemberProcess, Place
+from tests.support.ports import free_ports
 
 _STEP_S = 120.0
 
@@ -52,8 +61,66 @@ def check(release: Program, *, can_repair: bool) -> None:
             assert [name for name, _ in _ids(client).items() - before.items()] == [emptied.name]
 
 
+def _restart(member: Member, program: Program) -> None:
+    member.stop()
+    member.program = program
+    member.start()
+    member.wait_until_healthy()
+
+
+@contextlib.contextmanager
+def _copy_of(member: Member) -> Iterator[MemberProcess]:
+    """Stop a member, and run the working tree's server with its name on a copy of its disk."""
+    member.stop()
+    with tempfile.TemporaryDirectory() as directory:
+        client, peer = free_ports(2)
+        place = Place(
+            name=member.name, directory=Path(directory), client_port=client, peer_port=peer
+        )
+        copy = MemberProcess(cluster_process.KVSTORED, place, ())
+        shutil.copytree(member.data_dir, copy.data_dir)
+        copy.start()
+        try:
+            yield copy
+        finally:
+            copy.kill()
+
+
+def check_copies(release: Program) -> None:
+    with Cluster(3, program=release, flags=()) as cluster:
+        member, *others = cluster.members
+        _restart(member, KVSTORED)
+        with _copy_of(member) as copy:  # among peers that know nothing of copies
+            copy.wait_for_log("waits until a peer dials it")
+            member.start()
+            member.wait_until_healthy()
+            assert copy.wait_for_exit(_STEP_S) == 1
+            assert READY_LINE not in copy.log()
+
+    with Cluster(3, program=release, flags=()) as cluster:
+        member, *others = cluster.members
+        for other in others:
+            _restart(other, KVSTORED)
+        with _copy_of(member) as copy:  # which has no record of its place
+            copy.wait_for_log(READY_LINE)
+            member.start()
+            member.wait_until_healthy()
+            assert copy.wait_for_exit(_STEP_S) == 1
+
+        with cluster.client() as client:
+            before = _ids(client)
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        member.start()
+        member.wait_until_healthy()
+        with member.client() as client:
+            assert _ids(client)[member.name] != before[member.name]
+
+
 if __name__ == "__main__":
     check(released(UNVERSIONED).program, can_repair=False)
     print(f"a member was repaired once the leader no longer ran {UNVERSIONED}")
     check(released(RELEASED).program, can_repair=True)
     print(f"a member was repaired by a leader that runs {RELEASED}")
+    check_copies(released(RELEASED).program)
+    print(f"copies of a disk stopped beside members that run {RELEASED}")
