@@ -9,11 +9,15 @@ An outage is logged once when it begins and once when it ends, regardless of the
 """
 
 import logging
+from collections import deque
+from typing import Final
 
 from kvstore.base.ids import MemberId
 from kvstore.transport.connection import Connection, PeerInbox
 
 logger = logging.getLogger(__name__)
+
+_OUTCASTS_MAX: Final = 16
 
 
 class Link:
@@ -28,6 +32,8 @@ class Link:
         self.url = ""
         """The URL that was dialed last; empty if the link is not wanted."""
         self.times_begun = 0
+        self.outcasts: deque[int] = deque(maxlen=_OUTCASTS_MAX)
+        """The last incarnations that were running while the peer's URL led to another."""
         self._is_outage_logged = False
 
     @property
@@ -59,10 +65,8 @@ class Link:
     def add_priority(self, connection: Connection) -> None:
         """Pair a priority connection with the main one of the same direction, or close it."""
         half = self.outgoing if connection.is_outgoing else self.incoming
-        if half is None:
-            connection.close("there is no main connection")  # our hello responds to a probe
-        elif not half.pair_with(connection):
-            connection.abort()
+        if half is None or not half.pair_with(connection):
+            connection.close("it fits no main connection")  # our hello responds to a probe
 
     def make_bidirectional(self) -> Connection | None:
         """Use the incoming connection in both directions, because the peer cannot be dialed.

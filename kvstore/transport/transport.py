@@ -280,13 +280,19 @@ class PeerTransport:
             connection.abort()
         elif connection.session.is_priority:
             link.add_priority(connection)
-        elif connection.is_outgoing or is_admitted(hello.incarnation, linked=link.incarnation):
+        elif connection.is_outgoing or is_admitted(
+            hello.incarnation, linked=link.incarnation, outcasts=link.outcasts
+        ):
             self._add(connection, hello.member)
         else:
-            connection.abort("another process has the link")
-            if self._tasks is not None and hello.member not in self._contested:
-                self._contested.add(hello.member)
-                self._tasks.create_task(self._settle(hello.member, hello.incarnation))
+            connection.abort("another process is this peer")
+            if link.outgoing is not None:
+                self._contest(link.outgoing, hello)
+
+    def _contest(self, contested: Connection, newcomer: HelloReceived) -> None:
+        if self._tasks is not None and newcomer.member not in self._contested:
+            self._contested.add(newcomer.member)
+            self._tasks.create_task(self._settle(contested, newcomer.member, newcomer.incarnation))
 
     def _on_first_dialed(self) -> None:
         self._was_dialed = True
@@ -421,22 +427,20 @@ class PeerTransport:
                 wait_s = _RETRY_MIN_S
             wait_s = await self._back_off(wait_s)
 
-    async def _settle(self, member: MemberId, newcomer: int) -> None:
+    async def _settle(self, contested: Connection, member: MemberId, newcomer: int) -> None:
         """End the link to `member` if its URL leads to `newcomer`, which then gets the next one."""
-        link = self._link(member)
-        contested = link.outgoing
+        link, linked = self._link(member), contested.session.peer_incarnation
         # An earlier release responds only on a main connection. That would end a link to the
         # process at the URL, so it is used only if the link is to one that could not be dialed.
-        was_dialed = contested is None or contested.is_outgoing
         try:
-            at_url = await self._probe(member, is_priority=was_dialed)
+            at_url = await self._probe(member, is_priority=contested.is_outgoing)
         finally:
             self._contested.discard(member)
-        if contested is None or contested.is_closed:
-            return
-        if is_admitted(newcomer, linked=link.incarnation, at_url=at_url):
+        if at_url is not None:
+            link.outcasts.extend({linked, newcomer} - {at_url, *link.outcasts})
+        if is_admitted(newcomer, linked=linked, at_url=at_url):
             contested.abort("another process is at the peer's URL")
-        elif self._rivals.get(member) != newcomer:
+        elif not contested.is_closed and self._rivals.get(member) != newcomer:
             self._rivals[member] = newcomer
             logger.warning(
                 "a second process claims to be a connected peer, and gets no link. Unless that "
@@ -445,10 +449,7 @@ class PeerTransport:
             )
 
     async def _probe(self, member: MemberId, *, is_priority: bool = True) -> int | None:
-        """Return the incarnation at the URLs of `member`; None if none responds.
-
-        A process that is already linked to this member does not respond.
-        """
+        """Return the incarnation at the URLs of `member`; None if none responds."""
         for url in self._addresses.get(member, ()):
             connection = self._connection(dialed=member, is_priority=is_priority)
             self._probes.add(connection)

@@ -105,7 +105,7 @@ def check_copies(release: Program) -> None:
             copy.wait_for_log(READY_LINE)
             member.start()
             member.wait_until_healthy()
-            assert copy.wait_for_exit(_STEP_S) == 1
+            copy.wait_for_exit(_STEP_S)  # as removed, if the member had to be replaced
 
         with cluster.client() as client:
             before = _ids(client)

@@ -197,6 +197,8 @@ class Requester:
             return Fetch(offer)
         # Shared storage fails on several members at once. Only a new start can see it come back.
         is_stranded = self._is_unreadable and leader is None
+        if leader is not None and 0 != self.request.dialed_as == leader.holder:
+            ours = [leader]  # whatever the others are connected to, it is not at the member's URL
         obstacle = _MAY_BE_READABLE if is_stranded else _obstacle(responses, ours, leader)
         if leader is not None:
             self._holder = leader.holder

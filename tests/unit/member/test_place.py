@@ -92,6 +92,14 @@ def test_a_copy_asks_for_no_replacement_until_it_is_dialed_even_if_the_leader_wo
     assert isinstance(requester.step(absent, PATIENCE_S), Store)
 
 
+def test_a_copy_that_is_linked_to_a_follower_does_not_block_the_process_at_the_url() -> None:
+    requester = Requester(REQUEST, DataLost(), SeededEntropy(Random(1)))
+    responses = [response(Verdict.ABSENT), response(Verdict.CONNECTED, is_confirmed=False)]
+    assert isinstance(requester.step(responses, 0.0), Wait)
+    requester.on_dialed(HOLDER)
+    assert isinstance(requester.step(responses, 0.0), Store)
+
+
 @pytest.mark.parametrize(
     ("has_foreign_flags", "seen", "stops"),
     [

@@ -35,6 +35,7 @@ async def test_a_second_process_does_not_displace_a_linked_member(*, can_dial: b
             assert one.transport.is_dialable(TWO) == can_dial
 
 
+@pytest.mark.slow
 async def test_the_process_at_the_peer_url_displaces_one_that_is_not() -> None:
     one, two = pair()
     clone = second_process(one)
@@ -45,6 +46,14 @@ async def test_the_process_at_the_peer_url_displaces_one_that_is_not() -> None:
             assert await one.next() == ("down", TWO)
             assert await one.next() == ("up", TWO)
             assert one.transport.incarnation_of(TWO) == 9
+        assert await one.next() == ("down", TWO)
+        failed = clone.transport.failed_dials[ONE]
+        await until(
+            lambda: clone.transport.failed_dials[ONE] > failed + 1 or one.inbox.seen.qsize()
+        )
+        assert one.inbox.seen.empty(), "it does not stand in for the member again"
+        one.transport.set_peers({TWO: (clone.url,)})
+        assert await one.next() == ("up", TWO)
 
 
 async def test_a_restarted_member_does_not_wait_for_its_half_open_link_to_time_out() -> None:
