@@ -107,7 +107,8 @@ class PeerTransport:
         self._addresses: dict[MemberId, tuple[str, ...]] = {}
         self._dialing: dict[MemberId, asyncio.Task[None]] = {}
         self._tasks: asyncio.TaskGroup | None = None
-        self._connections: set[Connection] = set()
+        self._connections: dict[Connection, None] = {}
+        """Ordered, so that a simulation replays."""
         self._closed_bytes: Counter[tuple[str, MemberId]] = Counter()
         """Bytes of closed connections, by direction and member."""
         self.round_trips: dict[MemberId, Histogram] = {}
@@ -249,7 +250,7 @@ class PeerTransport:
 
     def opened(self, connection: Connection) -> None:
         """Track a connection, so that `run` closes it on exit."""
-        self._connections.add(connection)
+        self._connections[connection] = None
 
     def on_control_event(self, connection: Connection, event: ControlEvent) -> None:
         """Update the links after a control event on a connection."""
@@ -332,7 +333,7 @@ class PeerTransport:
 
     def closed(self, connection: Connection) -> None:
         """Forget a closed connection, and take its link down."""
-        self._connections.discard(connection)
+        self._connections.pop(connection, None)
         member = connection.session.peer
         if member is not None:
             self._closed_bytes["received", member] += connection.bytes_received

@@ -1,0 +1,91 @@
+"""Runs one seed: a cluster is founded, and goes through episodes until the seed counts."""
+
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from kvstore.base.limits import GIB
+from kvstore.simulation.fakes.simulator import START, Simulator
+from kvstore.simulation.oracle import Oracle, Violation
+from tests.simulation.everything.episodes import EPISODES
+from tests.simulation.everything.runtime import Loop, simulated
+from tests.simulation.everything.site import Site
+from tests.simulation.outcome import (
+    FAULTS_MIN,
+    OPERATIONS_MIN,
+    VIRTUAL_MIN_S,
+    Outcome,
+    faults_in,
+)
+
+_IN_MEMORY = Path("/dev/shm")
+
+
+def run_seed(seed: int, *, is_traced: bool = False, episodes: Sequence = ()) -> Outcome:
+    """Run one seed to completion, or to the first violation. `episodes` replace the drawn ones."""
+    sim = Simulator(seed, is_traced=is_traced)
+    oracle, failures = Oracle(sim), list[BaseException]()
+    loop, outcome = Loop(sim, failures.append), Outcome(seed, counts=oracle.counts)
+    with TemporaryDirectory(prefix="kvstore-sim-", dir=_parent()) as place, simulated(loop, seed):
+        site = Site(loop, oracle, Path(place))
+        story = loop.create_task(_story(site, episodes))
+        try:
+            loop.run_until(lambda: bool(failures) or story.done())
+            if failures:
+                raise failures[0]
+            story.result()
+        except Violation as violation:
+            outcome.guarantee, outcome.detail = violation.guarantee, str(violation)
+        except Exception as problem:  # any exception that stops a member is a failure
+            outcome.guarantee = f"no_exception ({type(problem).__name__})"
+            outcome.detail = f"{problem!r} (at {sim.now - START:.4f} s)"
+            if is_traced:
+                print("\n".join(sim.trace))
+                raise
+        finally:
+            outcome.trace = [line.replace(place, "") for line in sim.trace or ()]
+            outcome.virtual_s = sim.now - START
+            story.cancel()
+            _shut_down(site)
+    outcome.operations = oracle.counts["operation ok"]
+    return outcome
+
+
+def _parent() -> Path | None:
+    """Prefer a filesystem on which a sync takes no time."""
+    has_room = _IN_MEMORY.is_dir() and shutil.disk_usage(_IN_MEMORY).free > 2 * GIB
+    return _IN_MEMORY if has_room else None
+
+
+async def _story(site: Site, episodes: Sequence) -> None:
+    await site.found()
+    for episode in episodes or _drawn(site):
+        site.fault(episode.__name__)
+        site.troubles.brew()
+        await episode(site)
+        await site.settle()
+    for history in site.histories:
+        history.verify()
+    site.oracle.record("converged")
+
+
+def _drawn(site: Site):
+    counts = site.oracle.counts
+    while (
+        counts["operation ok"] < OPERATIONS_MIN
+        or faults_in(counts) < FAULTS_MIN
+        or site.sim.now < START + VIRTUAL_MIN_S
+    ):
+        yield site.rng.choice(EPISODES)
+
+
+def _shut_down(site: Site) -> None:
+    """Let every server close its files."""
+    site.sim.clear()
+    for host in site.hosts:
+        host.is_enabled = False
+        host.kill()
+    site.sim.clear()
+    site.loop.run_until(lambda: all(host.process is None for host in site.hosts))
+    site.loop.close()
