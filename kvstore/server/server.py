@@ -391,7 +391,8 @@ class Server:
                     await self._replay()
                 if self._config.corruption.at_start:
                     await self._check_initial_hashes()
-                if not self._listeners:  # `start` deferred this
+                # `start` deferred this. A member that is stopping may not have replayed its log.
+                if not (self._listeners or self._ended.done()):
                     await self._listen(self._services)
                 await self._ended
                 await self._transfer_leadership()

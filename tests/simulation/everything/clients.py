@@ -93,7 +93,8 @@ class Root:
                 return
             path = site.directory / f"snapshot-{next(self._numbers)}.db"
             path.write_bytes(content)
-            least = acknowledged if self._sim.now - began < _PROMPT_S else served
+            is_prompt = self._sim.now - began < _PROMPT_S
+            least = acknowledged if is_prompt else min(served, endpoint.revision)
             revision = self.check_backup(_loaded(path), history, least, f"{host}'s snapshot")
             self.snapshots.append(Snapshot(path, history, revision))
             self._oracle.record("snapshot saved")
@@ -140,7 +141,7 @@ class Root:
                 oracle.fail("a_stray_member_has_no_quorum", f"{host} serves {rpc} at {revision}")
             if is_linearizable and revision < acknowledged:
                 oracle.fail("linearizability", f"{host} is at {revision}, after {acknowledged}")
-            if revision < served:
+            if revision < min(served, endpoint.revision):
                 oracle.fail("no_endpoint_goes_back", f"{host} is at {revision}, after {served}")
             endpoint.revision = max(endpoint.revision, revision)
             history.observe(revision, _state(kvs), host)

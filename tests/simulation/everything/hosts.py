@@ -118,7 +118,17 @@ class Host:
     def open_port(self, methods, http) -> None:
         if self.process.is_alive:
             self.methods, self.http, self.is_alive = methods, http, True
+            self._excuse_unfinished_replay()
             self._site.port_opened(self)
+
+    def _excuse_unfinished_replay(self) -> None:
+        """Without a quorum, a restarted member serves its last checkpoint after a timeout."""
+        member = self.process.node.member
+        has_timed_out = self._loop.time() >= self.process.started_at + server._REPLAY_TIMEOUT_S
+        is_behind = member.keyspace.revision < self.endpoint.revision
+        if has_timed_out and is_behind and not member.is_recovering:
+            self._site.oracle.record("checkpoint served without a quorum")
+            self.endpoint.revision = member.keyspace.revision
 
     def close_port(self) -> None:
         self.is_alive = False
@@ -141,7 +151,8 @@ class Host:
     def _spawn(self) -> None:
         if self.is_enabled and self.process is None:
             self._loop.sim.log(self, "starts")
-            self.process = process = ServerProcess(self, Random(self._site.rng.getrandbits(64)))
+            rng = Random(self._site.rng.getrandbits(64))
+            self.process = process = ServerProcess(self, rng, self._loop.time())
             task = self._loop.create_task(self._run(), context=process.context.copy())
             task.add_done_callback(self._exited, context=self._loop.kernel.context)
 

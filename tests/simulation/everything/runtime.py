@@ -31,9 +31,10 @@ _SALT = bcrypt.gensalt(4, prefix=b"2a")[:7] + b"." * 22
 class ServerProcess(Process):
     """One run of `kvstored`, and the parts of it that the simulation looks at."""
 
-    def __init__(self, host, rng: Random) -> None:
+    def __init__(self, host, rng: Random, started_at: float) -> None:
         super().__init__(host.name, rng, is_user_code=False)
         self.host = host
+        self.started_at = started_at
         self.node: Node | None = None
         self.agent: BackupAgent | None = None
         self.terminate: Callable[[], None] | None = None

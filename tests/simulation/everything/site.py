@@ -91,6 +91,11 @@ class Site:
             result = await self.root.call(self.members[0], rpc, request)
             assert isinstance(result, bytes), f"{rpc}: {result}"
         await self.expect_service(self.members)
+        # Otherwise a member that restarts without a quorum may not know of the users.
+        for host in self.members:
+            checkpointed = asyncio.Event()
+            host.post(0.0, host.process.node.housekeeping.when_checkpointed, checkpointed.set)
+            await checkpointed.wait()
         self.root.begin()
         self._strangers.begin()
         self._follow_backup()
