@@ -12,6 +12,7 @@ from typing import Final
 from kvstore.base.etcd_ids import may_be_restored_as
 from kvstore.base.ids import MemberId
 from kvstore.member.changes import Change, ChangeKind
+from kvstore.member.failures import run_or_stop
 from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.member.repair.donor import Donor
@@ -43,9 +44,13 @@ class Responder:
         """
         request, member = Request.decode(data), self._member
         term = member.consensus.term
-        if request.stream and member.failure is None:
+
+        def send_chunk() -> None:
             is_offered = self._decide(request, is_trusted=is_trusted, is_confirmed=False).donor
             respond((self.donor.next_chunk(request) if is_offered else Chunk(term, b"")).encode())
+
+        if request.stream:
+            run_or_stop(member, send_chunk)  # this keyspace may turn out to be damaged too
             return
 
         def decide(has_quorum: bool) -> None:  # noqa: FBT001

@@ -27,8 +27,6 @@ CONFIDENTIAL = b"confidential"
 TIMEOUT_S = 4.0
 _KEYS = tuple(PREFIX + b"%d" % number for number in range(3))
 _EVERYTHING = {"key": PREFIX, "range_end": prefix_end(PREFIX)}
-_PROMPT_S = 1.0
-"""A member that sends a snapshot sooner than this has not given up waiting for a quorum."""
 
 
 class Snapshot(NamedTuple):
@@ -83,8 +81,8 @@ class Root:
 
     def save(self, host: Host) -> "asyncio.Future[bool]":
         """Stream a snapshot, and check it if the stream ends without an error."""
-        site, endpoint, began = self._site, host.endpoint, self._sim.now
-        history, served = endpoint.history, endpoint.revision
+        site, endpoint, metrics = self._site, host.endpoint, host.process.node.member.metrics
+        history, served, unconfirmed = endpoint.history, endpoint.revision, metrics.unconfirmed_reads
         acknowledged, result = history.acknowledged, site.loop.create_future()
 
         def saved(content: bytes | None) -> None:
@@ -93,8 +91,8 @@ class Root:
                 return
             path = site.directory / f"snapshot-{next(self._numbers)}.db"
             path.write_bytes(content)
-            is_prompt = self._sim.now - began < _PROMPT_S
-            least = acknowledged if is_prompt else min(served, endpoint.revision)
+            had_quorum = metrics.unconfirmed_reads == unconfirmed
+            least = acknowledged if had_quorum else min(served, endpoint.revision)
             revision = self.check_backup(_loaded(path), history, least, f"{host}'s snapshot")
             self.snapshots.append(Snapshot(path, history, revision))
             self._oracle.record("snapshot saved")
