@@ -236,7 +236,9 @@ def restore(  # noqa: PLR0913
             err=True,
         )
     if has_peers:
-        point = f"--to-revision {to_revision}" if to_revision else f"--to-time {moment}"
+        # At the backup's last revision, entries that create none, such as logins, may yet follow.
+        is_final = to_revision and any(goal.is_before(piece.end) for piece in recipe.changes)
+        point = f"--to-revision {to_revision}" if is_final else f"--to-time {moment}"
         point += f" --bump-revision {bump} --mark-compacted --exact-bump" if bump else ""
         click.echo(f"restore the other members with: --chain {chain} {point}", err=True)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import socket
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -19,6 +20,8 @@ from kvstore.ctl.commands import backups
 from kvstore.member.node import Node
 from kvstore.server import continuous_backup, server
 from kvstore.server.net.resolver import run_in_thread
+from kvstore.server.net.sockets import ListeningSockets
+from kvstore.server.runtime import ThreadWorker
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import DriftingClock, Simulator
 from kvstore.simulation.fakes.sockets import Destination, NetworkLoop
@@ -146,6 +149,15 @@ async def _run_at_once(lookup):
     return lookup()
 
 
+def _wherever_imported(original, replacement) -> list[tuple[object, str, object]]:
+    return [
+        (module, original.__name__, replacement)
+        for name, module in list(sys.modules.items())
+        if name.startswith("kvstore.server.") and name != original.__module__
+        if vars(module).get(original.__name__) is original
+    ]
+
+
 @contextmanager
 def simulated(loop: Loop, seed: int) -> Iterator[None]:
     """Make the server and the restore commands run on `loop`, with the randomness of `seed`."""
@@ -171,21 +183,18 @@ def simulated(loop: Loop, seed: int) -> Iterator[None]:
         (bcrypt, "gensalt", lambda *_, **__: _SALT),
         (backups, "time", SimpleNamespace(time=unix, monotonic=clock.monotonic)),
         (server, "Node", noting("node", Node)),
-        (server, "ThreadWorker", _Worker),
         (server, "Listener", _ClientPort),
-        (server, "ListeningSockets", _Sockets),
         (server.Server, "_metrics", lambda *_: bytes),
         *(
             (server, name, lambda *_: None)
             for name in ("tune_interpreter", "give_back_memory", "notify_systemd")
         ),
         (continuous_backup, "BackupAgent", noting("agent", BackupAgent)),
-        (continuous_backup, "ThreadWorker", _Worker),
-        *(
-            (module, "run_in_thread", _run_at_once)
-            for name, module in list(sys.modules.items())
-            if name.startswith("kvstore.") and vars(module).get("run_in_thread") is run_in_thread
-        ),
+        *_wherever_imported(ThreadWorker, _Worker),
+        *_wherever_imported(ListeningSockets, _Sockets),
+        *_wherever_imported(run_in_thread, _run_at_once),
+        (socket.socket, "__init__", lambda *_, **__: loop.refuse("a real socket")),
+        (socket, "getaddrinfo", lambda *_, **__: loop.refuse("a real DNS lookup")),
         (logger, "handlers", [_Trace(loop)]),
         (logger, "propagate", False),
     ]

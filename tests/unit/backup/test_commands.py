@@ -24,6 +24,7 @@ from kvstore.base.limits import GIB
 from kvstore.ctl.commands import run
 from kvstore.mvcc import Store
 from kvstore.simulation.fakes.simulator import SeededEntropy
+from kvstore.wire.pb import rpc_pb2
 from tests.support.backup_lab import KEY, POLICY, BackupLab, hash_of
 
 pytestmark = pytest.mark.slow
@@ -107,6 +108,28 @@ def test_members_that_are_restored_to_different_states_get_different_cluster_ids
     first, same, other, bumped = (text.split()[-1] for text in said)
     assert first == same
     assert len({first, other, bumped}) == 3
+
+
+def test_the_printed_flags_give_the_same_cluster_although_the_last_revision_goes_on(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    lab = BackupLab(1, policy=replace(POLICY, full_interval_s=1000.0))
+    lab.write(2, pause_s=0.7)
+    (tmp_path / "key").write_text(KEY.secret.hex())
+
+    def restore(name: str, *flags: str) -> list[str]:
+        for piece, content in lab.target.stored.items():
+            DirectoryTarget(tmp_path / "backups").put(piece, content)
+        place = [f"--key-file={tmp_path / 'key'}", f"--data-dir={tmp_path / name}"]
+        member = ["--initial-cluster=a=http://a:1,b=http://b:1", f"--name={name}"]
+        assert run(["backup", "restore", str(tmp_path / "backups"), *place, *member, *flags]) == 0
+        return capfd.readouterr().err.partition("of cluster ")[2].splitlines()
+
+    cluster, advice = restore("a", "--to-revision=3")
+    grant = rpc_pb2.LeaseGrantRequest(TTL=60)
+    lab.call(lab.leader(), "Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+    lab.elapse(2.0)
+    assert restore("b", *advice.partition("with: ")[2].split())[0] == cluster
 
 
 def test_a_restore_notes_its_source_for_the_first_leader(backup: Backup, root: Path) -> None:
