@@ -159,6 +159,10 @@ class Leader:
         least = state.matches[sender] + 1
         next_to_send = min(max(reject.next_index, least), state.journal.last_index + 1)
         state.next_index[sender] = LogIndex(next_to_send)
+        if reject.next_index < least:
+            # It may have lost acknowledged entries, which only a heartbeat tells it. None is due
+            # while every round of sending follows a rejection.
+            self._send_heartbeat(sender)
 
     def reset_inflight(self, member: MemberId) -> None:
         """Reset flow control for `member`: nothing sent so far counts as in flight."""

@@ -306,6 +306,19 @@ def test_heartbeats_that_overtake_entries_keep_the_leader_and_nothing_is_sent_tw
     assert lab[2].commands == [b"slow"]
 
 
+def test_a_member_that_rejects_what_it_has_acknowledged_is_sent_a_heartbeat_at_once() -> None:
+    lab = led()
+    lab.put(1, "acknowledged")
+    lab.settle()
+    lab.put(1, "next")
+    (append,) = appends(lab, 1, 2)
+    lab.lose(1, 2)
+    lab.say(2, 1, wire.Reject(append.term, append.sequence, append.previous_index))
+    heartbeat = appends(lab, 1, 2)[0]
+    assert heartbeat.sequence == wire.HEARTBEAT_SEQUENCE
+    assert heartbeat.previous_index == append.previous_index
+
+
 def test_a_new_leaders_heartbeats_arrive_before_any_entry_is_acknowledged() -> None:
     lab = Lab(3)
     lab.elect(1)
