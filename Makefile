@@ -156,9 +156,10 @@ bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay fla
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m bench soak --check-goals $(ARGS)
 
-sim: $(READY) ## Run deterministic fault simulations of members and of Raft (SEEDS=100 each)
+sim: $(READY) ## Run deterministic fault simulations of servers, members and Raft (SEEDS=100 each)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.members --seeds 0:$(SEEDS) --jobs $(JOBS)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.everything --seeds 0:$(SEEDS) --jobs $(JOBS)
 	@$(BIN)/python -m tests.simulation --seeds 0:$(SEEDS) --jobs $(JOBS)
 
 sim-soak: $(READY) ## Run the simulations with fresh seeds (MINUTES=1)

@@ -28,7 +28,11 @@ _FAILED_LINE = re.compile(r"^(?:FAILED|ERROR) ([^ \n]+)", re.MULTILINE)
 _BROKEN_LINE = re.compile(r"seed (\d+) breaks ([^:\n]*)")
 _RAN_LINE = re.compile(r"failed of (\d+)")
 
-SIMULATIONS = {"engines": "tests.simulation", "members": "tests.simulation.members"}
+SIMULATIONS = {
+    "engines": "tests.simulation",
+    "members": "tests.simulation.members",
+    "everything": "tests.simulation.everything",
+}
 """The valid values of a patch's `Simulation:` line, and the module that runs each."""
 
 

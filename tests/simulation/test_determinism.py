@@ -14,6 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 _VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 _ENGINES = "tests.simulation.cluster"
 _MEMBERS = "tests.simulation.members.cluster"
+_EVERYTHING = "tests.simulation.everything.seeds"
 _PROGRAM = """
 import sys
 from hashlib import sha256
@@ -57,16 +58,19 @@ def _is_version(python: str, version: str) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("simulation", [_ENGINES, _MEMBERS])
+@pytest.mark.parametrize("simulation", [_ENGINES, _MEMBERS, _EVERYTHING])
 def test_a_trace_does_not_depend_on_the_hash_seed(simulation: str) -> None:
     here = Path(sys.executable)
     assert traces(simulation, here, "0") == traces(simulation, here, "4711")
 
 
 @pytest.mark.slow
-def test_the_member_simulation_runs_on_compiled_modules() -> None:
+@pytest.mark.parametrize("simulation", [_MEMBERS, _EVERYTHING])
+def test_the_simulation_runs_on_compiled_modules(simulation: str) -> None:
     """A new process loads the modules that `make test-all` compiled; this one uses the sources."""
-    program = "from tests.simulation.members.cluster import run_seed; run_seed(0)"
+    program = (
+        f"from {simulation} import run_seed; failed = run_seed(0).detail; assert not failed, failed"
+    )
     done = subprocess.run(
         [sys.executable, "-c", program], cwd=ROOT, check=False, capture_output=True, text=True
     )

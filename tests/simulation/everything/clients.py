@@ -82,7 +82,11 @@ class Root:
     def save(self, host: Host) -> "asyncio.Future[bool]":
         """Stream a snapshot, and check it if the stream ends without an error."""
         site, endpoint, metrics = self._site, host.endpoint, host.process.node.member.metrics
-        history, served, unconfirmed = endpoint.history, endpoint.revision, metrics.unconfirmed_reads
+        history, served, unconfirmed = (
+            endpoint.history,
+            endpoint.revision,
+            metrics.unconfirmed_reads,
+        )
         acknowledged, result = history.acknowledged, site.loop.create_future()
 
         def saved(content: bytes | None) -> None:

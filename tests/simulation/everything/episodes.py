@@ -50,6 +50,7 @@ async def damaged_keyspace(site: Site) -> None:
 
 
 async def two_damaged_keyspaces(site: Site) -> None:
+    await site.checkpoint()  # of the birth IDs, without which no member sends its keyspace
     damaged = site.rng.sample(site.members, 2)
     for host in damaged:
         _damage_values(host)
@@ -111,7 +112,10 @@ async def returning_disk(site: Site) -> None:
     endpoint, host.endpoint = host.endpoint, Endpoint(site.history)
     host.start()
     await site.linger(3.0)
+    await site.calm()
     await site.expect_service(site.others(host))
+    host.start()  # it has taken itself for removed if no peer could tell it of its successor
+    await site.linger(3.0)
     if not host.is_enabled:
         site.oracle.fail("a_mistake_is_reported", f"{host} exits with 0 on its old volume")
     await host.stop()

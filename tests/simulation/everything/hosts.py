@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from kvstore.base.errors import KvstoreError, MemberFailed, MemberRemoved
+from kvstore.base.errors import ForeignDataDirectory, KvstoreError, MemberFailed, MemberRemoved
 from kvstore.base.limits import KIB
 from kvstore.server import server
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
@@ -49,6 +49,7 @@ class Host:
         self.methods = {}
         self.http = None
         self.connections: dict[object, Callable[[], None]] = {}
+        self._starts = 0
         self._site = site
         self._loop = site.loop
         self._loop.acceptors[self.address, PEER_PORT] = lambda _: None
@@ -82,7 +83,7 @@ class Host:
 
     def start(self) -> None:
         self.is_enabled = True
-        self._spawn()
+        self._spawn(self._starts)
 
     async def stop(self) -> None:
         """Stop the server for good: by SIGTERM or, half of the time, by SIGKILL."""
@@ -148,8 +149,10 @@ class Host:
 
     # --- the supervisor, with systemd's `Restart=on-failure`
 
-    def _spawn(self) -> None:
-        if self.is_enabled and self.process is None:
+    def _spawn(self, starts: int) -> None:
+        """Start the server, unless it has been started since there had been so many `starts`."""
+        if self.is_enabled and self.process is None and starts == self._starts:
+            self._starts += 1
             self._loop.sim.log(self, "starts")
             rng = Random(self._site.rng.getrandbits(64))
             self.process = process = ServerProcess(self, rng, self._loop.time())
@@ -176,19 +179,23 @@ class Host:
         self._loop.kill(process)
         failure = None if task.cancelled() else task.exception()
         if was_killed:
-            sim.after(self._site.rng.choice(_RESTART_S), self._spawn)
+            sim.after(self._site.rng.choice(_RESTART_S), self._spawn, self._starts)
             return
         sim.log(self, "exits:", repr(failure))
         if failure is not None and _is_bug(failure):
             self._loop.failed(failure)
         elif failure is None and task.result():
             self._site.oracle.record("member replaced")
-            sim.after(_RESTART_S[0], self._spawn)
+            sim.after(_RESTART_S[0], self._spawn, self._starts)
         elif failure is None or isinstance(failure, MemberRemoved):
             self.is_enabled = False
         else:
             self._site.oracle.record(f"exit: {type(failure).__name__}")
-            sim.after(_AFTER_FAILURE_S, self._spawn)
+            if isinstance(failure, ForeignDataDirectory) and process.node.member.is_recovering:
+                # It started empty while its restored peers were unreachable, and so derived another
+                # cluster ID. The operator does what the message says.
+                self.wipe()
+            sim.after(_AFTER_FAILURE_S, self._spawn, self._starts)
 
 
 def _is_bug(failure: BaseException) -> bool:

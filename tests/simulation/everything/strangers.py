@@ -167,10 +167,14 @@ class Strangers:
         if isinstance(result, Status):
             is_denied = PermissionDenied.message in result.text
             oracle.record(f"{who}: {'denied' if is_denied else 'refused'}")
-        elif path.startswith(_FOR_ANY_USER if user else _FOR_ANYBODY) and CONFIDENTIAL not in result:
+        elif (
+            path.startswith(_FOR_ANY_USER if user else _FOR_ANYBODY) and CONFIDENTIAL not in result
+        ):
             oracle.record(f"{who}: served")
         else:
-            oracle.fail("nobody_exceeds_their_role", f"{host} serves {path} to {who}: {result[:80]}")
+            oracle.fail(
+                "nobody_exceeds_their_role", f"{host} serves {path} to {who}: {result[:80]}"
+            )
 
 
 class _Stream:

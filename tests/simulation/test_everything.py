@@ -1,0 +1,25 @@
+"""A few seeds with everything on. `python -m tests.simulation.everything` runs many."""
+
+import pytest
+
+from tests.simulation.everything.episodes import EPISODES
+from tests.simulation.everything.seeds import run_seed
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("seed", [1000, 1001])
+def test_every_guarantee_holds_with_everything_on(seed: int) -> None:
+    outcome = run_seed(seed)
+    replay = f"python -m tests.simulation.everything --trace {seed}"
+    assert not outcome.guarantee, f"{outcome.detail}; {replay}"
+    assert outcome.is_counted
+
+
+@pytest.mark.parametrize("episode", EPISODES, ids=lambda episode: episode.__name__)
+def test_the_cluster_survives(episode) -> None:
+    outcome = run_seed(1, episodes=[episode])
+    assert not outcome.guarantee, outcome.detail
+    assert outcome.counts["converged"]
+    assert outcome.counts["anonymous: refused"]
+    assert outcome.counts["narrow: denied"]
