@@ -141,7 +141,8 @@ async def cloned_disk(site: Site) -> None:
     await site.linger(2.0, 8.0)
     host.start()
     await site.expect_service(site.members, rounds=5)
-    if (await site.listed(site.members))[host.peer_url].ID != before:
+    after = (await site.listed(site.members))[host.peer_url].ID
+    if after != before:
         site.oracle.fail("a_clone_evicts_nobody", f"{host} has been replaced")
     await clone.stop()
     clone.wipe()

@@ -1,5 +1,6 @@
 """Runs one seed: a cluster is founded, and goes through episodes until the seed counts."""
 
+import asyncio
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
@@ -31,10 +32,7 @@ def run_seed(seed: int, *, is_traced: bool = False, episodes: Sequence = ()) -> 
         site = Site(loop, oracle, Path(place))
         story = loop.create_task(_story(site, episodes))
         try:
-            loop.run_until(lambda: bool(failures) or story.done())
-            if failures:
-                raise failures[0]
-            story.result()
+            _run(loop, story, failures)
         except Violation as violation:
             outcome.guarantee, outcome.detail = violation.guarantee, str(violation)
         except Exception as problem:  # any exception that stops a member is a failure
@@ -50,6 +48,13 @@ def run_seed(seed: int, *, is_traced: bool = False, episodes: Sequence = ()) -> 
             _shut_down(site)
     outcome.operations = oracle.counts["operation ok"]
     return outcome
+
+
+def _run(loop: Loop, story: asyncio.Task, failures: list[BaseException]) -> None:
+    loop.run_until(lambda: bool(failures) or story.done())
+    if failures:
+        raise failures[0]
+    story.result()
 
 
 def _parent() -> Path | None:

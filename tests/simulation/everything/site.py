@@ -117,8 +117,9 @@ class Site:
 
     async def calm(self) -> None:
         """Wait until the troubles are over."""
-        while self.sim.now <= self.troubles.over_at:
-            await asyncio.sleep(self.troubles.over_at - self.sim.now + 0.001)
+        while (left_s := self.troubles.over_at - self.sim.now) >= 0:
+            self.sim.log("waiting for the troubles to end")
+            await asyncio.sleep(left_s + 0.001)
 
     async def expect(self, holds: Callable[[], Awaitable[object]], otherwise: str):
         """Repeat `holds` until its result is true, and return that."""
