@@ -18,7 +18,7 @@ def test_every_guarantee_holds_with_everything_on(seed: int) -> None:
 
 @pytest.mark.parametrize("episode", EPISODES, ids=lambda episode: episode.__name__)
 def test_the_cluster_survives(episode) -> None:
-    outcome = run_seed(1, episodes=[episode])
+    outcome = run_seed(0, episodes=[episode])
     assert not outcome.guarantee, outcome.detail
     assert outcome.counts["converged"]
     assert outcome.counts["anonymous: refused"]

@@ -1,5 +1,6 @@
 """What happens to a healthy cluster. After each episode it must become healthy again."""
 
+import asyncio
 import shutil
 from pathlib import Path
 
@@ -13,6 +14,8 @@ from tests.simulation.everything.hosts import Host
 from tests.simulation.everything.site import Site
 
 _HOUR_S = 3600.0
+_STEADY_S = 5.0
+"""Longer than a supervisor waits before it restarts a clone."""
 
 
 def _flip(path: Path, offset: int) -> None:
@@ -126,7 +129,7 @@ async def returning_disk(site: Site) -> None:
 
 
 async def cloned_disk(site: Site) -> None:
-    """Start a copy of a member's disk as a staging cluster, while that member runs or reboots."""
+    """Start a copy of a member's disk as a staging cluster, while that member runs and reboots."""
     host, clone = site.rng.choice(site.members), site.spare
     before = (await site.listed(site.members))[host.peer_url].ID
     await host.stop()
@@ -135,12 +138,29 @@ async def cloned_disk(site: Site) -> None:
     await site.expect_service(site.members)
     clone.endpoint = Endpoint(site.history.copy())
     clone.configure([clone], "new", "--initial-cluster-token=staging")
-    if site.rng.random() < 0.5:
+
+    async def keeps_its_links() -> bool:
+        if not host.is_alive:
+            return False
+        process, transport = host.process, host.process.node.member.links
+        links_begun = transport.links_begun
+        await asyncio.sleep(_STEADY_S)
+        return host.process is process and transport.links_begun == links_begun
+
+    async def reboot() -> None:
         await host.stop()
+        clone.start()
+        await site.linger(2.0, 8.0)
+        await site.root.write(clone)
+        host.start()
+
+    if boots_first := site.rng.random() < 0.5:
+        await reboot()
     clone.start()
-    await site.linger(2.0, 8.0)
-    host.start()
-    await site.expect_service(site.members, rounds=5)
+    await site.expect(keeps_its_links, f"{host} keeps losing its links")
+    if not boots_first:
+        await reboot()
+    await site.expect_service(site.members)
     after = (await site.listed(site.members))[host.peer_url].ID
     if after != before:
         site.oracle.fail("a_clone_evicts_nobody", f"{host} has been replaced")
