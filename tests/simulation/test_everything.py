@@ -1,5 +1,7 @@
 """A few seeds with everything on. `python -m tests.simulation.everything` runs many."""
 
+import asyncio
+
 import pytest
 
 from tests.simulation.everything.episodes import EPISODES
@@ -23,3 +25,24 @@ def test_the_cluster_survives(episode) -> None:
     assert outcome.counts["converged"]
     assert outcome.counts["anonymous: refused"]
     assert outcome.counts["narrow: denied"]
+
+
+def test_a_member_that_stops_before_its_log_is_replayed_opens_no_client_port() -> None:
+    async def stop_during_the_replay(site) -> None:
+        await site.calm()
+        await site.expect_service(site.members)
+        for host in site.members:
+            host.is_enabled = False
+            host.kill()
+        opened, host = [], site.members[0]
+        site.port_opened = opened.append
+        await asyncio.sleep(1.0)
+        host.start()
+        await asyncio.sleep(1.0)
+        host.post(0.0, host.process.terminate)
+        await asyncio.sleep(1.0)
+        assert (host.process, opened) == (None, [])
+        for host in site.members:
+            host.start()
+
+    assert not run_seed(0, episodes=[stop_during_the_replay]).detail
