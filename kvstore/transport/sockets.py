@@ -1,6 +1,7 @@
 """Opens the sockets between members, with or without TLS."""
 
 import asyncio
+import errno
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
@@ -51,6 +52,7 @@ async def listen(
     """
     loop = asyncio.get_running_loop()
     if address.is_unix:
+        _require_unused(address.host)
         ports.append(await loop.create_unix_server(accepted, address.host))
         return
     given = _tls_for(address, tls) if address.is_tls else None
@@ -59,6 +61,14 @@ async def listen(
         ports.append(given.listen(sockets, accepted))
         return
     ports += [await loop.create_server(accepted, sock=one) for one in sockets]
+
+
+def _require_unused(path: str) -> None:
+    """Fail as a TCP port would. The event loop would unlink the socket of a running member."""
+    with socket.socket(socket.AF_UNIX) as caller:
+        caller.settimeout(0)
+        if caller.connect_ex(path) in {0, errno.EAGAIN}:
+            raise OSError(errno.EADDRINUSE, f"cannot bind {path}: address already in use")
 
 
 async def dial(address: PeerAddress, tls: PeerTls | None, connection: asyncio.Protocol) -> None:

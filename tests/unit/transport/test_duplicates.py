@@ -1,6 +1,7 @@
 """Links while two processes claim to be the same member, over real sockets."""
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
@@ -106,3 +107,15 @@ async def test_a_process_under_repair_learns_whom_peers_dial_and_ignores_other_c
             await until(lambda: dialed)
     assert set(dialed) == {TWO}
     assert not one.transport.is_dialable(TWO)
+
+
+async def test_a_process_under_repair_leaves_the_unix_socket_of_a_member(tmp_path: Path) -> None:
+    one, two = pair()
+    two.url = f"unix://{tmp_path / 's'}"
+    one.transport.set_peers({TWO: (two.url,)})
+    async with two.running():
+        async with noting_callers([two.url], listening_sockets, None, lambda _: None):
+            pass
+        async with one.running():
+            assert await one.next() == ("up", TWO)
+            assert one.transport.is_dialable(TWO)
