@@ -215,7 +215,7 @@ def open_member(  # noqa: PLR0913
 
 def _refuse_if_recovering(mark: RecoveryMark, wal: WriteAheadLog) -> None:
     """Refuse to make a cluster of a member that may have only part of the data, and no users."""
-    if mark.is_set:
+    if mark.started_empty:
         wal.close()
         raise WrongDataDirectory(
             "this member started without data and has not caught up, so --force-new-cluster could "

@@ -106,7 +106,9 @@ class Member(ConsensusHost):
         self._term = Term(0)
         self.leader_changes = 0
         self.is_recovering = False
-        """Whether this member started without data, and must not serve yet. `Recovery` owns it."""
+        """Whether the keyspace may lack what clients have seen, so it must not serve them yet."""
+        self.started_empty = False
+        """Whether it is recovering from a start without a log. `Recovery` owns both."""
         self.metrics = MemberMetrics()
         self._applier = Applier(
             config.limits.slice_s,

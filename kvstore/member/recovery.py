@@ -2,11 +2,13 @@
 
 An empty keyspace has no users, so it would pass for a store without authentication, and it is older
 than anything that clients have seen at this member's URL. The state has no timeout, and the file
-`recovering` in the WAL's directory carries it across restarts.
+`recovering` in the WAL's directory carries it across restarts. A member that has fetched a keyspace
+is in that state too, but has lost no vote or entry.
 """
 
 import logging
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +22,7 @@ from kvstore.wal import Disk
 logger = logging.getLogger(__name__)
 
 RECOVERING_FILE: Final = "recovering"
+_LOG_IS_KEPT: Final = b"fetched\n"
 _LOG_INTERVAL_S: Final = 30.0
 _FULL_DISK_RETRY_S: Final = 1.0
 
@@ -31,10 +34,22 @@ class RecoveryMark:
         self._disk = disk
         self.path = wal_directory / RECOVERING_FILE
         self.is_set = RECOVERING_FILE in disk.names(wal_directory)
+        self.started_empty = self.is_set and disk.read(self.path) != _LOG_IS_KEPT
+        """Whether the member is recovering from a start without data, rather than from a fetch."""
 
     def set(self) -> None:
-        """Create the file durably."""
-        self._disk.create(self.path).close()
+        """Record durably that the member has started without data."""
+        with closing(self._disk.create(self.path)) as file:
+            if self.is_set and not self.started_empty:
+                file.sync()  # or a crash could bring the old content back
+        self._disk.sync_directory(self.path.parent)
+        self.is_set = self.started_empty = True
+
+    def set_for_fetch(self) -> None:
+        """Record durably that the member gets a peer's keyspace. An earlier mark is kept."""
+        if not self.is_set:
+            with closing(self._disk.create(self.path)) as file:
+                file.write_durably(_LOG_IS_KEPT, 0)
         self._disk.sync_directory(self.path.parent)
         self.is_set = True
 
@@ -43,7 +58,7 @@ class RecoveryMark:
         if RECOVERING_FILE in self._disk.names(self.path.parent):
             self._disk.unlink(self.path)
         self._disk.sync_directory(self.path.parent)
-        self.is_set = False
+        self.is_set = self.started_empty = False
 
 
 class Recovery:
@@ -63,7 +78,7 @@ class Recovery:
         self._has_asked = False
         self._log_at = member.clock.monotonic() + _LOG_INTERVAL_S
         self._listeners: list[Callable[[], None]] = []
-        member.is_recovering = mark.is_set
+        member.is_recovering, member.started_empty = mark.is_set, mark.started_empty
         if mark.is_set:
             logger.info("recovering: no clients are served until the member has caught up")
 
@@ -108,7 +123,7 @@ class Recovery:
         elif problem is not None:
             member.stop(problem)
         elif member.failure is None:
-            member.is_recovering = False
+            member.is_recovering = member.started_empty = False
             logger.info("recovered", extra={"applied-index": member.machine.applied.index})
             listeners, self._listeners = self._listeners, []
             for action in listeners:

@@ -107,11 +107,11 @@ class Refusals:
         flags list only itself is such a quorum, and is never recovering.
         """
         member = self._member
-        return member.is_recovering or member.consensus.membership.members == {member.id}
+        return member.started_empty or member.consensus.membership.members == {member.id}
 
     def _is_removed(self, peer: MemberId) -> bool:
         member = self._member
-        if member.is_recovering or member.id in member.consensus.membership.removed:
+        if member.started_empty or member.id in member.consensus.membership.removed:
             return True
         # --force-new-cluster removes a majority, which must not come back as a second cluster. So
         # a member that starts believes a peer that has run in its own history, or may have.
@@ -125,7 +125,7 @@ class Refusals:
         lasting = {
             peer
             for peer, run in self._runs.items()
-            if run.last_at - run.first_at >= FOREIGN_AFTER_S
+            if run.reason in _FOREIGN and run.last_at - run.first_at >= FOREIGN_AFTER_S
         }
         if not member.consensus.membership.has_majority(lasting):
             return None

@@ -164,6 +164,26 @@ def test_the_last_keyspace_is_fetched_from_a_member_with_a_damaged_log(tmp_path:
                 assert [len(kv.value) for kv in client.range(prefix("")).kvs] == [1, 1_000_000]
 
 
+def test_a_member_that_has_fetched_a_keyspace_can_be_forced_into_a_new_cluster() -> None:
+    with ClusterProcess(KVSTORED, 2) as cluster:
+        without_log, member = cluster.members
+        with Client(member.endpoint) as client:
+            client.put("old", bytes(1_000_000))
+        without_log.stop()
+        member.kill()
+        damage_keyspace(member)
+        min(without_log.data_dir.glob("member/wal/*.wal")).write_bytes(b"damaged")
+
+        without_log.start()
+        member.start()
+        member.wait_for_log("recovering: no clients are served", timeout_s=60)
+        member.stop()
+        member.start_with("--force-new-cluster")
+        member.wait_for_log(READY_LINE, timeout_s=60)
+        with Client(member.endpoint) as client:
+            assert [len(kv.value) for kv in client.range(prefix("")).kvs] == [1_000_000]
+
+
 def status_of(url: str, body: bytes | None = None) -> int | None:
     try:
         with urllib.request.urlopen(url, body, timeout=30) as response:

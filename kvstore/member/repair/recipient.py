@@ -132,7 +132,7 @@ class Recipient:
     def _switch(self, head: SnapshotHeader, donor_term: Term) -> None:
         storage = self._storage
         # The copy may be older than what clients have read from this member.
-        RecoveryMark(storage.disk, storage.wal_directory).set()
+        RecoveryMark(storage.disk, storage.wal_directory).set_for_fetch()
         failpoint.hit("fetch_before_switch")
         with storage.opened_log() as (wal, recovered):
             journal = Journal(wal, recovered)

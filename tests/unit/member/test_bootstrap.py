@@ -16,6 +16,7 @@ from kvstore.member.bootstrap import (
     store_identity,
     stored_identity,
 )
+from kvstore.member.recovery import RecoveryMark
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.membership import encode_membership
 from kvstore.simulation.fakes.disk import SimDisk
@@ -233,3 +234,17 @@ def test_a_recovering_member_is_not_forced_into_a_new_cluster(bench: Bench) -> N
     opened = bench.open(is_alone=True)
     assert opened.journal.is_alone
     assert not opened.recovery_mark.is_set
+
+
+def test_a_fetch_does_not_hide_a_start_without_data(bench: Bench) -> None:
+    bench.open().recovery_mark.set_for_fetch()
+    assert RecoveryMark(bench.disk, WAL).started_empty
+
+
+def test_a_start_without_data_overrides_the_mark_of_a_fetch(bench: Bench) -> None:
+    bench.disk.make_directory(WAL)
+    RecoveryMark(bench.disk, WAL).set_for_fetch()
+    assert not RecoveryMark(bench.disk, WAL).started_empty
+    bench.open()
+    bench.disk.crash(SeededEntropy(Random(1)))
+    assert RecoveryMark(bench.disk, WAL).started_empty

@@ -211,7 +211,7 @@ def test_a_member_serves_nobody_from_a_keyspace_that_is_older_than_its_own_was()
     check_whole(lab, k=b"newer")
 
 
-@pytest.mark.parametrize("operations", range(1, 8))
+@pytest.mark.parametrize("operations", range(1, 9))
 def test_a_power_cut_during_the_switch_leaves_the_old_keyspace_or_the_new_one(operations):
     lab = RepairLab()
     host, log, request = damaged_follower(lab)

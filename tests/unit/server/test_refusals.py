@@ -18,6 +18,7 @@ from kvstore.server.identity import cluster_to_join
 from kvstore.server.refusals import FOREIGN_AFTER_S, Refusals
 from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Refusal
+from tests.support.repair_lab import RepairLab
 from tests.support.sim_member_lab import MemberLab
 
 pytestmark = pytest.mark.slow
@@ -106,6 +107,17 @@ def test_refusals_that_pass_or_pause_stop_nobody() -> None:
     assert refused(lab, machine, peers, Refusal.OTHER_BIRTH, for_s=30, every_s=6) is None
 
 
+@pytest.mark.parametrize("reason", [Refusal.WRONG_MEMBER, Refusal.WRONG_VERSION])
+def test_a_peer_that_refuses_for_another_reason_is_not_of_another_history(reason: Refusal) -> None:
+    lab = running()
+    machine, (stale, other) = cut_off(lab)
+    refusals = Refusals(machine.node.member, repairs_itself=True)
+    for _ in range(int(FOREIGN_AFTER_S) + 2):
+        assert refusals.decide(other.id, reason) is None
+        assert refusals.decide(stale.id, Refusal.WRONG_CLUSTER) is None
+        lab.elapse(1.0)
+
+
 def test_a_stranger_at_the_url_of_a_connected_peer_does_not_count() -> None:
     lab = running()
     machine, *peers = lab.machines
@@ -117,6 +129,20 @@ def test_a_member_without_data_stops_at_the_first_refusal() -> None:
     machine, peers = cut_off(lab)
     failure = refused(lab, machine, peers[:1], Refusal.ALREADY_BOOTSTRAPPED, for_s=1)
     assert isinstance(failure, DiskEmptied)
+
+
+@pytest.mark.parametrize("reason", FOREIGN)
+def test_one_refusal_does_not_stop_a_member_that_has_fetched_a_keyspace(reason: Refusal) -> None:
+    lab = RepairLab()
+    leader, (stale, host) = lab.leader(), lab.followers()
+    lab.isolate(stale)
+    host.find_damage()
+    while not (host.is_alive and host.node.member.is_recovering):
+        lab.elapse(0.001)
+    lab.isolate(leader)
+    assert refused(lab, host, [stale], reason) is None
+    assert host.node.member.is_recovering
+    assert isinstance(refused(lab, host, [stale, leader], reason), ForeignDataDirectory)
 
 
 def test_a_starting_member_believes_a_peer_of_its_own_history_that_it_was_removed() -> None:
