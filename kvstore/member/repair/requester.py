@@ -21,6 +21,7 @@ from kvstore.base.errors import (
     MemberRemoved,
 )
 from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.urls import url
 from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
 from kvstore.member.repair.recipient import IntactLog
 from kvstore.raft.consensus import Membership
@@ -29,6 +30,8 @@ REPAIRABLE: Final = (CorruptWal, CorruptKeyspace, DamagedDataDirectory, DataLost
 """Failures that prove this member's own data wrong. An I/O error or `Diverged` does not."""
 PATIENCE_S: Final = 15.0
 """How long an obstacle must last to be final. A dead peer's link times out well before."""
+_DNS_CACHE_S: Final = 30.0
+"""How long peers may still dial a host name's old address, as after a pod's restart."""
 _ID_BITS: Final = 64
 _SOON_S: Final = 0.1
 _PAUSE_S: Final = 1.0
@@ -206,7 +209,7 @@ class Requester:
         if obstacle:
             if obstacle != self._obstacle[0]:
                 self._obstacle = (obstacle, now)
-            is_final = now - self._obstacle[1] >= PATIENCE_S
+            is_final = now - self._obstacle[1] >= self._patience_s(obstacle)
             return GiveUp(obstacle) if is_final else Wait(_PAUSE_S / 2)
         self._obstacle = ("", now)
         if leader is None:
@@ -217,6 +220,12 @@ class Requester:
                 why = f"{_TWO_CLUSTERS}. Otherwise, {why}"
             return Wait(_PAUSE_S, f"{why}. {_NO_QUORUM}")
         return self._follow(leader)
+
+    def _patience_s(self, obstacle: str) -> float:
+        if obstacle != _ELSEWHERE:
+            return PATIENCE_S
+        has_host_name = not all(url(text).has_bindable_host for text in self.request.peer_urls)
+        return PATIENCE_S + _DNS_CACHE_S if has_host_name else PATIENCE_S
 
     def _best_offer(self, responses: Sequence[Response]) -> Response | None:
         """Prefer the leader, which keeps its log for the time of the transfer."""

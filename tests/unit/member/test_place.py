@@ -83,13 +83,24 @@ def test_a_copy_asks_for_no_replacement_until_it_is_dialed_even_if_the_leader_wo
     requester = Requester(stored, DataLost(), SeededEntropy(Random(1)), is_copy=True)
     absent = [response(Verdict.ABSENT)]
     assert isinstance(requester.step(absent, 0.0), Wait)
-    step = requester.step(absent, PATIENCE_S)
+    step = requester.step(absent, 60.0)
     assert isinstance(step, GiveUp)
     assert step.is_elsewhere
     assert not step.is_duplicate, "a later start must be able to ask again"
     requester.on_dialed(HOLDER)
     requester.on_dialed(NEW)
-    assert isinstance(requester.step(absent, PATIENCE_S), Store)
+    assert isinstance(requester.step(absent, 60.0), Store)
+
+
+@pytest.mark.parametrize(("host", "waits"), [("db-1.db-members", True), ("10.0.0.1", False)])
+def test_a_repair_outlasts_the_dns_caches_of_its_peers(host, waits) -> None:
+    """A pod with a new volume has a new address, and CoreDNS keeps the old one for 30 s."""
+    request = replace(REQUEST, peer_urls=(f"https://{host}:2380",))
+    requester = Requester(request, DataLost(), SeededEntropy(Random(1)))
+    elsewhere = [response(Verdict.ELSEWHERE)]
+    assert isinstance(requester.step(elsewhere, 0.0), Wait)
+    assert isinstance(requester.step(elsewhere, 35.0), Wait if waits else GiveUp)
+    assert isinstance(requester.step(elsewhere, 60.0), GiveUp)
 
 
 def test_a_copy_that_is_linked_to_a_follower_does_not_block_the_process_at_the_url() -> None:
