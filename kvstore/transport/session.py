@@ -149,7 +149,7 @@ _unpack_frame: Final[Callable[[bytes, int], tuple[int, int, int, int]]] = FRAME.
 _extend_crc: Final = google_crc32c.extend
 _MORE: Final = 1
 _HELLO: Final = Struct("<B8sHQQQQQ")
-HELLO_FRAME_BYTES: Final = _FRAME_BYTES + _HELLO.size
+_HELLO_FRAME_BYTES: Final = _FRAME_BYTES + _HELLO.size
 _MAGIC: Final = b"kvs-peer"
 _REFUSE: Final = Struct("<BB")
 _HELLO_KIND, _PING_KIND, _PONG_KIND, _REFUSE_KIND = 1, 2, 3, 4
@@ -532,7 +532,7 @@ class PeerSession:
 
 def member_wanted_by(frame: bytes) -> MemberId | None:
     """Return the member that a hello is addressed to; None if `frame` is not a hello."""
-    if len(frame) != HELLO_FRAME_BYTES:
+    if len(frame) != _HELLO_FRAME_BYTES:
         return None
     kind, magic, *_, wanted = _HELLO.unpack_from(frame, _FRAME_BYTES)
     is_hello = kind in {_HELLO_KIND, _PRIORITY_HELLO_KIND} and magic == _MAGIC

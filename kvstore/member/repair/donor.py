@@ -20,7 +20,7 @@ from kvstore.base.limits import Limits
 from kvstore.member.cluster import stored_membership
 from kvstore.member.member import Member
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response, Verdict
-from kvstore.member.repair.place import Label, is_foreign
+from kvstore.member.repair.place import Label, is_foreign, registered_label
 from kvstore.member.repair.recipient import Storage
 
 logger = logging.getLogger(__name__)
@@ -188,7 +188,7 @@ class WaitingDonor:
         published = machine.attributes.get(request.old)
         if published is None or published.birth != request.birth:
             return None
-        registered = Label(published.name, membership.peer_urls.get(request.old, ()))
+        registered = registered_label(request.old, machine, membership)
         if (
             request.old not in membership.members - {identity.member_id}
             or is_foreign(Label(request.name, request.peer_urls), registered)

@@ -7,8 +7,11 @@ member may be down or behind NAT, so these rules decide from what else is known.
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from kvstore.apply import StateMachine
+from kvstore.base.ids import MemberId
 from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.member.repair.requester import PATIENCE_S
+from kvstore.raft.consensus import Membership
 
 _RUNS_ELSEWHERE: Final = "the leader is connected to another process that runs as this member"
 _NOT_DIALED: Final = (
@@ -22,6 +25,12 @@ class Label(NamedTuple):
     name: str
     """Empty if it is unknown."""
     peer_urls: Collection[str]
+
+
+def registered_label(member: MemberId, machine: StateMachine, membership: Membership) -> Label:
+    """Return the name that `member` has published, and its peer URLs in `membership`."""
+    published = machine.attributes.get(member)
+    return Label("" if published is None else published.name, membership.peer_urls.get(member, ()))
 
 
 def is_foreign(flags: Label, registered: Label) -> bool:

@@ -17,7 +17,7 @@ from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.member.repair.donor import Donor
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response, Verdict
-from kvstore.member.repair.place import Label, is_in_place
+from kvstore.member.repair.place import is_in_place, registered_label
 
 logger = logging.getLogger(__name__)
 
@@ -142,11 +142,7 @@ class Responder:
 
     def _is_in_place(self, request: Request, holder: MemberId) -> bool:
         member = self._member
-        published = member.machine.attributes.get(holder)
-        registered = Label(
-            "" if published is None else published.name,
-            member.cluster.applied.peer_urls.get(holder, ()),
-        )
+        registered = registered_label(holder, member.machine, member.cluster.applied)
         is_dialable = member.links.is_dialable(holder)
         return is_in_place(request, holder, registered, is_dialable=is_dialable)
 

@@ -12,7 +12,13 @@ from kvstore.base.errors import DuplicateMember
 from kvstore.member import Member
 from kvstore.member.interfaces import Worker
 from kvstore.member.repair.messages import Request, Response
-from kvstore.member.repair.place import Isolation, Label, is_foreign, must_be_dialed
+from kvstore.member.repair.place import (
+    Isolation,
+    Label,
+    is_foreign,
+    must_be_dialed,
+    registered_label,
+)
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.repair.place_file import PlaceFile
 from kvstore.server.repair.procedure import ask_peers, peer_urls_by_flags
@@ -36,11 +42,7 @@ class DuplicateGuard:
         self._transport = transport
         self._worker = worker
         self._file = PlaceFile(config.data_dir)
-        published = member.machine.attributes.get(member.id)
-        self._registered = Label(
-            "" if published is None else published.name,
-            member.consensus.membership.peer_urls.get(member.id, ()),
-        )
+        self._registered = registered_label(member.id, member.machine, member.consensus.membership)
         flags = Label(config.name, peer_urls_by_flags(config))
         self._has_foreign_flags = is_foreign(flags, self._registered)
         transport.on_first_dialed = self._store_place
