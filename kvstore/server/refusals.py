@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from kvstore.apply.meta import too_old
 from kvstore.base.errors import ForeignDataDirectory, MemberFailed
 from kvstore.base.ids import MemberId
+from kvstore.base.log_throttle import LogThrottle
 from kvstore.member import Member
 from kvstore.member.repair.requester import on_birth_refusal, on_removal
 from kvstore.raft.journal import FIRST_INDEX
@@ -32,7 +33,10 @@ _FIXES: Final = {
     Refusal.WRONG_CLUSTER: _STALE,
     Refusal.ALREADY_BOOTSTRAPPED: _STALE,
     Refusal.WRONG_VERSION: "it does not support the cluster version: upgrade or remove it",
-    Refusal.REMOVED: "if this member was not removed, stop that peer: it is of another cluster",
+    Refusal.REMOVED: (
+        "if this member was not removed, stop that peer: it is of another cluster, or was started "
+        "with --force-new-cluster by mistake"
+    ),
     Refusal.TOO_OLD: "upgrade this member, or stop that peer if it is left from another cluster",
 }
 _NEXT_STEP: Final = (
@@ -57,10 +61,12 @@ class Refusals:
         self._member = member
         self._repairs_itself = repairs_itself
         self._runs: dict[MemberId, _Run] = {}
+        self._log_throttle = LogThrottle(member.clock)
 
     def handle(self, peer: MemberId, reason: Refusal) -> None:
         """Log a refusal, and stop the member if it is the one that is wrong."""
-        if reason is not Refusal.OTHER_BIRTH:  # the connection has logged that
+        is_logged = reason is Refusal.OTHER_BIRTH  # by the connection
+        if not is_logged and self._log_throttle.admits((peer, reason)):
             fields = {"peer": f"{peer:x}", "why": reason.name}
             if reason in _FIXES:
                 fields["fix"] = _FIXES[reason]

@@ -9,6 +9,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB
+from kvstore.base.log_throttle import LogThrottle
 from kvstore.transport.http import HttpExchange
 from kvstore.transport.session import (
     Bidirectional,
@@ -59,6 +60,8 @@ class PeerInbox(Protocol):
 
 class ConnectionOwner(Protocol):
     """Receives the lifecycle events of connections."""
+
+    log_throttle: LogThrottle
 
     def opened(self, connection: "Connection") -> None:
         """The connection's socket is established."""
@@ -314,7 +317,8 @@ class Connection(asyncio.Protocol):
         if peer is not None:
             self._owner.on_link_error(peer)
         # The link logs a timed-out member once, rather than at each attempt to reconnect.
-        if peer is None or not isinstance(problem, PeerTimedOut):
+        is_logged = peer is not None and isinstance(problem, PeerTimedOut)
+        if not is_logged and self._owner.log_throttle.admits((peer, str(problem))):
             logger.warning(
                 "closing peer connection",
                 extra={"peer": peer and f"{peer:x}", "reason": str(problem)},

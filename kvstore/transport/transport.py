@@ -25,6 +25,7 @@ from kvstore.base.entropy import Entropy
 from kvstore.base.histogram import ROUND_TRIP_BOUNDS_S, Histogram
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
+from kvstore.base.log_throttle import LogThrottle
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.admission import is_admitted
 from kvstore.transport.connection import Connection, ControlEvent, PeerInbox
@@ -77,6 +78,7 @@ class PeerTransport:
         self._inbox = inbox
         self._clock = clock
         self._limits = limits
+        self.log_throttle = LogThrottle(clock)
         self._removed: frozenset[MemberId] = frozenset()
         """Removed members, whose connections are refused."""
         self.birth_of: Callable[[MemberId], int] = lambda member: 0

@@ -176,3 +176,15 @@ def test_an_empty_member_takes_the_id_of_the_restored_cluster_that_waits_for_it(
     assert cluster_to_join(derived, own, [response(first), response(second)]) == derived
     assert cluster_to_join(derived, own, [response(first, MemberId(2))]) == derived
     assert cluster_to_join(derived, own, [response(ClusterId(6))]) == derived
+
+
+def test_a_lasting_refusal_is_logged_twice_a_minute(caplog: pytest.LogCaptureFixture) -> None:
+    lab = running()
+    machine, (peer, _) = cut_off(lab)
+    refusals = Refusals(machine.node.member, repairs_itself=True)
+    for _ in range(40):
+        refusals.handle(peer.id, Refusal.WRONG_CLUSTER)
+        lab.elapse(1.0)
+    refusals.handle(peer.id, Refusal.REMOVED)
+    logged = [vars(record)["why"] for record in caplog.records if "a peer refused" in record.msg]
+    assert logged == ["WRONG_CLUSTER", "WRONG_CLUSTER", "REMOVED"]

@@ -165,11 +165,15 @@ async def test_a_member_that_restarts_is_linked_again() -> None:
             ]
 
 
-async def test_a_member_of_another_cluster_is_refused_with_the_reason() -> None:
+async def test_a_member_of_another_cluster_is_refused_with_the_reason_and_logged_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     one, two = pair(other_cluster=8)
     one.transport.set_peers({})
     async with one.running(), two.running():
-        assert await two.next() == ("refused", ONE, Refusal.WRONG_CLUSTER)
+        for _ in range(2):
+            assert await two.next() == ("refused", ONE, Refusal.WRONG_CLUSTER)
+    assert caplog.text.count("closing peer connection") == 1
 
 
 async def test_a_removed_member_is_refused_with_the_reason() -> None:
