@@ -103,6 +103,8 @@ class Responder:
             # An earlier release knows only this verdict for a duplicate.
             is_earlier = request.dialed_as is None
             return replace(response, verdict=Verdict.CONNECTED if is_earlier else Verdict.ELSEWHERE)
+        if may_fetch and request.base_index and not has_place:
+            return response  # the offer follows once a peer has dialed it
         self._note_waiting(holder, request.cause)
         if is_confirmed and request.new and request.replaces == holder:
             change = Change(kind=ChangeKind.REMOVE, member=holder, successor=request.new)

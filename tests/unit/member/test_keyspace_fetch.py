@@ -309,3 +309,15 @@ def test_a_log_that_has_lost_anything_is_not_kept():
     assert host._storage().intact_log(DAMAGE) is None
     host.lose_log()
     assert host._storage().intact_log(DAMAGE) is None
+
+
+def test_a_member_that_is_about_to_fetch_is_not_shown_as_waiting_to_be_replaced(caplog):
+    lab = RepairLab()
+    host, _, request = damaged_follower(lab)
+    (peer,) = lab.followers()
+    first = replace(request, dialed_as=MemberId(0))
+    assert not lab.send(peer, first).donor
+    assert peer.node.repairs.states() == {}
+    assert "asks to be replaced" not in caplog.text
+    lab.send(peer, replace(request, base_index=0))
+    assert peer.node.repairs.states() == {host.id: "waiting"}
