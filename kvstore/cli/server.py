@@ -42,6 +42,10 @@ EXIT_REPAIRED = 76
 """The member has a new identity. `main` starts it again instead of exiting with this."""
 _INTERRUPTED = 130
 _FULL_DISK_RETRY_S = 5.0
+_AFTER_REMOVAL = (
+    "To bring it back, move the data directory away, run `kvstorectl member add`, and start it "
+    "with the settings that the command prints"
+)
 _GC_THRESHOLD = 100_000
 """The GC's first-generation threshold.
 
@@ -133,7 +137,7 @@ def _serve(config: ServerConfig) -> int:
         logger.warning(
             "the member has been permanently removed from the cluster; its data directory can "
             "no longer be used",
-            extra={"data-dir": str(config.data_dir)},
+            extra={"data-dir": str(config.data_dir), "fix": _AFTER_REMOVAL},
         )
         return 0
     except (MemberFailed, StorageFull, OSError) as problem:

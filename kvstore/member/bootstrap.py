@@ -248,7 +248,12 @@ def _force_new_cluster(
     journal.refresh_durable_index()
     logger.warning(
         "forcing a new cluster: all other members are removed",
-        extra={"removed": [f"{other:x}" for other in sorted(alone.removed)]},
+        extra={
+            "removed": [f"{other:x}" for other in sorted(alone.removed)],
+            "fix": "Take --force-new-cluster out of the configuration now, or the next start "
+            "splits the cluster. If the others still have a majority, there are two clusters: "
+            "stop one of them",
+        },
     )
 
 

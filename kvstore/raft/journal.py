@@ -260,7 +260,8 @@ class Journal:
         """
         if applied.index < self.first_index:
             raise CorruptKeyspace(
-                f"applied up to {applied.index}, but the log begins at {self.first_index}"
+                "the keyspace is missing, or older than the WAL: it has applied up to "
+                f"{applied.index}, but the log begins at {self.first_index}"
             )
         if self.term_at(applied.index) != applied.term:
             # A crash interrupted a snapshot installation after the keyspace was replaced.

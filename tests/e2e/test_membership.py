@@ -175,6 +175,7 @@ def check_that_it_ends_in_one_line(cluster: ClusterProcess, removed: MemberProce
     assert "permanently removed from the cluster" in log
     if cluster.program.name == KVSTORED.name:
         assert code == 0
+        assert "kvstorectl member add" in log
         assert log.count("removed from the cluster") == 1, log
         assert not {json.loads(line)["level"] for line in log.splitlines()} - {"info", "warn"}, log
 

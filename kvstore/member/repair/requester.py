@@ -36,8 +36,9 @@ _ID_BITS: Final = 64
 _SOON_S: Final = 0.1
 _PAUSE_S: Final = 1.0
 _NO_QUORUM: Final = (
-    "Start the other members. If a majority has lost its data, start the healthy member that is "
-    "furthest ahead with --force-new-cluster, or restore a backup"
+    "Start the other members, and wait for any that are fetching a keyspace. If a majority cannot "
+    "come back, start the healthy member that is furthest ahead with --force-new-cluster, or "
+    "restore a backup"
 )
 _DUPLICATE: Final = (
     "the member is running and connected, so this process is a duplicate. Check --name and the "

@@ -53,7 +53,8 @@ def match_members(
         return {}, [
             "error validating peerURLs: member count is unequal: "
             f"--initial-cluster names {len(listed)}, the cluster has {len(known)} ({texts}). "
-            "Add this member first (kvstorectl member add), and use the list that it prints"
+            "List exactly these in --initial-cluster. If this member is not among them, add it "
+            "first (kvstorectl member add), and use the list that it prints"
         ]
     comparer, ids, problems = UrlComparer(), {}, []
     for name, urls in listed.items():

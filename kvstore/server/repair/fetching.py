@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import shutil
 from typing import Final
 
 from kvstore.apply.meta import too_old
@@ -11,7 +12,7 @@ from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.repair.messages import Chunk, Request, Response
 from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
 from kvstore.server.config.settings import ServerConfig
-from kvstore.server.repair.directory import RepairDirectory
+from kvstore.server.repair.directory import RepairDirectory, size_bytes
 from kvstore.transport.discovery import ContextFor, repair_connection
 from kvstore.wal import RealDisk
 
@@ -66,14 +67,7 @@ class KeyspaceFetch:
             finally:
                 recipient.discard()
         except StorageFull as full:
-            logger.error(  # noqa: TRY400 - a traceback would hide the advice
-                "no disk space for a new keyspace: free space, or move the damaged one to another "
-                "disk. The repair then continues",
-                extra={
-                    "why": str(full),
-                    "damaged": str(self._files.keyspace(self._log.generation)),
-                },
-            )
+            self._log_lack_of_space(full)
             await asyncio.sleep(_FULL_DISK_RETRY_S)
             return True  # a start removes a complete copy that the WAL had no space to name
         if problem:
@@ -84,6 +78,21 @@ class KeyspaceFetch:
         fields = {"from": f"{offer.donor:x}", "set-aside": str(aside or "")}
         logger.warning("the keyspace was fetched, and the member restarts", extra=fields)
         return True
+
+    def _log_lack_of_space(self, full: StorageFull) -> None:
+        damaged = self._files.keyspace(self._log.generation)
+        logger.error(
+            "no disk space for a new keyspace, which needs about the size of the damaged one and "
+            "the reserve: free space, or move the damaged one to another disk. The repair then "
+            "continues",
+            extra={
+                "damaged": str(damaged),
+                "bytes": size_bytes(damaged),
+                "reserve-bytes": self._storage.limits.reserve_bytes,
+                "free-bytes": shutil.disk_usage(self._files.member).free,
+                "why": f"for the next part of the copy, {full}",
+            },
+        )
 
 
 async def _transfer(url: str, context_for: ContextFor, recipient: Recipient) -> str:

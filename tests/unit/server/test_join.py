@@ -24,4 +24,5 @@ def test_a_member_that_the_cluster_does_not_know_is_named() -> None:
 def test_a_list_of_another_length_is_refused_with_the_next_step() -> None:
     _, (problem,) = match_members({"a": ("http://10.0.0.1:1",)}, {})
     assert "member count is unequal: --initial-cluster names 1, the cluster has 0" in problem
+    assert "List exactly these in --initial-cluster" in problem
     assert "kvstorectl member add" in problem

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -15,14 +16,17 @@ from kvstore.base.errors import (
     DiskEmptied,
     LogRolledBack,
     MemberFailed,
+    StorageFull,
 )
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import Limits
 from kvstore.member.bootstrap import Identity, store_identity, stored_identity
 from kvstore.member.repair.messages import Request, Response, Verdict
+from kvstore.member.repair.recipient import IntactLog
 from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import decode_membership
 from kvstore.server.config.settings import ServerConfig, load
+from kvstore.server.repair import fetching
 from kvstore.server.repair.directory import COPIES_MAX, RepairDirectory
 from kvstore.server.repair.procedure import check_files, check_first_start, repair
 from kvstore.wal import RealDisk, WalIdentity, WriteAheadLog
@@ -186,3 +190,21 @@ def test_a_flipped_bit_in_the_identity_is_damage_or_changes_nothing(tmp_path: Pa
         path.write_bytes(flipped)
         with contextlib.suppress(DamagedDataDirectory):
             assert stored_identity(tmp_path) == NEW
+
+
+def test_a_fetch_without_space_logs_the_size_of_the_whole_keyspace(tmp_path, monkeypatch, caplog):
+    async def fill_the_disk(*_):
+        raise StorageFull("2 bytes wanted, 1 free")
+
+    monkeypatch.setattr(fetching, "_transfer", fill_the_disk)
+    monkeypatch.setattr(fetching, "_FULL_DISK_RETRY_S", 0.0)
+    config, files = damaged(tmp_path)
+    (files.keyspace(3) / "data.mdb").write_bytes(Random(1).randbytes(100_000))
+    log = IntactLog(base_index=1, base_term=1, generation=3, removed=frozenset())
+    fetch = fetching.KeyspaceFetch(config, files, fetching.storage_of(config, files), log)
+    offer = Response(verdict=Verdict.ABSENT, is_confirmed=True, cluster_id=7, membership=MEMBERS)
+    assert asyncio.run(fetch.run("u", lambda _: None, REQUEST, offer))
+    logged = vars(caplog.records[-1])
+    assert logged["damaged"] == str(files.keyspace(3))
+    assert logged["bytes"] >= 100_000
+    assert logged["reserve-bytes"] == config.limits.reserve_bytes
