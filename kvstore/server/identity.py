@@ -15,7 +15,7 @@ from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
 from kvstore.server.discovery.join import join_cluster
 from kvstore.server.net.resolver import run_in_thread
-from kvstore.server.repair import procedure
+from kvstore.server.repair.checks import check_first_start
 from kvstore.transport.discovery import ContextFor
 
 
@@ -50,7 +50,7 @@ async def load_identity(
     problems = await run_in_thread(config.bootstrap_problems)
     if problems:
         raise ConfigurationRefused(problems)
-    responses = await procedure.check_first_start(config, context_for)
+    responses = await check_first_start(config, context_for)
     cluster = cluster_to_join(cluster_id(initial.voters), own_id, responses)
     if config.cluster.state == "existing":
         own_id, cluster, initial = await join_cluster(config, context_for)

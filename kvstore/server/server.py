@@ -57,6 +57,7 @@ from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
 from kvstore.server.refusals import Refusals
 from kvstore.server.repair import procedure
+from kvstore.server.repair.checks import check_files, check_not_replaced, renew_unused_birth
 from kvstore.server.repair.directory import PeersFile, RepairDirectory
 from kvstore.server.repair.duplicates import DuplicateGuard
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
@@ -101,7 +102,7 @@ async def run(config: ServerConfig, reserved: Reserved) -> bool:
     try:
         return await _run_or_repair(config, reserved)
     except MemberRemoved:
-        await procedure.check_not_replaced(config)
+        await check_not_replaced(config)
         raise
 
 
@@ -156,7 +157,7 @@ class Server:
         """Open the data directory, start the member, and listen for clients if it is ready."""
         config = self._config
         self._tls = await make_tls(config.listen, config.data_dir, self._clock)
-        procedure.check_files(config)
+        check_files(config)
         is_restart = stored_identity(config.data_dir) is not None
         identity, initial = await load_identity(config, self._tls.context_for_peer, self._entropy)
         directory = config.data_dir / "member"
@@ -173,7 +174,7 @@ class Server:
             is_alone=config.cluster.is_forced_alone,
         )
         if is_restart:
-            identity = procedure.renew_unused_birth(config.data_dir, opened)
+            identity = renew_unused_birth(config.data_dir, opened)
         give_back_memory()
         incarnation = self._entropy.bits(63)
         peer = PeerIdentity(

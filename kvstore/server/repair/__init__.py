@@ -1,5 +1,7 @@
 """The files and sockets of automatic repair; `kvstore.member.repair` makes the decisions.
 
-`directory` has the files, `procedure` talks to the peers, and `fetching` receives a keyspace.
-`place_file` and `duplicates` keep a copy of a member's disk out of the cluster.
+* `checks` finds a loss before a start, and `procedure` repairs it. Both use `asking`.
+* `fetching` receives a keyspace.
+* `duplicates` stops a process that runs on a copy of a member's disk.
+* `directory` and `place_file` have the files.
 """

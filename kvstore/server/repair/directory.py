@@ -10,11 +10,13 @@ A separate WAL directory has its own `set-aside/`, since a rename cannot cross f
 """
 
 import logging
+import os
 from collections.abc import Iterable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from kvstore.backend.directory_lock import LOCK_FILE
+from kvstore.backend.directory_lock import LOCK_FILE, lock_directory
 from kvstore.base import failpoint
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.entropy import Entropy
@@ -51,6 +53,14 @@ class RepairDirectory:
         self.member = data_dir / "member"
         self.record = self.member / _RECORD
         self.duplicate = self.member / "duplicate"
+
+    def locked(self) -> ExitStack:
+        """Create the directories if needed, and hold their lock for a `with` block."""
+        for directory in (self._data_dir, self.member):
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        held = ExitStack()
+        held.callback(os.close, lock_directory(self.member))
+        return held
 
     def identity(self) -> Identity | None:
         """Return the stored identity; None if it is missing or damaged."""

@@ -20,8 +20,8 @@ from kvstore.member.repair.place import (
     registered_label,
 )
 from kvstore.server.config.settings import ServerConfig
+from kvstore.server.repair.asking import ask_peers, peer_urls_by_flags
 from kvstore.server.repair.place_file import PlaceFile
-from kvstore.server.repair.procedure import ask_peers, peer_urls_by_flags
 from kvstore.transport.discovery import ContextFor
 from kvstore.transport.transport import PeerTransport
 

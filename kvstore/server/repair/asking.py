@@ -1,0 +1,92 @@
+"""What a member that is not running asks its peers, and whom."""
+
+import asyncio
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from kvstore.backend.damage import NEXT_STEP
+from kvstore.base.errors import (
+    DataLost,
+    MemberFailed,
+    ProtocolError,
+)
+from kvstore.base.etcd_ids import cluster_id, member_id
+from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.urls import url_texts
+from kvstore.member.repair.messages import CAUSE_CHARACTERS_MAX, NOBODY, Request, Response
+from kvstore.member.repair.responder import CONFIRMATION_S_MAX
+from kvstore.server.config.settings import ServerConfig
+from kvstore.server.repair.directory import RepairDirectory
+from kvstore.transport.discovery import ContextFor, ask_for_repair
+
+_CONNECT_S: Final = 2.0
+
+
+async def ask_peers(
+    urls: Iterable[str], request: Request, context_for: ContextFor
+) -> tuple[dict[str, Response], list[str]]:
+    """Send a request to all URLs at once; return the responses by URL, and why others gave none."""
+
+    async def ask(url: str) -> Response | str:
+        try:
+            async with asyncio.timeout(_CONNECT_S + CONFIRMATION_S_MAX):
+                data = await ask_for_repair(url, context_for, request.encode(), _CONNECT_S)
+            return Response.decode(data)
+        except EOFError:
+            return f"{url}: closed the connection: it is under repair, or of an earlier release"
+        except (OSError, ProtocolError, ValueError) as problem:
+            return f"{url}: {str(problem) or type(problem).__name__}"
+
+    asked = sorted(urls)
+    results = dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
+    responses = {url: result for url, result in results.items() if isinstance(result, Response)}
+    return responses, [result for result in results.values() if isinstance(result, str)]
+
+
+def peers_to_ask(config: ServerConfig, files: RepairDirectory) -> set[str]:
+    """Return the other members' URLs, from the flags and from the last run."""
+    members = config.cluster.initial_members
+    listed = {url for name in members if name != config.name for url in url_texts(members[name])}
+    return (listed | set(files.peers())) - set(config.listen.advertised_peer_urls)
+
+
+def peer_urls_by_flags(config: ServerConfig) -> tuple[str, ...]:
+    """Return the advertised peer URLs, with their aliases in --initial-cluster."""
+    aliases = url_texts(config.cluster.initial_members.get(config.name, ()))
+    return tuple(sorted({*config.listen.advertised_peer_urls, *aliases}))
+
+
+def request_by_flags(config: ServerConfig) -> Request:
+    """Return the request of a member that knows nothing but its flags."""
+    cluster = config.cluster
+    derived = cluster_id(_derived_id(config, name) for name in cluster.initial_members)
+    is_new = cluster.state == "new" and bool(cluster.initial_members.get(config.name))
+    return Request(
+        cluster_id=derived if cluster.state == "new" else ClusterId(0),
+        derived=_derived_id(config, config.name) if is_new else NOBODY,
+        peer_urls=peer_urls_by_flags(config),
+    )
+
+
+def request_after(failure: MemberFailed, config: ServerConfig, files: RepairDirectory) -> Request:
+    """Return the request of a member that has stopped with `failure`."""
+    request = replace(request_by_flags(config), cause=cause_of(failure))
+    identity = files.identity()
+    if identity is None:
+        # With discovery, the flags do not give the cluster's ID.
+        is_unknown = config.cluster.discovery.is_wanted
+        return replace(request, cluster_id=ClusterId(0)) if is_unknown else request
+    request = replace(request, cluster_id=identity.cluster_id, derived=NOBODY)
+    if type(failure) is DataLost:  # the directory is new, so its ID says nothing
+        return request
+    return replace(request, old=identity.member_id, birth=identity.birth)
+
+
+def cause_of(failure: MemberFailed) -> str:
+    """Describe a failure for the peers' logs."""
+    return str(failure).removesuffix(f". {NEXT_STEP}")[:CAUSE_CHARACTERS_MAX]
+
+
+def _derived_id(config: ServerConfig, name: str) -> MemberId:
+    return member_id(url_texts(config.cluster.initial_members[name]), token=config.cluster.token)
