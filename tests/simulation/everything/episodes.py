@@ -117,7 +117,8 @@ async def returning_disk(site: Site) -> None:
     await site.linger(3.0)
     await site.calm()
     await site.expect_service(site.others(host))
-    host.start()  # it has taken itself for removed if no peer could tell it of its successor
+    await host.stop()  # it takes itself for removed if no peer can tell it of its successor
+    host.start()
     await site.linger(3.0)
     if not host.is_enabled:
         site.oracle.fail("a_mistake_is_reported", f"{host} exits with 0 on its old volume")
