@@ -109,6 +109,8 @@ class Member(ConsensusHost):
         """Whether the keyspace may lack what clients have seen, so it must not serve them yet."""
         self.started_empty = False
         """Whether it is recovering from a start without a log. `Recovery` owns both."""
+        self.before_apply: Callable[[Entry], None] | None = None
+        """Gets the last of the entries that are about to be applied."""
         self.metrics = MemberMetrics()
         self._applier = Applier(
             config.limits.slice_s,
@@ -548,6 +550,8 @@ class Member(ConsensusHost):
     def apply(self, entries: Sequence[Entry]) -> bool:
         """Start applying committed entries in one transaction; see `Applier.begin`."""
         self._flush_responses()  # so that clients continue during the apply
+        if self.before_apply is not None:
+            self.before_apply(entries[-1])
         return self._applier.begin(self.keyspace.machine, entries)
 
     def _applied(self, applied: ApplyResult, membership: Membership | None) -> None:

@@ -46,6 +46,7 @@ from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.server import http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.cluster_overview import ClusterOverview
+from kvstore.server.commit_hint import CommitHint
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.data_directory import scaled_to_disk
 from kvstore.server.identity import load_identity
@@ -240,18 +241,14 @@ class Server:
         self.peer_message = self._member.receive  # bound directly, to save a call per message
         if identity.member_id in self._member.cluster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
-        self._transport.describe = self._description
-        self._transport.serve_repair = self._node.repairs.serve
+        self._follow_commits(CommitHint(config.data_dir, identity.birth, opened.journal))
         files = RepairDirectory(config.data_dir, config.wal_directory)
         self._peers_file = PeersFile(files, self._member, self._disk_worker)
         self._guard = DuplicateGuard(config, self._member, self._transport, self._disk_worker)
-        self._transport.documents = peer_documents(self._member)
-        self._transport.http_guard = http_guards.for_peers_of(self._member, config.listen)
         self._overview = ClusterOverview(
             self._member, config.listen.ui_cluster_name, self._tls.context_for_peer
         )
-        self._transport.cluster_version = lambda: self._node.versions.version
-        self._transport.birth_of = self._birth_of
+        self._serve_peers()
         self._closers += [
             self._node.close,
             self._auth_worker.close,
@@ -279,6 +276,21 @@ class Server:
         self._has_to_replay = opened.applied.index < opened.journal.last_index
         if not config.corruption.at_start and not self._has_to_replay:
             await self._listen(self._services)
+
+    def _serve_peers(self) -> None:
+        transport = self._transport
+        transport.describe = self._description
+        transport.serve_repair = self._node.repairs.serve
+        transport.documents = peer_documents(self._member)
+        transport.http_guard = http_guards.for_peers_of(self._member, self._config.listen)
+        transport.cluster_version = lambda: self._node.versions.version
+        transport.birth_of = self._birth_of
+
+    def _follow_commits(self, hint: CommitHint) -> None:
+        self._closers.append(hint.close)
+        self._committed_at_start = hint.at_start
+        self._member.consensus.commit(hint.at_start)
+        self._member.before_apply = hint.store
 
     async def _listen(self, services: Services) -> None:
         config, member = self._config, self._member
@@ -408,11 +420,17 @@ class Server:
         """Replay the log before serving, so that no client reads older state than it saw here.
 
         Only a quorum can tell how much of the log is committed. Without one, clients are served
-        after a timeout, as in etcd.
+        after a timeout, as in etcd, from what the last run had applied.
         """
+        member = self._member
         replayed: asyncio.Future[bool] = self._loop.create_future()
-        self._member.wait_until_applied(replayed.set_result, timeout_s=_REPLAY_TIMEOUT_S)
+        member.wait_until_applied(replayed.set_result, timeout_s=_REPLAY_TIMEOUT_S)
         await asyncio.wait((replayed, self._ended), return_when=asyncio.FIRST_COMPLETED)
+        # A full disk must not keep the operator from the RPCs that free space.
+        while member.keyspace.applied_index < self._committed_at_start and not (
+            self._ended.done() or member.is_apply_blocked
+        ):
+            await asyncio.wait((self._ended,), timeout=member.config.heartbeat_s)
 
     async def _check_initial_hashes(self) -> None:
         """Run the initial corruption check: compare hashes with the peers before serving clients.

@@ -195,6 +195,23 @@ def status_of(url: str, body: bytes | None = None) -> int | None:
         return None
 
 
+def test_a_killed_member_without_a_quorum_serves_no_older_state_than_before() -> None:
+    with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"]) as cluster:
+        member, *_ = cluster.members
+        url, read = f"http://{member.endpoint}/v3/kv/range", b'{"key":"aw==","serializable":true}'
+        with member.failpoint("checkpoint_before_save").armed("hold"):
+            with Client(member.endpoint) as client:
+                client.user_add(ROOT["user"], ROOT["password"])
+                client.user_grant_role(ROOT["user"], "root")
+                assert status_of(url, read) == 200
+                client.auth_enable()
+            for stopped in cluster.members:
+                stopped.kill()
+        member.start()
+        wait_until(lambda: status_of(url, read) is not None, 60, "no client port")
+        assert status_of(url, read) == 400
+
+
 def test_a_member_without_its_volume_serves_nobody_and_the_volume_is_then_refused() -> None:
     with ClusterProcess(KVSTORED, 3, flags=["--bcrypt-cost=4"]) as cluster:
         member, *others = cluster.members

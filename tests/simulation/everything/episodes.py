@@ -53,7 +53,6 @@ async def damaged_keyspace(site: Site) -> None:
 
 
 async def two_damaged_keyspaces(site: Site) -> None:
-    await site.checkpoint()  # of the birth IDs, without which no member sends its keyspace
     damaged = site.rng.sample(site.members, 2)
     for host in damaged:
         _damage_values(host)

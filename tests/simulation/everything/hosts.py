@@ -119,17 +119,7 @@ class Host:
     def open_port(self, methods, http) -> None:
         if self.process.is_alive:
             self.methods, self.http, self.is_alive = methods, http, True
-            self._excuse_unfinished_replay()
             self._site.port_opened(self)
-
-    def _excuse_unfinished_replay(self) -> None:
-        """Without a quorum, a restarted member serves its last checkpoint after a timeout."""
-        member = self.process.node.member
-        has_timed_out = self._loop.time() >= self.process.started_at + server._REPLAY_TIMEOUT_S
-        is_behind = member.keyspace.revision < self.endpoint.revision
-        if has_timed_out and is_behind and not member.is_recovering:
-            self._site.oracle.record("checkpoint served without a quorum")
-            self.endpoint.revision = member.keyspace.revision
 
     def close_port(self) -> None:
         self.is_alive = False

@@ -20,7 +20,6 @@ from tests.simulation.members.calls import Wire
 
 _PATIENCE_S = 90.0
 _RETRY_S = 0.5
-_CHECKPOINT_S = 0.02
 _PUBLIC = auth_pb2.Permission(
     permType=auth_pb2.Permission.READWRITE, key=b"public/", range_end=prefix_end(b"public/")
 )
@@ -92,25 +91,10 @@ class Site:
             result = await self.root.call(self.members[0], rpc, request)
             assert isinstance(result, bytes), f"{rpc}: {result}"
         await self.expect_service(self.members)
-        await self.checkpoint()  # of the users
         self.root.begin()
         self._strangers.begin()
         self._follow_backup()
         await self.settle()
-
-    async def checkpoint(self) -> None:
-        """Make all members checkpoint: one that restarts without a quorum knows only that state."""
-        for host in self.members:
-            is_done = []
-
-            async def has_checkpointed(host: Host = host, is_done: list = is_done) -> bool:
-                if await self.root.read(host) and host.is_alive:
-                    request = host.process.node.housekeeping.when_checkpointed
-                    host.post(0.0, request, lambda: is_done.append(True))
-                    await asyncio.sleep(_CHECKPOINT_S)
-                return bool(is_done)
-
-            await self.expect(has_checkpointed, f"{host} makes no checkpoint")
 
     async def linger(self, *typical_s: float) -> None:
         await asyncio.sleep(self.rng.choice(typical_s) * (0.5 + self.rng.random()))
