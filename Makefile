@@ -50,7 +50,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -166,6 +166,10 @@ sim-soak: $(READY) ## Run the simulations with fresh seeds (MINUTES=1)
 	@first=$$(date +%s)0000; half=$$(echo "$(MINUTES) 2" | awk '{print $$1 / $$2}'); \
 	$(BIN)/python -m tests.simulation.members --seeds $$first: --minutes $$half --jobs $(JOBS) && \
 	$(BIN)/python -m tests.simulation --seeds $$first: --minutes $$half --jobs $(JOBS)
+
+sim-bugs: $(READY) ## Measure how many reported bugs the simulation finds (ARGS=--help for options)
+	@$(COMPILE)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.bugs --jobs $(JOBS) $(ARGS)
 
 sim-mistakes: $(READY) ## Search for users' typical mistakes, and run their corrections for 1,000 seeds
 	@$(COMPILE)

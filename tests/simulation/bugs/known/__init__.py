@@ -1,0 +1,1 @@
+"""Open programs: twelve kinds of bugs that were tried on an earlier search."""

@@ -1,0 +1,1 @@
+"""Open programs that the rule for `held_out` left over."""
