@@ -19,8 +19,8 @@ the search without losing an order:
 """
 
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Generator, Hashable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from kvstore.check.history import FOREVER, Operation
@@ -118,7 +118,7 @@ class Placed(Generic[State]):
 
 
 class Search(Generic[State]):
-    """The search for one part. Call `run` only once."""
+    """The search for one part. It ends with `run`, or when `advance` returns a result."""
 
     def __init__(self, part: Part[State], budget: Budget) -> None:
         calls = sorted(part.calls, key=lambda call: call.invoked)
@@ -132,14 +132,35 @@ class Search(Generic[State]):
         self._budget = budget
         # (base, window, state) -> the minimal sets of optional calls it was entered with
         self._entered: dict[tuple[int, int, State], list[int]] = {}
+        self._pause_at = -FOREVER
+        """The search pauses when no more than this is left of the budget."""
+        self._steps = 0
+        self._progress = self._search()
 
     def run(self) -> Placed[State]:
         """Search until an order is found, all are ruled out, or the budget is spent."""
-        count, steps = len(self._required), self._budget.steps_left
+        placed = self.advance(FOREVER)
+        assert placed is not None
+        return placed
+
+    def advance(self, steps: float) -> Placed[State] | None:
+        """As `run`, but return None after about `steps` steps. The next call continues there."""
+        steps_left = self._budget.steps_left
+        self._pause_at = steps_left - steps
+        placed = next(self._progress)
+        self._steps += steps_left - self._budget.steps_left
+        if placed is None:
+            return None
+        self._progress.close()  # it refers to `self`, so its memory would wait for a collection
+        return replace(placed, steps=self._steps)
+
+    def _search(self) -> Generator[Placed[State] | None, None, None]:
+        """Yield None for each pause, and then the result."""
+        count = len(self._required)
         node = _Node(0, 0, 0, self._initial)
         path: _Path[State] = None
         furthest, best = (-FOREVER, -1), (node, path)
-        stack: list[tuple[_Node[State], _Path[State], Iterator[_Move[State]]]]
+        stack: list[tuple[_Node[State], _Path[State], Iterator[_Move[State] | None]]]
         stack = [(node, path, self._moves(node))]
         verdict = Verdict.VIOLATED
         while stack:
@@ -147,9 +168,11 @@ class Search(Generic[State]):
             if node.base == count:
                 verdict, best = Verdict.HOLDS, (node, path)
                 break
-            for calls, child in moves:
-                if self._is_new(child):
-                    stack.append((child, (path, calls), self._moves(child)))
+            for move in moves:
+                if move is None:
+                    yield None
+                elif self._is_new(child := move[1]):
+                    stack.append((child, (path, move[0]), self._moves(child)))
                     break
             else:
                 reach = (self._next_required(node)[1], node.base + node.window.bit_count())
@@ -161,16 +184,18 @@ class Search(Generic[State]):
                 stack.pop()
         node, path = best
         stuck = tuple(self._required[place] for place in self._next_required(node)[0])
-        return Placed(verdict, _order(path), node.state, stuck, steps - self._budget.steps_left)
+        yield Placed(verdict, _order(path), node.state, stuck, steps=0)
 
-    def _moves(self, node: _Node[State]) -> Iterator[_Move[State]]:
+    def _moves(self, node: _Node[State]) -> Iterator[_Move[State] | None]:
         """Yield each possible next required call, preceded by zero, one, two ... optional calls.
 
-        Stops early if the budget is spent.
+        Stops early if the budget is spent. None asks for a pause, since one move can take long.
         """
         places, bound = self._next_required(node)
         queue: deque[_Move[State]] = deque([((), node)])
         while queue:
+            if self._budget.steps_left <= self._pause_at:
+                yield None
             calls, current = queue.popleft()
             changing, is_settled = [], False
             for place in places:

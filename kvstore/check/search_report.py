@@ -1,6 +1,6 @@
 """Runs the linearizability search on each part of a history, and explains the result."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
@@ -13,6 +13,7 @@ from kvstore.check.wording import cut, described, operation_text
 State = TypeVar("State")
 
 _STATE_LENGTH_MAX = 400
+_FIRST_TURN_STEPS = 64
 _CONFIRMATION_STEPS = 10_000
 _CONFIRMATION_STEPS_PER_OPERATION = 5
 
@@ -31,8 +32,7 @@ def linearizable(
     guarantee = f"linearizable ({model.name})"
     parts = model.parts([o for o in operations if o.outcome is not Outcome.REFUSED])
     undecided = []
-    for part in parts:
-        placed = Search(part, budget).run()
+    for part, placed in _searched(parts, budget):
         if placed.verdict is Verdict.VIOLATED:
             failing = shrunk(part, placed, budget)
             by_index = {operation.index: operation for operation in operations}
@@ -72,7 +72,7 @@ def verdict_of(
 ) -> Verdict:
     """Check the operations, without the cost of explaining a violation."""
     parts = model.parts([o for o in operations if o.outcome is not Outcome.REFUSED])
-    verdicts = (Search(part, budget).run().verdict for part in parts)
+    verdicts = (placed.verdict for _, placed in _searched(parts, budget))
     return next((verdict for verdict in verdicts if verdict is not Verdict.HOLDS), Verdict.HOLDS)
 
 
@@ -89,6 +89,25 @@ def confirmed(
         remark = f"one order for all of {model.name} was neither found nor ruled out"
         return replace(holds, summary=f"{holds.summary}; {remark}")
     return holds if searched.verdict is Verdict.HOLDS else searched
+
+
+def _searched(
+    parts: Sequence[Part[State]], budget: Budget
+) -> Iterator[tuple[Part[State], Placed[State]]]:
+    """Yield each part with its result, the easy ones first, so that a hard one cannot hide them.
+
+    The parts take turns, which double in length. Each continues where it was, so no step is lost.
+    """
+    undecided: Iterable[tuple[Part[State], Search[State]]]
+    undecided, steps = ((part, Search(part, budget)) for part in parts), _FIRST_TURN_STEPS
+    while undecided:
+        paused = []
+        for part, search in undecided:
+            if (placed := search.advance(steps)) is None:
+                paused.append((part, search))
+            else:
+                yield part, placed
+        undecided, steps = paused, 2 * steps
 
 
 def _dead_end(model: SearchModel[State], part: Part[State], placed: Placed[State]) -> list[str]:

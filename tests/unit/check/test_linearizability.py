@@ -1,13 +1,17 @@
 """Histories from the literature, and edge cases of the search."""
 
+from dataclasses import replace
+from random import Random
+
 import pytest
 
 from kvstore.base.clock import SystemClock
-from kvstore.check import FOREVER, Budget, History, Verdict, check
+from kvstore.check import FOREVER, Budget, History, Outcome, Verdict, check
 from kvstore.check.json_value import Json
+from kvstore.check.linearizability import Search
 from kvstore.check.models import RegisterModel
-from kvstore.check.search_report import linearizable
-from tests.unit.check.worlds import history, ok, refused, unknown
+from kvstore.check.search_report import linearizable, verdict_of
+from tests.unit.check.worlds import Shape, history, ok, refused, register_history, unknown
 
 
 def write(client: str, value: int, begin: float, end: float) -> object:
@@ -164,6 +168,35 @@ def test_a_search_over_its_budget_is_unknown() -> None:
     finding = linearizable(unsolvable(40).operations, RegisterModel(), Budget(10_000))
     assert finding.verdict is Verdict.UNKNOWN
     assert "budget was spent" in finding.summary
+
+
+@pytest.mark.parametrize("hard_keys", [1, 10])
+def test_hard_keys_do_not_hide_a_plain_violation_on_another(hard_keys: int) -> None:
+    hard = [
+        replace(operation, arguments={**operation.arguments, "key": f"hard{number}"})
+        for number in range(hard_keys)
+        for operation in unsolvable(40).operations
+    ]
+    stale = [
+        ok("a", "write", (200, 201), key="quiet", value=1),
+        ok("a", "write", (202, 203), key="quiet", value=2),
+        ok("a", "read", (204, 205), 1, key="quiet"),
+    ]
+    made = history(*hard, *stale)
+    violation = check(made, budget=Budget(10_000)).violation
+    assert violation is not None
+    assert "quiet" in violation.summary
+    assert verdict_of(made.operations, RegisterModel(), Budget(10_000)) is Verdict.VIOLATED
+
+
+def test_taking_turns_costs_no_steps() -> None:
+    made = register_history(Random(1), Shape(clients=8, operations=400, keys=3))
+    parts = RegisterModel().parts([o for o in made.operations if o.outcome is not Outcome.REFUSED])
+    steps = [Search(part, Budget()).run().steps for part in parts]
+    assert min(steps) > 128, "each part needs several turns"
+    budget = Budget(sum(steps) + 1)
+    assert linearizable(made.operations, RegisterModel(), budget).verdict is Verdict.HOLDS
+    assert budget.steps_left == 1
 
 
 def test_a_search_ends_within_the_seconds_it_is_given() -> None:
