@@ -1,6 +1,6 @@
 """Runs the linearizability search on each part of a history, and explains the result."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
@@ -98,8 +98,7 @@ def _searched(
 
     The parts take turns, which double in length. Each continues where it was, so no step is lost.
     """
-    undecided: Iterable[tuple[Part[State], Search[State]]]
-    undecided, steps = ((part, Search(part, budget)) for part in parts), _FIRST_TURN_STEPS
+    undecided, steps = [(part, Search(part, budget)) for part in parts], _FIRST_TURN_STEPS
     while undecided:
         paused = []
         for part, search in undecided:
