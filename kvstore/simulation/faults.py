@@ -25,8 +25,11 @@ class Fault(Flag):
     """The worker's traffic is dropped. At the end its connections are reset."""
     KILL_WORKER = auto()
     """The worker dies. One that was given as a function is restarted."""
-    EXPIRE_LEASE = auto()
-    """The leases that the worker has granted end without its knowledge."""
+    REVOKE_LEASE = auto()
+    """An operator revokes the leases that the worker has granted.
+
+    It is in no group, because the store itself never ends a lease early.
+    """
     COMPACT = auto()
     """All history is compacted, repeatedly."""
     KILL_MEMBER = auto()
@@ -46,14 +49,22 @@ class Fault(Flag):
     KILL_API_SERVER = auto()
     """The Kubernetes API server is killed, and restarted."""
 
+    EXPIRE_LEASE = REVOKE_LEASE
+    """An older name."""
+
     NONE = 0
     REQUESTS = LOSE_RESPONSE | LOSE_REQUEST | DELAY_REQUEST
-    WORKERS = PAUSE_WORKER | DISCONNECT_WORKER | KILL_WORKER | EXPIRE_LEASE
+    WORKERS = PAUSE_WORKER | DISCONNECT_WORKER | KILL_WORKER
     MEMBERS = KILL_MEMBER | PARTITION | PAUSE_MEMBER | SLOW_DISK
     CLUSTER = MEMBERS | POWER_CUT | COMPACT
     WATCHES = STALL_WATCH | EXPIRE_WATCH
     KUBERNETES = WATCHES | KILL_API_SERVER
     ALL = REQUESTS | WORKERS | CLUSTER | KUBERNETES
+    """The default: all that can happen although the store keeps its guarantees."""
+
+
+OF_A_WORKER = Fault.WORKERS | Fault.REVOKE_LEASE
+"""The faults that hit one worker, apart from those of its requests and watches."""
 
 
 _NUMBER = r"\d+(?:\.\d+)?(?:e-?\d+)?"

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -14,7 +14,7 @@ from kvstore.simulation.cluster import Cluster, DetachedCall, Undo
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.sockets import NetworkLoop
-from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.machine import Machine
 from kvstore.simulation.timeline import Entry
 from kvstore.simulation.workers import Worker
@@ -43,6 +43,15 @@ class Trigger:
     request: int
     is_write: bool
     at_s: float
+    entry: Entry | None = field(default=None, compare=False)
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the response was an error."""
+        result = self.entry.result if self.entry else ""
+        if self.entry is None or isinstance(result, bytes) or not result:
+            return False
+        return self.entry.request is not None or result.startswith(("4", "5"))  # an HTTP status
 
 
 class Injector:
@@ -71,6 +80,8 @@ class Injector:
         self._requests: Counter[int] = Counter()
         self._leases: dict[Worker[Any], dict[int, None]] = {}
         self._in_progress: dict[object, Undo] = {}
+        self._member_faults: dict[tuple[Fault, Machine | None], list[float]] = {}
+        """When each fault in progress ends."""
         self._outages = 0
         """The faults in progress that can fail anyone's request."""
         self._shields = 0
@@ -92,7 +103,16 @@ class Injector:
     @property
     def kinds(self) -> Fault:
         """The kinds of faults that can occur in this world."""
-        return Fault.ALL if self.hits else Fault.ALL & ~Fault.KUBERNETES
+        return ~Fault.NONE if self.hits else ~Fault.KUBERNETES
+
+    def after_excused_time(self, action: Callable[[], None], waited_s: float = 0.0) -> None:
+        """Call `action` after as long as the planned faults, and the leases they orphan, last."""
+        ttl_s = max(self.lease_ttls_s, default=0)
+        excused_s = sum(fault.duration_s + ttl_s for fault in self.fired)
+        if excused_s > waited_s:
+            self._loop.sim.after(excused_s - waited_s, self.after_excused_time, action, excused_s)
+        else:
+            action()
 
     @property
     def has_faults(self) -> bool:
@@ -135,7 +155,7 @@ class Injector:
         self._requests[number] += 1
         request = self._requests[number]
         entry, fate = self.log(f"{sender.name}.{request}", text), None
-        self.triggers.append(Trigger(number, request, is_write, entry.at_s))
+        self.triggers.append(Trigger(number, request, is_write, entry.at_s, entry))
         for fault in self._planned.get((number, request), ()):
             if fault.kind not in Fault.REQUESTS:
                 self._loop.sim.after(fault.delay_s, self._fire, fault, member, subject)
@@ -166,18 +186,24 @@ class Injector:
         subject: str = "",
     ) -> None:
         """Begin a fault of a worker or of the cluster. Without `member`, it hits the leader."""
-        if kind in Fault.WORKERS:
+        if kind in OF_A_WORKER:
             assert worker is not None
             actor = worker.name
             text, undo = self._hit_worker(kind, worker)
         elif kind in Fault.MEMBERS:
             member = member or self.cluster.leader or self.cluster.machines[0]
             actor = f"m{member.id}"
-            text, undo = self._hit_member(kind, member, duration_s)
+            ends = self._member_faults.setdefault((kind, member), [])
+            longest_s = max([duration_s, *(end - self._loop.time() for end in ends)])
+            text, undo = self._hit_member(kind, member, longest_s)
+            if kind is not Fault.PARTITION:  # which the cluster counts itself
+                undo = self._last_of(ends, duration_s, undo)
         elif kind in Fault.KUBERNETES:
             actor, text, undo = self.hits[kind](worker, subject)
         elif kind is Fault.POWER_CUT:
-            actor, text, undo = "cluster", "loses power", self.cluster.cut_power()
+            ends = self._member_faults.setdefault((kind, None), [])
+            actor, text = "cluster", "loses power"
+            undo = self._last_of(ends, duration_s, self.cluster.cut_power())
         else:
             actor, text, undo = "cluster", "compacts its history", self._compact_repeatedly()
         if undo is not None:
@@ -190,6 +216,17 @@ class Injector:
         key = object()
         self._in_progress[key] = undo
         self._loop.sim.after(delay_s, self._end, key)
+
+    def _last_of(self, ends: list[float], duration_s: float, undo: Undo) -> Undo:
+        """Return an `undo` that has an effect only if no overlapping fault remains."""
+        ends.append(end_at := self._loop.time() + duration_s)
+
+        def end() -> None:
+            ends.remove(end_at)
+            if not ends:
+                undo()
+
+        return end
 
     def _outage(self, undo: Undo) -> Undo:
         self._outages += 1

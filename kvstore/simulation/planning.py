@@ -51,15 +51,14 @@ class Planner:
         time_limit: float = TIME_LIMIT_S,
     ) -> None:
         faults &= calm.kinds
-        if not calm.lease_ttls_s and faults != Fault.EXPIRE_LEASE:
-            faults &= ~Fault.EXPIRE_LEASE
+        if not calm.lease_ttls_s and faults != Fault.REVOKE_LEASE:
+            faults &= ~Fault.REVOKE_LEASE
         # The client hides most faults of members, so those that the user sees get more runs.
         self._kinds = [kind for kind in faults for _ in range(1 if kind in Fault.MEMBERS else 2)]
         self._counts = range(1, max_faults + 1) if faults and calm.triggers else range(1)
-        # Long enough for each lease to expire, unless such faults would use up the time limit.
+        # Long enough for each lease to expire, and for timeouts that the store does not see.
         expiries = {1.5 * ttl_s + 2 for ttl_s in calm.lease_ttls_s}
-        affordable = {each for each in expiries if each * max_faults <= time_limit / 2}
-        durations = sorted({*_DURATIONS_S, *affordable})
+        durations = sorted({*_DURATIONS_S, *expiries, 45.0})
         self._durations = [*durations, *durations[-2:]]
         # By worker, so that one that only watches gets as many faults as a busy one.
         workers: dict[int, list[tuple[Trigger, float]]] = {}
@@ -111,7 +110,7 @@ class Planner:
             worker,
             request,
             0.0 if kind in Fault.REQUESTS else delay_s,
-            0.0 if kind is Fault.EXPIRE_LEASE else rng.choice(durations),
+            0.0 if kind is Fault.REVOKE_LEASE else rng.choice(durations),
             hits_leader=kind in Fault.MEMBERS and rng.choice((False, True)),
         )
 

@@ -144,7 +144,27 @@ def _run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
             " world.run() or world.start(); the test's own requests suffer no faults",
             calm.plan,
         )
+    if needs_requests:
+        _check_progress(calm)
     return calm
+
+
+def _check_progress(calm: Run) -> None:
+    """Refuse a test that holds only because its workers achieve nothing."""
+    __tracebackhide__ = True
+    writes = [trigger for trigger in calm.triggers if trigger.is_write]
+    if all(trigger.is_refused for trigger in calm.triggers):
+        raise SimulationFailed(
+            "every request of the workers was refused, even without faults, so the test checks"
+            f" nothing. The first one:\n{calm.triggers[0].entry}",
+            calm.plan,
+        )
+    if writes and all(trigger.is_refused for trigger in writes):
+        warnings.warn(
+            "every write of the workers was refused, even without faults, so the test may check"
+            f" nothing. The first one:\n{writes[0].entry}",
+            stacklevel=1,
+        )
 
 
 def _search(

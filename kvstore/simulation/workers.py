@@ -3,12 +3,14 @@
 import asyncio
 import contextvars
 import inspect
+from collections import Counter
 from collections.abc import Callable, Coroutine, Generator
 from random import Random
 from typing import Any, Generic, TypeVar
 
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.sockets import NetworkLoop
+from kvstore.simulation.task_failures import TaskFailures
 
 Result = TypeVar("Result")
 Job = Coroutine[Any, Any, Result] | Callable[[], Coroutine[Any, Any, Result]]
@@ -37,6 +39,8 @@ class Worker(Generic[Result]):
         self._log = log
         self._result: asyncio.Future[Result | None] = loop.create_future()
         self._context = contextvars.copy_context()
+        self._faults: Counter[tuple[str, Process]] = Counter()
+        """The faults in progress, so that a short one does not end a long one of its kind."""
         self._start()
 
     def __await__(self) -> Generator[Any, None, Result | None]:
@@ -58,26 +62,23 @@ class Worker(Generic[Result]):
 
     def stop(self) -> None:
         """End the worker as a kill does, without a restart."""
-        if not self.process.is_paused:  # else a task may not have had the chance to await it
-            try:
-                raise_unretrieved(self.process)
-            except BaseException as error:  # fails the run
-                self._loop.failed(error)
+        self.failures.report(is_interrupted=self.process.is_paused)
         self._end(None)
 
     # --- faults; each returns a function that ends it
 
     def kill(self) -> Callable[[], None]:
+        self.failures.report(is_interrupted=True)
         if inspect.iscoroutine(self.job):
             self._end(None)
         else:
             self._loop.kill(self.process)
-        return self._restart
+        return self._counted("kill", self._restart)
 
     def pause(self) -> Callable[[], None]:
         process = self.process
         process.is_paused = process.is_alive
-        return lambda: self._loop.resume(process)
+        return self._counted("pause", lambda: self._loop.resume(process))
 
     def disconnect(self) -> Callable[[], None]:
         process = self.process
@@ -87,9 +88,20 @@ class Worker(Generic[Result]):
             process.is_disconnected = False
             self._loop.reset_connections(process)
 
-        return reconnect
+        return self._counted("disconnect", reconnect)
 
     # --- internals
+
+    def _counted(self, kind: str, undo: Callable[[], None]) -> Callable[[], None]:
+        key = kind, self.process
+        self._faults[key] += 1
+
+        def end() -> None:
+            self._faults[key] -= 1
+            if not self._faults[key]:
+                undo()
+
+        return end
 
     def _restart(self) -> None:
         if not self.is_done and not self.process.is_alive:
@@ -98,6 +110,7 @@ class Worker(Generic[Result]):
     def _start(self) -> None:
         process = self._context.run(Process, self.name, self._rng, is_user_code=True)
         self.incarnations.append(process)
+        self.failures = TaskFailures(self._loop, process, self._log, is_worker=True)
         # Otherwise the first worker would always be ahead of the second.
         self._loop.sim.after(self._rng.uniform(0.0, _START_S_MAX), self.pause())
         job = self.job
@@ -112,11 +125,11 @@ class Worker(Generic[Result]):
             return
         try:
             result = task.result()
-            raise_unretrieved(process)
         except BaseException as error:  # fails the run
             self._log(self.name, f"raises {type(error).__name__}")
             self._loop.failed(error)
         else:
+            self.failures.report()
             self._log(self.name, "returns")
             self._end(result)
 
@@ -134,10 +147,3 @@ async def _call(function: Any) -> Any:
             f" {type(awaitable).__name__}. Define it with `async def`"
         )
     return await awaitable
-
-
-def raise_unretrieved(process: Process) -> None:
-    """Raise the exception of a task that failed without anyone awaiting it, if there is one."""
-    for task in process.tasks:
-        if task._log_traceback:  # noqa: SLF001  # what asyncio's own warning depends on
-            task.result()

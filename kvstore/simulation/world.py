@@ -16,10 +16,11 @@ from kvstore.simulation.errors import TimeLimitExceeded
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START, Simulator
 from kvstore.simulation.fakes.sockets import NetworkLoop
-from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.injector import Injector, Trigger
 from kvstore.simulation.isolation import clock_detector, isolated
-from kvstore.simulation.workers import Job, Worker, raise_unretrieved
+from kvstore.simulation.task_failures import TaskFailures
+from kvstore.simulation.workers import Job, Worker
 from kvstore.wire.pb import kv_pb2
 
 Result = TypeVar("Result")
@@ -128,7 +129,7 @@ class World:
         """Begin a fault now, in addition to the planned ones.
 
         Args:
-            fault: one of `Fault.WORKERS`, `Fault.CLUSTER` or `Fault.KUBERNETES`.
+            fault: any one that is not among `Fault.REQUESTS`.
             duration: the virtual seconds until it ends.
             worker: the worker that one of `Fault.WORKERS` or `Fault.WATCHES` hits.
             member: the member that one of `Fault.MEMBERS` hits, from 1; by default the leader.
@@ -138,7 +139,7 @@ class World:
             raise ValueError(f"inject one of Fault.WORKERS or Fault.CLUSTER, not {fault}")
         if fault not in self.injector.kinds:
             raise ValueError(f"{fault} needs an API server: see kvstore_kube.simulation")
-        if fault in Fault.WORKERS | Fault.WATCHES and worker is None:
+        if fault in OF_A_WORKER | Fault.WATCHES and worker is None:
             raise ValueError(f"{fault} needs worker=, a result of world.start()")
         if member is not None and not 1 <= member <= len(machines):
             raise ValueError(f"member is a number from 1 to {len(machines)}, not {member}")
@@ -230,7 +231,7 @@ def simulate(
         test: an async function that takes the world.
         plan: a plan, its text, or a seed for a run without faults.
         members: the size of the cluster.
-        time_limit: the virtual seconds after which the test fails.
+        time_limit: the virtual seconds after which the test fails, not counting planned faults.
         detect_real_clocks: report calls such as `datetime.now()`, which makes the run slower.
     """
     if members < 1:
@@ -246,19 +247,24 @@ def simulate(
         loop.profiler = clock_detector(errors.append)
     main = Process("test", Random(f"{plan.seed}/0"), is_user_code=True)
     injector = Injector(loop, members, plan)
+    failures = TaskFailures(loop, main, injector.log, is_worker=False)
 
     async def run_test() -> None:
         await injector.cluster.settle()
         await test(World(loop, injector, plan.seed))
-        for process in processes():
-            raise_unretrieved(process)
+        _report_tasks(failures, injector, is_interrupted=False)
+
+    def time_is_up() -> None:
+        # The test may be waiting for a task that has failed.
+        _report_tasks(failures, injector, is_interrupted=True)
+        errors.append(_time_limit_exceeded(time_limit, processes()))
 
     def processes() -> list[Process]:
         return [main, *(worker.process for worker in injector.workers)]
 
     with isolated(loop, plan.seed), injector.cleanup:
         task = loop.create_task(run_test(), name="test", context=main.context.copy())
-        sim.after(time_limit, lambda: errors.append(_time_limit_exceeded(time_limit, processes())))
+        sim.after(time_limit, injector.after_excused_time, time_is_up)
         try:
             loop.run_until(lambda: bool(errors) or task.done())
             if not errors:
@@ -272,6 +278,12 @@ def simulate(
             _tear_down(loop, injector, [*processes(), loop.kernel])
     _raise_runner_timeout(errors)
     return run
+
+
+def _report_tasks(own: TaskFailures, injector: Injector, *, is_interrupted: bool) -> None:
+    own.report(is_interrupted=is_interrupted)
+    for worker in injector.workers:
+        worker.failures.report(is_interrupted=is_interrupted or worker.process.is_paused)
 
 
 def _raise_runner_timeout(errors: list[BaseException]) -> None:

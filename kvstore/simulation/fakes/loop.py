@@ -43,6 +43,7 @@ class Process:
         self.is_paused = False
         self.is_disconnected = False
         self.tasks: list[asyncio.Task[Any]] = []
+        self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
         self.held: list[asyncio.Handle] = []
         """The callbacks that became ready during a pause."""
         self.context = contextvars.copy_context()
@@ -61,10 +62,17 @@ class _Future(asyncio.Future[Any]):
 class _Task(asyncio.Task[Any]):
     def __init__(self, number: int, coroutine: Coroutine[Any, Any, Any], **options: Any) -> None:
         self.number = number
+        self.was_canceled_late = False
         super().__init__(coroutine, **options)
 
     def __hash__(self) -> int:
         return self.number
+
+    def cancel(self, msg: object = None) -> bool:
+        if self.done():  # asyncio would mark its exception as retrieved
+            self.was_canceled_late = True
+            return False
+        return super().cancel(msg)
 
 
 class VirtualLoop(asyncio.AbstractEventLoop):
@@ -226,7 +234,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
             options.pop("eager_start", None)
         name = name or f"Task-{number}"
         task = _Task(number, coro, loop=self, name=name, context=context, **options)
-        self._process_of(context).tasks.append(task)
+        process = self._process_of(context)
+        process.tasks.append(task)
+        process.task_created(task)
         return task
 
     def run_in_executor(  # type: ignore[override]

@@ -109,7 +109,7 @@ class Count(Workload):
                 self.counts["completed"] += 1
             except OutcomeUnknown:
                 # Revoking the lease of its marker deletes the only evidence of a commit.
-                if all(each.kind is not Fault.EXPIRE_LEASE for each in self.world.injector.fired):
+                if all(each.kind is not Fault.REVOKE_LEASE for each in self.world.injector.fired):
                     raise
 
         await asyncio.sleep(self.rng.choice([0, 0, 0.3]))
