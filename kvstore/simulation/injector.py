@@ -338,7 +338,8 @@ class Injector:
     def _track_leases(self, sender: Process, method: str, request: bytes, response: bytes) -> None:
         if method == "LeaseGrant":
             granted = rpc_pb2.LeaseGrantResponse.FromString(response)
-            self.lease_ttls_s.add(granted.TTL)
+            if not any(sender in service.incarnations for service in self.services):
+                self.lease_ttls_s.add(granted.TTL)
             for worker in self.workers:
                 if sender is worker.process:
                     self._leases.setdefault(worker, {})[granted.ID] = None
