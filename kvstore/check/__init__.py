@@ -17,8 +17,8 @@ Start with `history` (the data types and their JSON lines) and `verdict`. The ch
   searches over `lease_model`.
 
 `report` selects and runs the checks, unless `unsupported` finds that they would misread the
-history. `timeline` renders HTML, `recorder` records histories, and `formats` reads files, those of
-Jepsen through `jepsen` and `edn`.
+history. `timeline` draws it and its `spans` on an HTML `page`. `recorder` records histories, and
+`formats` reads files, those of Jepsen through `jepsen` and `edn`.
 
 Invariants: a violation is reported only if no correct store could have produced the history,
 whether or not the operations of unknown outcome took effect. A finding `holds` only for the

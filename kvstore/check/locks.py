@@ -59,6 +59,13 @@ def check_locks(history: History, budget: Budget | None = None) -> Finding:
     return confirmed(safe, operations, LeaseModel(history, "locks"), budget or Budget())
 
 
+def certain_holds(history: History) -> list[tuple[Operation, float]]:
+    """Return each successful `lock`, with the time until which it was certainly held."""
+    releases = _Releases(history)
+    taken = (o for o in history.operations if o.kind == "lock" and o.outcome is Outcome.OK)
+    return [(lock, releases.hold(lock).until) for lock in taken]
+
+
 class _Releases:
     """Indexes the operations that release locks: unlocks, revokes and lease expiry."""
 

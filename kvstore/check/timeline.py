@@ -4,13 +4,15 @@ The chart is inline SVG and works without the script, which adds details and zoo
 content security policy forbids loading any other resource.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from html import escape
-from string import Template
 
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome, Watch
+from kvstore.check.page import PAGE
 from kvstore.check.report import Report
+from kvstore.check.spans import Span, holds
 from kvstore.check.verdict import Finding, Verdict
 from kvstore.check.wording import call_text, cut, described, operation_text, outcome_text, printable
 
@@ -23,32 +25,97 @@ _BAR_WIDTH = 16
 """The average width in pixels per operation of the busiest row."""
 _LABELLED_MIN = 60
 """Narrower bars have no label."""
+_HOLDER_LABELLED_MIN = 18
+_MARGIN = 1.01
+"""Room for what happens at the last instant."""
 _TITLE_MAX = 180
 _EVENT_TITLES_MAX = 2000
 """With more watch responses than this, their tooltips are omitted to bound the page size."""
 _CLASSES = {Outcome.OK: "o", Outcome.REFUSED: "r", Outcome.UNKNOWN: "u"}
 _MARKS = {Verdict.HOLDS: "✓", Verdict.VIOLATED: "✗", Verdict.UNKNOWN: "?"}
+_INSTANT = re.compile(r"(?<![\d.])-?\d+\.\d{6}(?= s\b| \.\. )|(?<= \.\. )-?\d+\.\d{6}(?=\])")
+"""A time as the findings write it: `1.000000 s` or `[1.000000 .. 2.000000]`."""
 
 
 def timeline(report: Report) -> str:
-    """Return the HTML page, which takes about 300 bytes per operation."""
-    history = report.history
-    failing = frozenset(
-        index
-        for finding in report.findings
-        if finding.verdict is Verdict.VIOLATED
-        for index in finding.operations
+    """Return the HTML page, which takes about 300 bytes per operation.
+
+    Its times count from the start of the history, whose own clock may show a machine's uptime.
+    """
+    origin = report.history.start
+    spans = [
+        replace(span, start=span.start - origin, end=span.end - origin)
+        for span in holds(report.history)
+    ]
+    report = _counted_from(origin, report)
+    violations = [finding for finding in report.findings if finding.verdict is Verdict.VIOLATED]
+    failing = frozenset(index for finding in violations for index in finding.operations)
+    watches = frozenset(finding.watch for finding in violations)
+    findings = "\n".join(map(_finding, report.findings))
+    return _page(
+        f"history: {report.verdict.value}",
+        _Picture(report.history, failing, watches, report.descriptions, spans),
+        above=f"<h1>Verdict: {report.verdict.value}</h1>\n{_failing_part(report)}\n"
+        f'<h2>Findings</h2>\n<ul class="findings">\n{findings}\n</ul>',
+        below=f"<p>Add {origin:.6f} s for the history's own timestamps.</p>" if origin else "",
     )
-    watches = frozenset(f.watch for f in report.findings if f.verdict is Verdict.VIOLATED)
-    picture = _Picture(history, failing, watches, report.descriptions)
-    page = _PAGE.substitute(
-        verdict=report.verdict.value,
-        findings="\n".join(_finding(finding) for finding in report.findings),
-        failing=_failing_part(report),
-        labels=picture.labels(),
-        chart=picture.chart(),
+
+
+def annotated_timeline(
+    history: History,
+    descriptions: Mapping[int, str],
+    spans: Sequence[Span],
+    *,
+    summary: str,
+    log: str,
+) -> str:
+    """Return the page of a history that was not checked, between two blocks of plain text.
+
+    The first line of `summary` is the heading. Times are shown as they are.
+    """
+    heading, _, details = summary.partition("\n")
+    return _page(
+        heading,
+        _Picture(history, frozenset(), frozenset(), descriptions, spans),
+        above=f"<h1>{escape(heading)}</h1>\n<pre>{escape(details.strip())}</pre>",
+        below=f"<h2>As text</h2>\n<pre>{escape(log)}</pre>",
     )
-    return printable(page)
+
+
+def _page(title: str, picture: "_Picture", *, above: str, below: str) -> str:
+    labels, chart = picture.labels(), picture.chart()
+    return printable(
+        PAGE.substitute(title=escape(title), above=above, labels=labels, chart=chart, below=below)
+    )
+
+
+def _counted_from(origin: float, report: Report) -> Report:
+    """Return the report with `origin` subtracted from all times, also in the findings' text."""
+
+    def reworded(text: str) -> str:
+        return _INSTANT.sub(lambda found: f"{max(float(found[0]) - origin, 0):.6f}", text)
+
+    def shifted(watch: Watch) -> Watch:
+        responses = tuple(replace(each, time=each.time - origin) for each in watch.responses)
+        return replace(watch, responses=responses)
+
+    history = replace(
+        report.history,
+        operations=tuple(
+            replace(o, invoked=o.invoked - origin, returned=o.returned - origin)
+            for o in report.history.operations
+        ),
+        watches=tuple(map(shifted, report.history.watches)),
+        bands=tuple(
+            replace(band, start=band.start - origin, end=band.end - origin)
+            for band in report.history.bands
+        ),
+    )
+    findings = tuple(
+        replace(each, summary=reworded(each.summary), steps=tuple(map(reworded, each.steps)))
+        for each in report.findings
+    )
+    return replace(report, history=history, findings=findings)
 
 
 def _finding(finding: Finding) -> str:
@@ -71,6 +138,7 @@ class _Row:
     label: str
     bars: tuple[Operation, ...] = ()
     watches: tuple[Watch, ...] = ()
+    spans: tuple[Span, ...] = ()
 
 
 class _Picture:
@@ -80,19 +148,22 @@ class _Picture:
         failing: frozenset[int],
         failing_watches: frozenset[str],
         descriptions: Mapping[int, str],
+        spans: Sequence[Span],
     ) -> None:
         self._descriptions = descriptions
         self._history = history
         self._failing = failing
         self._failing_watches = failing_watches
         self._rows = [
+            *_span_rows(span for span in spans if span.is_hold),
             *_client_rows(history),
             *_watch_rows(history),
+            *_span_rows(span for span in spans if not span.is_hold),
         ]
         busiest = max((len(row.bars) for row in self._rows), default=0)
         self._width = min(max(busiest * _BAR_WIDTH, _WIDTH_MIN), _WIDTH_MAX)
-        self._start = history.start
-        self._span = (history.end - history.start) or 1.0
+        # Not the ends of spans: a lease may be certain to last long after everything else.
+        self._duration = _MARGIN * max([history.end, *(span.start for span in spans)]) or 1.0
         self._height = _HEADER + _ROW * len(self._rows) + 4
         received = sum(len(watch.responses) for watch in history.watches)
         self._has_event_titles = received <= _EVENT_TITLES_MAX
@@ -100,7 +171,8 @@ class _Picture:
     def labels(self) -> str:
         """Return the fixed column of row labels."""
         names = "".join(
-            f"<text x=4 y={_HEADER + _ROW * place + 12}{self._mark(row)}>{escape(row.label)}</text>"
+            f"<text x=4 y={_HEADER + _ROW * place + 12}{self._mark(row)}>"
+            f"<title>{escape(row.label)}</title>{escape(row.label)}</text>"
             for place, row in enumerate(self._rows)
         )
         leader = "<text x=4 y=36 class=s>leader</text>"
@@ -117,6 +189,7 @@ class _Picture:
             y = _HEADER + _ROW * place
             parts.append(f"<path class=g d='M0 {y + _ROW - 3}H{self._width}'/>")
             parts += [self._bar(operation, y) for operation in row.bars]
+            parts += [self._span(span, y) for span in row.spans]
             for watch in row.watches:
                 parts += self._responses(watch, y)
         return (
@@ -126,12 +199,11 @@ class _Picture:
         )
 
     def _x(self, instant: float) -> float:
-        instant = min(instant, self._start + self._span)
-        return round((instant - self._start) / self._span * self._width, 1)
+        return round(min(instant / self._duration, 1) * self._width, 1)
 
     def _axis(self) -> Iterator[str]:
         for tick in range(0, self._width, 200):
-            instant = self._start + tick / self._width * self._span
+            instant = tick / self._width * self._duration
             yield f"<path class=g d='M{tick} 14V{self._height}'/>"
             yield f"<text x={tick + 2} y=10 class=s>{instant:.3f} s</text>"
 
@@ -150,7 +222,7 @@ class _Picture:
 
     def _bar(self, operation: Operation, y: int) -> str:
         x, end = self._x(operation.invoked), self._x(operation.returned)
-        width = max(round(end - x, 1), 1.5)
+        width = max(round(end - x, 1), 2.5)
         kind = _CLASSES[operation.outcome]
         identity = f" id=o{operation.index}" if operation.index in self._failing else ""
         if identity:
@@ -165,6 +237,19 @@ class _Picture:
         text = _cut(self._descriptions.get(operation.index) or call_text(operation), int(width / 6))
         style = "d" if operation.outcome is Outcome.UNKNOWN else "i"
         return f"{bar}<text x={x + 3} y={y + 12} class={style}>{escape(text, quote=False)}</text>"
+
+    def _span(self, span: Span, y: int) -> str:
+        x, end = self._x(span.start), self._x(span.end)
+        times = f"{span.start:.3f} s" if span.start == span.end else _interval(span.start, span.end)
+        title = f"<title>{escape(_cut(f'{times}, {span.row}: {span.text}'))}</title>"
+        if span.start == span.end and not span.is_hold:
+            return f"<circle class=n cx={x} cy={y + 8} r=4>{title}</circle>"
+        width, kind = max(round(end - x, 1), 3), "l" if span.is_hold else "n"
+        text = escape(_cut(span.text, int(width / 6))) if width >= _HOLDER_LABELLED_MIN else ""
+        return (
+            f"<rect class={kind} x={x} y={y} width={width} height={_BAR}>{title}</rect>"
+            f"<text x={x + 3} y={y + 12} class=i>{text}</text>"
+        )
 
     def _responses(self, watch: Watch, y: int) -> Iterator[str]:
         kind = "w"
@@ -235,6 +320,21 @@ def _watch_rows(history: History) -> Iterator[_Row]:
             yield _Row(f"{names} ⊙", watches=tuple(lane))
 
 
+def _span_rows(spans: Iterable[Span]) -> Iterator[_Row]:
+    """Yield the rows that the spans name, plus extra rows where spans overlap."""
+    rows: dict[str, list[list[Span]]] = {}
+    for span in sorted(spans, key=lambda span: span.start):
+        lanes = rows.setdefault(span.row, [])
+        lane = next((lane for lane in lanes if lane[-1].end <= span.start), None)
+        if lane is None:
+            lanes.append([span])
+        else:
+            lane.append(span)
+    for row in sorted(rows):
+        for number, lane in enumerate(rows[row]):
+            yield _Row(row if number == 0 else f"{row} +{number}", spans=tuple(lane))
+
+
 def _watch_id(name: str) -> str:
     """Return an element id for a watch that needs no quoting in markup."""
     return "w" + "".join(c if c.isascii() and c.isalnum() else f"-{ord(c):x}-" for c in name)
@@ -246,8 +346,11 @@ def _natural(name: str) -> tuple[int, str]:
 
 
 def _band_text(band: Band) -> str:
-    end = "the end" if band.end == FOREVER else f"{band.end:.3f} s"
-    return f"{band.kind} {band.name} {band.target}: {band.start:.3f} s to {end}"
+    return f"{band.kind} {band.name} {band.target}: {_interval(band.start, band.end)}"
+
+
+def _interval(start: float, end: float) -> str:
+    return f"{start:.3f} s to {'the end' if end == FOREVER else f'{end:.3f} s'}"
 
 
 def _cut(text: str, length: int = _TITLE_MAX) -> str:
@@ -298,93 +401,3 @@ def _failing_part(report: Report) -> str:
 def _instants(operations: Sequence[Operation]) -> list[float]:
     instants: Iterable[float] = (i for o in operations for i in (o.invoked, o.returned))
     return sorted({instant for instant in instants if instant != FOREVER})
-
-
-_PAGE = Template("""\
-<!DOCTYPE html>
-<html lang="en">
-<head>
-<meta charset="utf-8">
-<meta http-equiv="Content-Security-Policy"
- content="default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'">
-<title>history: $verdict</title>
-<style>
-body { font: 14px/1.45 system-ui, sans-serif; margin: 16px 16px 72px;
- color: #1c2126; background: #fff }
-h1 { font-size: 20px; margin: 0 0 8px }
-h2 { font-size: 16px; margin: 20px 0 4px }
-ul.findings { list-style: none; padding: 0 }
-ul.findings ul { font: 12px/1.5 ui-monospace, monospace; color: #444 }
-li.holds > b { color: #1d7a46 } li.violated > b { color: #b3261e } li.unknown > b { color: #8a5a00 }
-.scroll { overflow-x: auto }
-.chart { display: flex; border: 1px solid #d5dade }
-.chart .scroll { flex: 1 }
-svg { display: block; font: 12px system-ui, sans-serif; flex: none }
-.s { font-size: 10px; fill: #59636b }
-.i { font-size: 10px; fill: #fff; pointer-events: none }
-.g { stroke: #e6eaed; fill: none }
-.o, .r { stroke: #fff; stroke-width: .5 }
-.o { fill: #2f7fb8 } .r { fill: #aab2b8 } .u { fill: url(#unknown); stroke: #c98a12 }
-.f { stroke: #b3261e; stroke-width: 3; fill-opacity: .75 }
-.t { fill: #d7e8d4 } .x { fill: #f3b8a8; fill-opacity: .4 }
-.w { fill: #7a4fb5; stroke: #7a4fb5 } .w.f { fill: #b3261e }
-.h { fill: none; stroke: #b3261e; stroke-width: 2 }
-text.f { fill: #b3261e; stroke: none; font-weight: 600 }
-.d { font-size: 10px; pointer-events: none }
-.k0 { font-weight: 600 } .k1 { font-weight: 600; fill: #1d5d86 }
-.zoomed .i, .zoomed .d, .zoomed .s { display: none }
-rect:target { stroke: #000; stroke-width: 4 }
-.key span { display: inline-block; padding: 0 8px; margin-right: 8px; border-radius: 3px }
-#details { position: fixed; left: 0; right: 0; bottom: 0; min-height: 24px; padding: 8px 16px;
- background: #1c2126; color: #fff; font: 12px/1.5 ui-monospace, monospace; white-space: pre-wrap }
-</style>
-</head>
-<body>
-<svg width="0" height="0" style="position:absolute"><defs>
-<pattern id="unknown" width="6" height="6" patternUnits="userSpaceOnUse">
-<rect width="6" height="6" fill="#f6dfb0"/><path d="M0 6L6 0" stroke="#c98a12"/></pattern>
-</defs></svg>
-<h1>Verdict: $verdict</h1>
-$failing
-<h2>Findings</h2>
-<ul class="findings">
-$findings
-</ul>
-<h2>The history</h2>
-<p class="key"><span style="background:#2f7fb8;color:#fff">ok</span><span
- style="background:#aab2b8">refused</span><span style="background:#f6dfb0">unknown</span><span
- style="border:2px solid #b3261e">failing part</span><span
- style="background:#f9dbd3">fault</span><span
- style="background:#d7e8d4">leader's term</span><span
- id="zoom" hidden><button>&minus;</button> <button>+</button></span></p>
-<div class="chart">
-$labels
-<div class="scroll" id="scroll">
-$chart
-</div>
-</div>
-<div id="details">Hover over a bar for its details.</div>
-<script>
-"use strict";
-const details = document.getElementById("details"), chart = document.getElementById("chart");
-const scroll = document.getElementById("scroll"), width = chart.viewBox.baseVal.width;
-document.addEventListener("mouseover", event => {
-  const title = event.target.querySelector && event.target.querySelector(":scope > title");
-  if (title && event.target.closest("svg")) details.textContent = title.textContent;
-});
-let zoom = 1;
-function zoomBy(factor) {
-  const middle = (scroll.scrollLeft + scroll.clientWidth / 2) / zoom;
-  zoom = Math.min(64, Math.max(1 / 16, zoom * factor));
-  chart.setAttribute("width", width * zoom);
-  chart.classList.toggle("zoomed", zoom !== 1);
-  scroll.scrollLeft = middle * zoom - scroll.clientWidth / 2;
-}
-const [out, into] = document.querySelectorAll("#zoom button");
-out.onclick = () => zoomBy(1 / 2);
-into.onclick = () => zoomBy(2);
-document.getElementById("zoom").hidden = false;
-</script>
-</body>
-</html>
-""")

@@ -14,6 +14,7 @@ From the top down:
   `faults` defines.
 - `world` runs a test once. `isolation` keeps real clocks and I/O out of the run.
 - `injector` records the requests of `workers` in the `timeline`, and begins faults.
+  `observer` and `holders` add what no request shows, and `explanation` and `page` present it.
 - `cluster` connects clients to members. Each runs on a `machine`, and an `oracle` checks that they
   agree. kvstore's own simulation tests use these two directly, with harsher faults.
 - `fakes` has the simulator, and what replaces the operating system.

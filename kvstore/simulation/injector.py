@@ -16,6 +16,7 @@ from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.machine import Machine
+from kvstore.simulation.observer import Observer
 from kvstore.simulation.timeline import Entry
 from kvstore.simulation.workers import Worker
 from kvstore.wire.pb import rpc_pb2
@@ -73,6 +74,7 @@ class Injector:
         self.fate_of: Callable[[str, bytes], PlannedFault | None] = lambda method, request: None
         """Sees every unary request, and may choose a fault for it or raise `RequestRefused`."""
         self.cluster = Cluster(loop, members, self.log, self._intercept)
+        self._observer = Observer(self.cluster.oracle, self.log, lambda: loop.time() - START)
         self._loop = loop
         self._planned: dict[tuple[int, int], list[PlannedFault]] = {}
         for fault in plan.faults:
@@ -209,7 +211,9 @@ class Injector:
         if undo is not None:
             self.after(duration_s, self._outage(undo) if kind in _OUTAGES else undo)
             text += f" for {duration_s:g} s" if duration_s else ""
-        self.log(actor, text, is_fault=True)
+        fault = self.log(actor, text, is_fault=True)
+        if undo is not None:
+            self.after(duration_s, self._observer.fault_began(fault))
 
     def after(self, delay_s: float, undo: Undo) -> None:
         """Call `undo` after `delay_s`, or earlier if all faults are healed."""
@@ -286,7 +290,11 @@ class Injector:
 
     def _intercept(self, sender: Process, member: Machine) -> Mapping[str, Method]:
         methods: dict[str, Method] = {}
-        for path, method in member.methods.items():
+        is_service = any(sender in each.incarnations for each in self.services)
+        served = (
+            member.methods if is_service else self._observer.observed(sender.name, member.methods)
+        )
+        for path, method in served.items():
             if isinstance(method, UnaryMethod):
                 methods[path] = UnaryMethod(partial(self._handle, sender, member, path, method))
             elif path.endswith("/Watch"):
@@ -316,6 +324,7 @@ class Injector:
 
         def done(result: bytes | tuple[int, str]) -> None:
             entry.result = result if isinstance(result, bytes) else result[1]
+            entry.until_s = self._loop.time() - START
             if isinstance(result, bytes):
                 self._track_leases(sender, name, request, result)
             if fate is None:

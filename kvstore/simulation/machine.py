@@ -94,6 +94,7 @@ class _ObservedHost:
         self._host.membership_changed(membership)
 
     def apply(self, entries: Sequence[Entry]) -> bool:
+        self._oracle.before_apply(entries)
         is_taken = self._host.apply(entries)
         if is_taken:
             self._oracle.entries_committed(self._me, entries)

@@ -1,7 +1,7 @@
 """The ground truth: what the members actually applied."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import NoReturn
 from zlib import crc32
@@ -49,6 +49,10 @@ class Oracle:
         """The first entry that holds each kind of operation."""
         self.history: dict[int, Revision] = {}
         self.counts: Counter[str] = Counter()
+        self.before_apply: Callable[[Sequence[Entry]], None] = lambda entries: None
+        """Sees committed entries before a member applies them, so most of them several times."""
+        self.on_revision: Callable[[int, list[Event]], None] = lambda revision, events: None
+        """Sees each revision once."""
 
     def fail(self, guarantee: str, detail: str) -> NoReturn:
         raise Violation(guarantee, f"{detail} (at {self._sim.now - START:.4f} s)")
@@ -89,6 +93,7 @@ class Oracle:
                 if revision != self.last_revision:
                     self.fail("state_equality", f"{member} applies {revision} before others")
                 self._sim.log(member, "applies revision", revision)
+                self.on_revision(revision, events)
             elif known.events != events:
                 self.fail("state_equality", f"{member} has other events at revision {revision}")
 

@@ -8,15 +8,14 @@ import functools
 import inspect
 import os
 import shlex
-import tempfile
 import traceback
 import warnings
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, overload
 
-from kvstore.simulation import timeline
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
+from kvstore.simulation.explanation import explained
 from kvstore.simulation.faults import Fault, Plan
 from kvstore.simulation.planning import plans, shrink
 from kvstore.simulation.world import TIME_LIMIT_S, Run, World, simulate
@@ -225,15 +224,12 @@ def _raise_if_failed(result: Run | None, run: Callable[..., Run]) -> None:
 
 def _report(result: Run) -> str:
     faults = [entry for entry in result.timeline if entry.is_fault]
-    with tempfile.NamedTemporaryFile(
-        "w", encoding="utf-8", prefix="kvstore-timeline-", suffix=".txt", delete=False
-    ) as file:
-        file.writelines(f"{entry}\n" for entry in result.timeline)
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
     command = f"pytest {shlex.quote(test)}" if test else "<your command>"
     count = {0: "no fault", 1: "1 fault"}.get(len(faults), f"{len(faults)} faults")
     summary = "".join(traceback.format_exception_only(result.error)).rstrip()
-    return "\n".join(
+    return explained(
+        result.timeline,
         [
             summary,
             "",
@@ -243,8 +239,5 @@ def _report(result: Run) -> str:
             "Replay it with:",
             f"  {REPLAY_VARIABLE}='{result.plan}' {command}",
             f"or keep it as a regression test with @simulated(replay='{result.plan}').",
-            "",
-            f"Timeline, in virtual seconds (in full: {file.name}):",
-            timeline.excerpt(result.timeline),
-        ]
+        ],
     )

@@ -141,6 +141,43 @@ def test_the_streams_of_one_client_share_a_row() -> None:
         assert page.count("⊙</text>") == rows
 
 
+def test_times_count_from_the_start_of_the_history_and_values_stay_as_they_are() -> None:
+    uptime = 21107.202679
+    made = history(
+        ok("a", "write", (uptime, uptime + 1), value=[1]),
+        ok("b", "read", (uptime + 2, uptime + 3), [30000.123456]),
+    )
+    report = check(made)
+    page, _, footer = timeline(report).partition("<p>Add 21107.202679 s for")
+    assert footer
+    assert "2110" not in page
+    assert "<li>#1 [2.000000 .. 3.000000] b: read {} -&gt; [30000.123456]" in page
+    assert "[21109.202679 .. " in report.text
+
+
+def test_a_lock_is_drawn_as_who_holds_it() -> None:
+    made = history(
+        ok("ann", "lock", (100, 101), {"key": "l/1"}, name="<l>"),
+        ok("bob", "lock", (100, 103), {"key": "l/2"}, name="<l>"),
+        ok("ann", "unlock", (105, 106), key="l/1"),
+        ok("cy", "acquire", (100, 102), key="m"),
+        ok("cy", "release", (104, 105), key="m"),
+    )
+    page = timeline(check(made))
+    assert re.findall(r"<rect class=l [^>]*><title>([^<]*)", page) == [
+        "1.000 s to 5.000 s, lock &lt;l&gt;: ann",
+        "3.000 s to the end, lock &lt;l&gt;: bob",
+        "2.000 s to 4.000 s, mutex m: cy",
+    ]
+    assert "lock &lt;l&gt; +1" in page, "holders that overlap get rows of their own"
+    assert "is held by both ann and bob from 3.000000 s" in page
+
+
+def test_another_stores_lock_operation_still_has_a_page() -> None:
+    made = history(ok("a", "lock", (0, 1), table=7))
+    assert Outline(timeline(Report(made, ()))).count("rect", "o") == 1
+
+
 def test_an_empty_history_has_a_page() -> None:
     assert "Verdict: unknown" in timeline(check(History()))
 
