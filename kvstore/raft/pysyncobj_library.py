@@ -13,10 +13,11 @@ version is rejected at import.
 # ruff: noqa: N802 - the library's names
 
 import hashlib
+import importlib.util
 from pathlib import Path
-from typing import ClassVar
+from types import ModuleType
+from typing import TYPE_CHECKING, ClassVar
 
-import pysyncobj.syncobj as library
 from pysyncobj.config import SyncObjConf
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
@@ -64,6 +65,21 @@ def check_library(version: str, source: bytes, sync_obj: type) -> None:
         if not hasattr(sync_obj, f"_SyncObj__{name}"):
             raise UnsupportedLibrary(f"pysyncobj.SyncObj has no {name}")
 
+
+def _private_copy(name: str) -> ModuleType:
+    """Load a module anew, so that a program's own use of it does not see our changes."""
+    spec = importlib.util.find_spec(name)
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+if TYPE_CHECKING:
+    import pysyncobj.syncobj as library
+else:
+    library = _private_copy("pysyncobj.syncobj")
 
 check_library(library.VERSION, Path(library.__file__).read_bytes(), library.SyncObj)
 

@@ -13,15 +13,15 @@ from kvstore.raft.consensus import Membership
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import BufferedBody, Method, UnaryMethod
 from kvstore.server.net.listener import Connection, Listener
+from kvstore.simulation.client_port import PORT, http_handler, with_client_urls
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.peer_network import SimNetwork
 from kvstore.simulation.fakes.simulator import DriftingClock, Simulator
 from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.machine import Machine, MachineProfile
 from kvstore.simulation.oracle import Oracle
-from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse, Respond
+from kvstore.wire.http import Body, BodyEvents
 
-PORT = 2379
 _REDIAL_S = 0.25
 _SETTLE_POLL_S = 0.05
 _PROFILE = MachineProfile(
@@ -208,16 +208,13 @@ class Cluster:
 
         def connection() -> Connection:
             if (port, client) not in self._listeners:
+                methods = with_client_urls(self._intercept(client, machine))
                 self._listeners[port, client] = Listener(
-                    self._intercept(client, machine),
-                    _no_http,
+                    methods,
+                    http_handler(machine, methods),
                     limits=_PROFILE.limits,
                     clock=DriftingClock(self._loop.sim),
                 )
             return Connection(self._listeners[port, client])
 
         return connection, port
-
-
-def _no_http(request: HttpRequest, respond: Respond) -> None:
-    respond(HttpResponse(status=404, body=b"a simulated member serves only gRPC\n"))

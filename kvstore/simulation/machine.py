@@ -23,6 +23,7 @@ from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
+from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.server.config.auth import AuthSettings
@@ -285,6 +286,11 @@ class Machine:
     @property
     def is_paused(self) -> bool:
         return self._sim.now < self._paused_until
+
+    @property
+    def access(self) -> AccessControl:
+        """The running member's authentication and authorization."""
+        return self._services.access
 
     @property
     def leads(self) -> bool:

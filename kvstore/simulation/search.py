@@ -23,7 +23,7 @@ from kvstore.simulation.world import TIME_LIMIT_S, Run, World, simulate
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
 
-Test = Callable[..., Awaitable[None]]
+Test = Callable[..., Awaitable[None] | None]
 
 REPLAY_VARIABLE = "KVSTORE_REPLAY"
 SEEDS_VARIABLE = "KVSTORE_SEEDS"
@@ -78,8 +78,8 @@ def simulated(  # noqa: PLR0913  # keyword-only options
 
     def decorate(test: Test) -> Callable[..., None]:
         signature = inspect.signature(test)
-        if not inspect.iscoroutinefunction(test) or "world" not in signature.parameters:
-            raise TypeError(f"@simulated needs `async def {test.__name__}(world, ...)`")
+        if "world" not in signature.parameters:
+            raise TypeError(f"@simulated needs `def {test.__name__}(world, ...)` or `async def`")
         position = list(signature.parameters).index("world")
         outer = signature.replace(
             parameters=[each for each in signature.parameters.values() if each.name != "world"]
@@ -89,7 +89,7 @@ def simulated(  # noqa: PLR0913  # keyword-only options
         def run_test(*args: Any, **kwargs: Any) -> None:
             __tracebackhide__ = True
 
-            def call(world: World) -> Awaitable[None]:
+            def call(world: World) -> Awaitable[None] | None:
                 # Not bound to the signature: a decorator such as mock.patch adds arguments.
                 if len(args) > position:
                     return test(*args[:position], world, *args[position:], **kwargs)

@@ -10,11 +10,12 @@ from typing import Any, Generic, TypeVar
 
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.sockets import NetworkLoop
+from kvstore.simulation.fakes.thread_library import join_threads
 from kvstore.simulation.task_failures import TaskFailures
 
 Result = TypeVar("Result")
-Job = Coroutine[Any, Any, Result] | Callable[[], Coroutine[Any, Any, Result]]
-"""A coroutine, or an async function without arguments. Only a function can be restarted."""
+Job = Coroutine[Any, Any, Result] | Callable[[], Coroutine[Any, Any, Result] | Result]
+"""A coroutine, or any function without arguments. Only a function can be restarted."""
 
 _START_S_MAX = 0.005
 
@@ -114,7 +115,7 @@ class Worker(Generic[Result]):
         # Otherwise the first worker would always be ahead of the second.
         self._loop.sim.after(self._rng.uniform(0.0, _START_S_MAX), self.pause())
         job = self.job
-        coroutine = job if inspect.iscoroutine(job) else _call(job)
+        coroutine = job if inspect.iscoroutine(job) else _call(self._loop, job)
         task = self._loop.create_task(coroutine, name=self.name, context=process.context.copy())
         task.add_done_callback(
             lambda task: self._returned(process, task), context=self._loop.kernel.context
@@ -139,11 +140,7 @@ class Worker(Generic[Result]):
             self._loop.kill(self.process)
 
 
-async def _call(function: Any) -> Any:
-    awaitable = function()
-    if not inspect.isawaitable(awaitable):
-        raise TypeError(
-            f"a job is a coroutine or an async function, but this one returned"
-            f" {type(awaitable).__name__}. Define it with `async def`"
-        )
-    return await awaitable
+async def _call(loop: NetworkLoop, function: Any) -> Any:
+    result = await loop.call(function)
+    await join_threads(loop, loop.current_process)
+    return result

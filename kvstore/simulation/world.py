@@ -5,21 +5,25 @@ import inspect
 import itertools
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import Any, TypeVar
 
-from kvstore.client import AsyncClient, Event, Text, decoding
-from kvstore.client.async_connection import AsyncConnection
+from kvstore.client import AsyncClient, Client, Event, Text, decoding
 from kvstore.client.keys import encoded
 from kvstore.simulation import timeline
 from kvstore.simulation.errors import TimeLimitExceeded
+from kvstore.simulation.fakes.clock import clock_detector
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START, Simulator
 from kvstore.simulation.fakes.sockets import NetworkLoop
+from kvstore.simulation.fakes.threads import MAIN_THREAD, blocks_in_threads, wait_for
 from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
+from kvstore.simulation.forking_clients import ForkingAsyncClient, ForkingClient
 from kvstore.simulation.injector import Injector, Trigger
-from kvstore.simulation.isolation import clock_detector, isolated
+from kvstore.simulation.isolation import isolated
 from kvstore.simulation.task_failures import TaskFailures
+from kvstore.simulation.watchdog import thread_stacks
 from kvstore.simulation.workers import Job, Worker
 from kvstore.wire.pb import kv_pb2
 
@@ -55,7 +59,7 @@ class World:
 
     @property
     def endpoints(self) -> tuple[str, ...]:
-        """The members' client addresses, for code that creates its own `AsyncClient`."""
+        """The members' client addresses, for code that creates its own client."""
         return self.injector.cluster.endpoints
 
     def client(self, **options: Any) -> AsyncClient:
@@ -64,9 +68,15 @@ class World:
         Successive clients prefer different members. A client need not be closed. Each worker that
         uses it gets connections of its own, as after a fork.
         """
+        return ForkingAsyncClient(self.loop, **{"endpoints": self._next_endpoints(), **options})
+
+    def blocking_client(self, **options: Any) -> Client:
+        """Like `client`, but return a `Client`, for plain functions."""
+        return ForkingClient(self.loop, **{"endpoints": self._next_endpoints(), **options})
+
+    def _next_endpoints(self) -> tuple[str, ...]:
         first = next(self._clients) % len(self.endpoints)
-        endpoints = self.endpoints[first:] + self.endpoints[:first]
-        return _ForkingClient(self.loop, **{"endpoints": endpoints, **options})
+        return self.endpoints[first:] + self.endpoints[:first]
 
     # --- workers
 
@@ -74,12 +84,12 @@ class World:
         """Start a worker in the background. An exception in it fails the test.
 
         Args:
-            job: a coroutine, or an async function without arguments. After `Fault.KILL_WORKER`, a
-                function is called again.
+            job: a coroutine, or an async or plain function without arguments. After
+                `Fault.KILL_WORKER`, a function is called again.
             name: its name in the timeline; by default w1, w2, ...
         """
         if not (inspect.iscoroutine(job) or callable(job)):
-            raise TypeError(f"a job is a coroutine or an async function, not {type(job).__name__}")
+            raise TypeError(f"a job is a coroutine or a function, not {type(job).__name__}")
         if inspect.iscoroutine(job) and any(job is each.job for each in self.injector.workers):
             raise ValueError(
                 f"the coroutine {job.__qualname__}() is already a worker's job, and can run only"
@@ -96,6 +106,7 @@ class World:
         self.injector.workers.append(worker)
         return worker
 
+    @blocks_in_threads
     async def run(self, *jobs: Job[Result]) -> list[Result | None]:
         """Start a worker for each job, wait for all of them, and `heal`.
 
@@ -107,8 +118,13 @@ class World:
         await self.heal()
         return results
 
+    def wait(self, awaitable: Awaitable[Result]) -> Result:
+        """In a plain function, do what `await` does, such as waiting for a `Worker`."""
+        return wait_for("world.wait()", lambda: awaitable)
+
     # --- faults
 
+    @blocks_in_threads
     async def heal(self) -> None:
         """End all faults, and wait until the cluster has recovered.
 
@@ -175,27 +191,6 @@ class World:
         return dict(sorted(values.items()))
 
 
-class _ForkingClient(AsyncClient):
-    """A client with one set of connections per process, so that a fault hits one worker only."""
-
-    def __init__(self, loop: NetworkLoop, **options: Any) -> None:
-        self._loop = loop
-        self._options = options
-        self._connections: dict[Process, AsyncConnection] = {}
-        super().__init__(**options)
-
-    @property
-    def _connection(self) -> AsyncConnection:
-        process = self._loop.current_process
-        if process not in self._connections:
-            self._connections[process] = AsyncClient(**self._options)._connection  # noqa: SLF001
-        return self._connections[process]
-
-    @_connection.setter
-    def _connection(self, connection: AsyncConnection) -> None:
-        self._connections[self._loop.current_process] = connection
-
-
 @dataclass(frozen=True, slots=True)
 class Run:
     """What happened in one run of a test."""
@@ -218,7 +213,7 @@ class Run:
 
 
 def simulate(
-    test: Callable[[World], Awaitable[object]],
+    test: Callable[[World], object],
     plan: Plan | str | int = 0,
     *,
     members: int = 3,
@@ -228,11 +223,11 @@ def simulate(
     """Run `test` once in a new world, and return what happened. A failure is in `Run.error`.
 
     Args:
-        test: an async function that takes the world.
+        test: an async or plain function that takes the world.
         plan: a plan, its text, or a seed for a run without faults.
         members: the size of the cluster.
         time_limit: the virtual seconds after which the test fails, not counting planned faults.
-        detect_real_clocks: report calls such as `datetime.now()`, which makes the run slower.
+        detect_real_clocks: report calls such as `time.process_time()`, which makes the run slower.
     """
     if members < 1:
         raise ValueError(f"a cluster has at least one member, not {members}")
@@ -251,13 +246,13 @@ def simulate(
 
     async def run_test() -> None:
         await injector.cluster.settle()
-        await test(World(loop, injector, plan.seed))
+        await loop.call(partial(test, World(loop, injector, plan.seed)))
         _report_tasks(failures, injector, is_interrupted=False)
 
     def time_is_up() -> None:
         # The test may be waiting for a task that has failed.
         _report_tasks(failures, injector, is_interrupted=True)
-        errors.append(_time_limit_exceeded(time_limit, processes()))
+        errors.append(_time_limit_exceeded(loop, time_limit, processes()))
 
     def processes() -> list[Process]:
         return [main, *(worker.process for worker in injector.workers)]
@@ -320,15 +315,17 @@ def _tear_down(loop: NetworkLoop, injector: Injector, processes: list[Process]) 
     loop.close()
 
 
-def _time_limit_exceeded(limit_s: float, processes: list[Process]) -> TimeLimitExceeded:
+def _time_limit_exceeded(
+    loop: NetworkLoop, limit_s: float, processes: list[Process]
+) -> TimeLimitExceeded:
     lines = [
         f"  {process.name} waits at {_where(process.tasks[0].get_coro())}"
         for process in processes
-        if process.tasks
+        if process.tasks and all(each.name != MAIN_THREAD for each in loop.threads_of(process))
     ]
     return TimeLimitExceeded(
         f"the test did not finish in {limit_s:g} virtual seconds. It is stuck, or needs a greater"
-        " time_limit.\n" + "\n".join(lines)
+        " time_limit.\n" + "\n".join(lines) + thread_stacks(loop)
     )
 
 

@@ -16,6 +16,7 @@ from random import Random
 from typing import Any, NoReturn, TypeVar
 
 from kvstore.simulation.errors import NotSimulated
+from kvstore.simulation.fakes.frames import describe_caller
 from kvstore.simulation.fakes.simulator import Simulator
 
 Result = TypeVar("Result")
@@ -26,7 +27,6 @@ _SPINNING_ITERATION_S = 1e-3
 """After `_SPINS_MAX` iterations without waiting, time passes faster, so that polling loops end."""
 _UNWIND_ROUNDS_MAX = 100
 """How often the tasks of a dead process are canceled. One that swallows them all is abandoned."""
-_EXECUTOR_S = (0.0001, 0.002)
 
 _PROCESS: contextvars.ContextVar["Process"] = contextvars.ContextVar("process")
 
@@ -42,6 +42,8 @@ class Process:
         self.is_alive = True
         self.is_paused = False
         self.is_disconnected = False
+        self.clock_offset_s = 0.0
+        """How far its wall clock is ahead."""
         self.tasks: list[asyncio.Task[Any]] = []
         self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
         self.held: list[asyncio.Handle] = []
@@ -76,7 +78,7 @@ class _Task(asyncio.Task[Any]):
 
 
 class VirtualLoop(asyncio.AbstractEventLoop):
-    """Tasks, timers and executors. `sockets.NetworkLoop` adds connections."""
+    """Tasks and timers. `ThreadLoop` adds threads, and `NetworkLoop` connections."""
 
     def __init__(self, sim: Simulator, failed: Callable[[BaseException], None]) -> None:
         """`failed` receives the exceptions of callbacks, and every attempt at real I/O."""
@@ -239,23 +241,6 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         process.task_created(task)
         return task
 
-    def run_in_executor(  # type: ignore[override]
-        self, executor: object, func: Callable[..., Result], *args: Any
-    ) -> asyncio.Future[Result]:
-        """Call `func` on the loop after a short delay, in place of a thread."""
-        future = self.create_future()
-
-        def call() -> None:
-            if future.cancelled():
-                return
-            try:
-                future.set_result(func(*args))
-            except Exception as error:  # raised where the future is awaited
-                future.set_exception(error)
-
-        self.call_later(self.current_process.rng.uniform(*_EXECUTOR_S), call)
-        return future
-
     # --- errors
 
     def refuse(self, what: str) -> NoReturn:
@@ -264,7 +249,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         Raises:
             NotSimulated: always.
         """
-        error = NotSimulated(what)
+        error = NotSimulated(f"{what}{describe_caller()}")
         self.failed(error)
         raise error
 

@@ -9,9 +9,11 @@ import errno
 import socket
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
-from kvstore.simulation.fakes.loop import Process, VirtualLoop
+from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import Simulator
+from kvstore.simulation.fakes.threads import ThreadLoop
 
 Address = tuple[str, int] | str
 """A host and a port, or the path of a Unix socket."""
@@ -29,7 +31,7 @@ class Destination(NamedTuple):
     port: int
 
 
-class NetworkLoop(VirtualLoop):
+class NetworkLoop(ThreadLoop):
     """A `VirtualLoop` on which code can listen and connect. No real address is reachable."""
 
     def __init__(
@@ -41,6 +43,8 @@ class NetworkLoop(VirtualLoop):
         super().__init__(sim, failed)
         self.latency_s = latency_s
         self.acceptors: dict[Address, Acceptor] = {}
+        self.descriptors: WeakValueDictionary[int, Any] = WeakValueDictionary()
+        """The open sockets of `blocking_sockets`."""
         self._sockets: dict[Process, dict[SimSocket, None]] = {}
 
     # --- faults
@@ -62,7 +66,7 @@ class NetworkLoop(VirtualLoop):
     ) -> tuple[asyncio.Transport, Any]:
         if isinstance(destination := options.get("sock"), Destination):
             host, port = destination
-        return await self._connect(protocol_factory, _address(host, port))
+        return await self.connect(protocol_factory, address_of(host, port))
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> list[Any]:
         """Resolve a name to itself: the names that servers listen on are the addresses here."""
@@ -71,18 +75,23 @@ class NetworkLoop(VirtualLoop):
     async def create_unix_connection(  # type: ignore[override]
         self, protocol_factory: Callable[[], Any], path: str = "", **options: Any
     ) -> tuple[asyncio.Transport, Any]:
-        return await self._connect(protocol_factory, str(path))
+        return await self.connect(protocol_factory, str(path))
 
-    async def _connect(
-        self, factory: Callable[[], Any], address: Address
-    ) -> tuple[asyncio.Transport, Any]:
-        process = self.current_process
+    def check_listening(self, address: Address) -> None:
+        """Fail the run if no simulated server has ever listened at `address`."""
         if address not in self.acceptors:
             where = address if isinstance(address, str) else f"{address[0]}:{address[1]}"
             self.refuse(
                 f"a connection to {where}, where nothing in the simulation listens. Reach the store"
                 " through world.client() or world.endpoints, and replace other servers with fakes"
             )
+
+    async def connect(
+        self, factory: Callable[[], Any], address: Address
+    ) -> tuple[asyncio.Transport, Any]:
+        """Open a connection for the current process."""
+        process = self.current_process
+        self.check_listening(address)
         await asyncio.sleep(2 * process.rng.uniform(*self.latency_s))
         accepted = self.acceptors[address](process)
         if accepted is None or not accepted[1].is_alive:
@@ -105,20 +114,28 @@ class NetworkLoop(VirtualLoop):
         port: int | None = None,
         **options: Any,
     ) -> asyncio.AbstractServer:
-        port = port or _FIRST_EPHEMERAL_PORT + len(self.acceptors)
-        return _Server(self, _address(host, port), protocol_factory)
+        return self.listen(protocol_factory, address_of(host, port or self.free_port()))
 
     async def create_unix_server(  # type: ignore[override]
         self, protocol_factory: Callable[[], Any], path: str = "", **options: Any
     ) -> asyncio.AbstractServer:
-        return _Server(self, str(path), protocol_factory)
+        return self.listen(protocol_factory, str(path))
+
+    def listen(self, factory: Callable[[], Any], address: Address) -> asyncio.AbstractServer:
+        """Accept connections in the current process."""
+        return _Server(self, address, factory)
+
+    def free_port(self) -> int:
+        """Return a port on which nothing listens."""
+        return _FIRST_EPHEMERAL_PORT + len(self.acceptors)
 
     def sockets_of(self, process: Process) -> dict["SimSocket", None]:
         """Return the open sockets of a process, as an ordered set."""
         return self._sockets.setdefault(process, {})
 
 
-def _address(host: str | None, port: int) -> Address:
+def address_of(host: str | None, port: int) -> tuple[str, int]:
+    """Return the address under which a server is known."""
     return ("127.0.0.1" if host is None or host in _LOCAL_HOSTS else host, int(port))
 
 

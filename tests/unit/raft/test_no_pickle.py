@@ -10,6 +10,7 @@ import pytest
 import kvstore
 from kvstore.base.ids import MemberId
 from kvstore.raft.consensus import Membership
+from kvstore.raft.pysyncobj_library import library
 from tests.support.raft_lab import Lab
 
 _SOURCE = Path(kvstore.__file__).parent
@@ -44,7 +45,7 @@ def test_the_library_neither_pickles_nor_unpickles(monkeypatch: pytest.MonkeyPat
     def refuse(*arguments: object, **named: object) -> None:
         raise AssertionError("pickled")
 
-    for module in (pysyncobj.syncobj, pysyncobj.pickle):
+    for module in (library, pysyncobj.pickle):
         for name in ("loads", "dumps", "pickle_loads", "pickle_dumps"):
             if hasattr(module, name):
                 monkeypatch.setattr(module, name, refuse)

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pysyncobj.journal
+import pysyncobj.monotonic
 import pysyncobj.syncobj as library
 import pytest
 
@@ -27,3 +29,8 @@ def test_another_source_is_refused() -> None:
 def test_a_missing_private_name_is_refused() -> None:
     with pytest.raises(UnsupportedLibrary, match="has no onMessageReceived"):
         check_library(library.VERSION, SOURCE, object)
+
+
+def test_a_program_s_own_pysyncobj_is_left_alone():
+    assert library.monotonicTime is pysyncobj.monotonic.monotonic
+    assert library.createJournal is pysyncobj.journal.createJournal

@@ -50,12 +50,12 @@ def test_a_coroutine_of_a_task_that_is_canceled_before_it_starts_is_only_a_warni
         gc.collect()
 
 
-def test_a_plain_function_and_a_repeated_coroutine_are_explained():
+def test_a_value_and_a_repeated_coroutine_are_explained():
     async def repeat(world):
         job = asyncio.sleep(1)
         await world.run(job, job)
 
-    assert "`async def`" in str(error_of(lambda world: world.run(lambda: 3)))
+    assert "or a function, not int" in str(error_of(lambda world: world.run(3)))
     assert "can run only once" in str(error_of(repeat))
 
 

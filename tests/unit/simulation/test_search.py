@@ -71,10 +71,9 @@ def test_state_that_outlives_a_run_is_reported():
         simulated(test)()
 
 
-def test_a_function_that_is_not_async_or_has_no_world_is_refused():
+def test_a_function_without_a_world_is_refused():
     async def without_world():
         pass
 
-    for function in (lambda world: None, without_world):
-        with pytest.raises(TypeError, match="async def"):
-            simulated(function)
+    with pytest.raises(TypeError, match=r"without_world\(world, ...\)"):
+        simulated(without_world)

@@ -1,0 +1,91 @@
+"""A lock that waits in virtual time.
+
+Python's `RLock`, `Condition`, `Event`, `Semaphore`, `Barrier` and queues are built on it, and so
+need no fakes. It wraps a real lock, and so keeps working if it outlives the run.
+"""
+
+import _thread
+import threading
+from types import SimpleNamespace
+from typing import Any
+
+from kvstore.simulation.fakes.threads import (
+    Waiters,
+    here,
+    is_importing,
+    is_logging_or_importing,
+    wait_until,
+)
+
+_real = SimpleNamespace(lock=_thread.allocate_lock, rlock=_thread.RLock)
+REAL_TYPES = (_thread.LockType, _thread.RLock)
+
+
+class Lock:
+    """Takes the place of `threading.Lock`."""
+
+    def __new__(cls) -> Any:
+        if here.loop is None:
+            return _real.lock()
+        return cls.around(_real.lock(), preempts=not is_importing())
+
+    @classmethod
+    def around(cls, real: Any, *, preempts: bool) -> "Lock":
+        """Wrap a real lock. If it `preempts`, a thread may give way before it takes the lock."""
+        lock = object.__new__(cls)
+        lock._real, lock._preempts, lock._waiters = real, preempts, Waiters()
+        if isinstance(real, _thread.RLock):
+            vars(lock)["_is_owned"] = real._is_owned  # type: ignore[attr-defined]  # noqa: SLF001  # for Condition
+        return lock
+
+    _real: Any
+    _preempts: bool
+    _waiters: Waiters
+
+    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:  # noqa: FBT001, FBT002
+        if here.loop is None or not blocking or (timeout < 0 and timeout != -1):
+            return bool(self._real.acquire(blocking, timeout))
+        # Imports and logging hold real locks, and do not happen alike in all runs.
+        if self._preempts and here.thread is not None and not is_logging_or_importing():
+            here.thread.preempt()
+        if self._take():
+            return True
+        if is_importing():
+            return bool(self._real.acquire(blocking, timeout))
+        timeout_s = None if timeout < 0 else timeout
+        return wait_until("waiting for a thread", self._take, [self._waiters], timeout_s)
+
+    def release(self) -> None:
+        self._real.release()
+        self._waiters.wake()
+
+    def locked(self) -> bool:
+        return bool(self._real.locked())
+
+    __enter__ = acquire
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    def _take(self) -> bool:
+        return bool(self._real.acquire(blocking=False))
+
+    def _at_fork_reinit(self) -> None:
+        self._real._at_fork_reinit()  # noqa: SLF001
+
+
+def plain_lock() -> Any:
+    """Return a lock that never preempts.
+
+    `Condition.wait` takes a new lock while it holds its own, which may be a real one.
+    """
+    return _real.lock() if here.loop is None else Lock.around(_real.lock(), preempts=False)
+
+
+def reentrant_lock(*_: object, **__: object) -> Any:
+    """Return what `threading.RLock` does."""
+    if here.loop is None:
+        return _real.rlock()
+    lock = threading._PyRLock()  # type: ignore[attr-defined]  # noqa: SLF001  # the one in Python
+    lock._block = Lock()  # noqa: SLF001
+    return lock
