@@ -98,7 +98,8 @@ def check(
         adapted = AdaptedModel(model)
         own = set(kinds if model.kinds is None else model.kinds)
         operations = [o for o in history.operations if o.kind in own]
-        finding = linearizable(operations, adapted, budget, adapted.describe_operation)
+        with budget.reserved_for(len(CHECKS) if kinds - own else 0):
+            finding = linearizable(operations, adapted, budget, adapted.describe_operation)
         is_suspect = finding.verdict is Verdict.VIOLATED and model.kinds is None
         if is_suspect and (unrecognized := adapted.unrecognized_kinds(operations)):
             finding = finding.unproven(
@@ -129,9 +130,10 @@ def _built_in(
     known = frozenset[str]().union(*(one.kinds for one in CHECKS.values()))
     reason = next(unsupported(others, known), None)
     findings: list[Finding] = []
-    for one in chosen:
+    for number, one in enumerate(chosen, 1):
         try:
-            findings += one.run(history, budget)
+            with budget.reserved_for(len(chosen) - number):
+                findings += one.run(history, budget)
         except MalformedHistory as problem:
             if reason is None:
                 raise

@@ -1,5 +1,7 @@
 """The result of a check: a verdict with its reasons."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
@@ -46,6 +48,7 @@ class Budget:
 
     _CLOCK_STRIDE = 1024
     """The number of steps between clock reads; a step takes microseconds."""
+    _RESERVE_DIVISOR = 100
 
     def __init__(
         self,
@@ -80,6 +83,16 @@ class Budget:
         is_spent = self.is_spent
         self._until_clock = 0 if is_spent else self._CLOCK_STRIDE
         return not is_spent
+
+    @contextmanager
+    def reserved_for(self, later_checks: int) -> Iterator[None]:
+        """Withhold a few steps during the block, so that later checks can find plain violations."""
+        reserve = max(self.steps_left, 0) * later_checks // self._RESERVE_DIVISOR
+        self.steps_left -= reserve
+        try:
+            yield
+        finally:
+            self.steps_left = max(self.steps_left, 0) + reserve
 
     def part(self, steps: int) -> "Budget":
         """Return a budget of at most `steps` with the same deadline; nothing is deducted here."""

@@ -189,6 +189,12 @@ def test_hard_keys_do_not_hide_a_plain_violation_on_another(hard_keys: int) -> N
     assert verdict_of(made.operations, RegisterModel(), Budget(10_000)) is Verdict.VIOLATED
 
 
+def test_a_hard_register_does_not_hide_a_plain_violation_from_a_later_check() -> None:
+    twice = [ok("a", "acquire", (200, 201), key="l"), ok("b", "acquire", (202, 203), key="l")]
+    report = check(history(*unsolvable(40).operations, *twice), budget=Budget(10_000))
+    assert [finding.verdict for finding in report.findings] == [Verdict.UNKNOWN, Verdict.VIOLATED]
+
+
 def test_taking_turns_costs_no_steps() -> None:
     made = register_history(Random(1), Shape(clients=8, operations=400, keys=3))
     parts = RegisterModel().parts([o for o in made.operations if o.outcome is not Outcome.REFUSED])
