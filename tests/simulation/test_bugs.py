@@ -1,5 +1,6 @@
 """Each bug of the benchmark is real, and its twin is rid of it. `make sim-bugs` searches."""
 
+import hashlib
 from functools import partial
 
 import pytest
@@ -19,6 +20,15 @@ def test_a_bug_shows_only_with_its_plan_and_its_twin_survives_that(name):
         pytest.skip("no fault changes a wall clock")
     assert program.symptom in str(simulate(bug, program.plan).error)
     assert simulate(twin, program.plan).error is None
+
+
+def test_half_of_the_programs_block_and_a_third_are_held_out_by_their_names():
+    programs = list(PROGRAMS.values())
+    assert 2 * sum(each.is_blocking for each in programs) == len(programs) >= 24
+    candidates = [each for each in programs if ".known." not in each.scenario.__module__]
+    candidates.sort(key=lambda each: hashlib.sha256(each.name.encode()).digest())
+    held_out = {each.name for each in programs if each.is_held_out}
+    assert {each.name for each in candidates[: len(programs) // 3]} == held_out
 
 
 def test_only_a_bugs_own_symptom_counts_as_found_and_any_failure_accuses_a_twin():
