@@ -33,7 +33,7 @@ from kvstore.simulation.fakes import (
 )
 from kvstore.simulation.fakes.loop import VirtualLoop
 from kvstore.simulation.fakes.patches import Patch, either, refusing
-from kvstore.simulation.fakes.threads import ThreadLoop, entered, here, simulating
+from kvstore.simulation.fakes.threads import Killed, ThreadLoop, entered, here, simulating
 from kvstore.simulation.watchdog import watched
 
 _REFUSED_EVENTS = {
@@ -216,6 +216,7 @@ def isolated(loop: ThreadLoop, seed: int) -> Iterator[None]:
         patches.apply(_patches(), undo)
         _ignore_proxies(undo)
         _report_forgotten_awaits(loop, undo)
+        _silence_killed_finalizers(undo)
         undo.callback(random.setstate, random.getstate())
         random.seed(f"{seed}/random")
         # The collector would run finalizers at times that depend on earlier runs.
@@ -234,6 +235,13 @@ def isolated(loop: ThreadLoop, seed: int) -> Iterator[None]:
         undo.callback(_entropy.clear)
         undo.enter_context(entered(loop))
         yield
+
+
+def _silence_killed_finalizers(undo: contextlib.ExitStack) -> None:
+    """Do not report a `__del__` that a kill has cut short: a dead process runs no finalizers."""
+    report = sys.unraisablehook
+    undo.callback(setattr, sys, "unraisablehook", report)
+    sys.unraisablehook = lambda failure: None if failure.exc_type is Killed else report(failure)
 
 
 def _close(loop: VirtualLoop, generator: Any) -> None:
