@@ -142,6 +142,11 @@ class AsyncStream:
         self.call.send(message, is_last=is_last)
         self._connection.flush_soon()
 
+    def half_close(self) -> None:
+        """Tell the server that no message follows."""
+        self.call.half_close()
+        self._connection.flush_soon()
+
     async def read(self) -> bytes:
         """Return the next message, without yielding to the loop if one is buffered.
 

@@ -138,6 +138,17 @@ class Http2Call(Responses):
         if self.number:
             self._connection.has_more(self)
 
+    def half_close(self) -> None:
+        """End the requests after those that are queued."""
+        self._is_last_queued = True
+        if self.number:
+            self._connection.has_more(self)
+
+    @property
+    def is_end_due(self) -> bool:
+        """Whether the server has yet to learn that the last request was sent."""
+        return self._is_last_queued and not self.has_sent_all
+
     def next_frame(self, size: int) -> bytes:
         """Remove the next `size` unsent bytes and return them as a DATA frame."""
         payload = bytes(self.unsent[:size])
@@ -302,6 +313,8 @@ class Http2Calls:
                 return
             self._window -= size
             self._out.append(call.next_frame(size))
+        if call.is_end_due:
+            self._out.append(call.next_frame(0))
         del self._sending[call.number]
 
     def _end(self, call: Http2Call, end: Status) -> None:

@@ -14,7 +14,9 @@ import os
 import random
 import socket
 import sys
+import uuid
 import warnings
+import zlib
 from collections.abc import Iterator
 from functools import cache
 from types import ModuleType
@@ -27,12 +29,13 @@ from kvstore.simulation.fakes import (
     blocking_sockets,
     clock,
     locks,
+    native_libraries,
     patches,
     polling,
     thread_library,
 )
 from kvstore.simulation.fakes.loop import VirtualLoop
-from kvstore.simulation.fakes.patches import Patch, either, refusing
+from kvstore.simulation.fakes.patches import Patch, either
 from kvstore.simulation.fakes.threads import Killed, ThreadLoop, entered, here, simulating
 from kvstore.simulation.watchdog import watched
 
@@ -91,6 +94,7 @@ _REPLACEMENTS = {
         *blocking_sockets.REPLACEMENTS,
         *polling.REPLACEMENTS,
         (os.urandom, either(os.urandom, _urandom)),
+        (uuid.getnode, either(uuid.getnode, lambda: zlib.crc32(_hostname().encode()))),
         (socket.gethostname, either(socket.gethostname, _hostname)),
     )
 }
@@ -130,20 +134,15 @@ def _patches() -> list[Patch]:
         *blocking_sockets.PATCHES,
         *polling.PATCHES,
         *aiohttp_client.patches(),
-        *_refused_loops(),
+        *native_libraries.PATCHES,
+        (uuid, "_generate_time_safe", None),  # so that `uuid1` uses the functions above
+        (uuid, "_last_timestamp", None),
         (random.Random, "seed", _seed),
         (sync_connection, "open_channel", _open_channel),
     ]
 
 
 # --- refusals
-
-
-def _refused_loops() -> list[Patch]:
-    if (uvloop := sys.modules.get("uvloop")) is None:
-        return []
-    what = "uvloop does its I/O in C. Use asyncio.run(), or make the job an async function"
-    return [(uvloop.Loop, "__init__", refusing(uvloop.Loop.__init__, what))]
 
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:

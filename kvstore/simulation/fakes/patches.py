@@ -30,7 +30,7 @@ def apply(patches: Iterable[Patch], undo: contextlib.ExitStack) -> None:
 def either(real: Callable[..., Any], fake: Callable[..., Any]) -> Callable[..., Any]:
     """Return a function that calls `fake` in a simulation, and `real` elsewhere."""
 
-    @wraps(real)
+    @wraps(real, updated=())
     def replacement(*args: object, **options: object) -> object:
         return (real if simulating() is None else fake)(*args, **options)
 
