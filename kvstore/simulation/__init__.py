@@ -7,16 +7,19 @@
         assert len(done) == len(set(done))
 
 Only the clock, the RNGs, the sockets and the disks are fakes. A `Plan`, which is a seed and a few
-faults, determines a run completely. Hypothesis draws plans, and one that fails is shrunk.
+faults, determines a run completely. A search draws plans, and one that fails is shrunk.
 
 From the top down:
-- `search` has the decorator, and reports failures. `planning` draws and shrinks plans, which
-  `faults` defines.
+- `search` has the decorator, and `verdicts` reports failures. A `campaign` runs the plans that
+  `exploration` chooses and `planning` draws, and sums up their `coverage`. `shrinking` simplifies
+  one that fails. `faults` defines plans.
 - `world` runs a test once. `isolation` keeps real clocks and I/O out of the run.
-- `injector` records the requests of `workers` in the `timeline`, and begins faults.
+- `injector` records the requests of `workers` in the `timeline`, as `triggers` with their
+  `call_sites`, and begins faults. `task_failures` sees to it that no exception is lost.
   `observer` and `holders` add what no request shows, and `explanation` and `page` present it.
 - `cluster` connects clients to members. Each runs on a `machine`, and an `oracle` checks that they
   agree. kvstore's own simulation tests use these two directly, with harsher faults.
+  `dozing` makes their idle time cheap.
 - `fakes` has the simulator, and what replaces the operating system.
 """
 

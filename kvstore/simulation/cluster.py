@@ -112,10 +112,11 @@ class Cluster:
 
     async def settle(self) -> None:
         """Wait until all members serve, follow one leader, and have its log committed."""
-        while not self._is_settled():  # noqa: ASYNC110  # polling virtual time costs nothing
+        while not self.is_settled():  # noqa: ASYNC110  # polling virtual time costs nothing
             await asyncio.sleep(_SETTLE_POLL_S)
 
-    def _is_settled(self) -> bool:
+    def is_settled(self) -> bool:
+        """Whether `settle` would return at once."""
         leader = self.leader
         if leader is None or not all(machine.is_alive for machine in self.machines):
             return False

@@ -5,7 +5,8 @@ land where the code under test is active, whether it runs for milliseconds or fo
 """
 
 import re
-from dataclasses import dataclass
+from collections.abc import Hashable
+from dataclasses import dataclass, field
 from enum import Flag, auto
 from typing import Self
 
@@ -48,6 +49,10 @@ class Fault(Flag):
     """Such a watch stalls, and then ends with 410 Gone instead of its events."""
     KILL_API_SERVER = auto()
     """The Kubernetes API server is killed, and restarted."""
+    CLOCK_AHEAD = auto()
+    """The worker's wall clock jumps ahead by the fault's duration, and stays so until healed."""
+    CLOCK_BEHIND = auto()
+    """The same, but backwards."""
 
     EXPIRE_LEASE = REVOKE_LEASE
     """An older name."""
@@ -55,28 +60,32 @@ class Fault(Flag):
     NONE = 0
     REQUESTS = LOSE_RESPONSE | LOSE_REQUEST | DELAY_REQUEST
     WORKERS = PAUSE_WORKER | DISCONNECT_WORKER | KILL_WORKER
+    CLOCKS = CLOCK_AHEAD | CLOCK_BEHIND
     MEMBERS = KILL_MEMBER | PARTITION | PAUSE_MEMBER | SLOW_DISK
     CLUSTER = MEMBERS | POWER_CUT | COMPACT
     WATCHES = STALL_WATCH | EXPIRE_WATCH
     KUBERNETES = WATCHES | KILL_API_SERVER
-    ALL = REQUESTS | WORKERS | CLUSTER | KUBERNETES
+    ALL = REQUESTS | WORKERS | CLOCKS | CLUSTER | KUBERNETES
     """The default: all that can happen although the store keeps its guarantees."""
 
 
-OF_A_WORKER = Fault.WORKERS | Fault.REVOKE_LEASE
+OF_A_WORKER = Fault.WORKERS | Fault.CLOCKS | Fault.REVOKE_LEASE
 """The faults that hit one worker, apart from those of its requests and watches."""
 
 
 _NUMBER = r"\d+(?:\.\d+)?(?:e-?\d+)?"
 _FAULT = re.compile(
-    rf"(?P<kind>[a-z_]+)(?P<leader>:leader)?@(?P<worker>\d+)\.(?P<request>\d+)"
+    rf"(?P<kind>[a-z_]+)(?P<leader>:leader)?@(?P<worker>\d+)\.(?P<renewal>r)?(?P<request>\d+)"
     rf"(?:\+(?P<delay>{_NUMBER}))?(?:/(?P<duration>{_NUMBER}))?"
 )
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedFault:
-    """A fault that begins `delay_s` after a worker's request arrives. Both count from 1."""
+    """A fault that begins `delay_s` after a worker's request arrives. Both count from 1.
+
+    Request 0 stands for the worker's start.
+    """
 
     kind: Fault
     worker: int
@@ -85,12 +94,14 @@ class PlannedFault:
     duration_s: float = 0.0
     hits_leader: bool = False
     """Whether a member fault hits the leader, instead of the member that got the request."""
+    at_renewal: bool = False
+    """Whether `request` counts the worker's lease renewals, which have numbers of their own."""
 
     def __str__(self) -> str:
-        """Return `kind[:leader]@worker.request[+delay][/duration]`."""
+        """Return `kind[:leader]@worker.[r]request[+delay][/duration]`."""
         return (
             f"{str(self.kind.name).lower()}{':leader' if self.hits_leader else ''}"
-            f"@{self.worker}.{self.request}"
+            f"@{self.worker}.{'r' if self.at_renewal else ''}{self.request}"
             f"{f'+{self.delay_s:g}' if self.delay_s else ''}"
             f"{f'/{self.duration_s:g}' if self.duration_s else ''}"
         )
@@ -117,6 +128,7 @@ class PlannedFault:
             float(found["delay"] or 0),
             float(found["duration"] or 0),
             hits_leader=bool(found["leader"]),
+            at_renewal=bool(found["renewal"]),
         )
 
 
@@ -126,6 +138,11 @@ class Plan:
 
     seed: int
     faults: tuple[PlannedFault, ...] = ()
+    aimed: tuple[tuple[Hashable, PlannedFault], ...] = field(default=(), repr=False)
+    """Faults whose `request` counts only the requests from one call site.
+
+    Earlier faults do not shift those. They have no text: `Run.plan` has them as ordinary faults.
+    """
 
     def __str__(self) -> str:
         """Return the seed and the faults, separated by spaces."""

@@ -4,13 +4,16 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from kvstore.base.errors import Code, RequestRefused
+from kvstore.base.ids import LeaseId
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
+from kvstore.simulation.call_sites import CallSite, CallSites
 from kvstore.simulation.cluster import Cluster, DetachedCall, Undo
+from kvstore.simulation.dozing import DOZING_SEED_MIN, Dozing
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.sockets import NetworkLoop
@@ -18,6 +21,7 @@ from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.machine import Machine
 from kvstore.simulation.observer import Observer
 from kvstore.simulation.timeline import Entry
+from kvstore.simulation.triggers import RENEWAL, Trigger
 from kvstore.simulation.workers import Worker
 from kvstore.wire.pb import rpc_pb2
 
@@ -36,25 +40,6 @@ Hit = Callable[[Worker[Any] | None, str], tuple[str, str, Undo]]
 """Begins a fault, given its trigger's worker and subject. Returns the actor and text to log."""
 
 
-@dataclass(frozen=True, slots=True)
-class Trigger:
-    """A request that can trigger a fault."""
-
-    worker: int
-    request: int
-    is_write: bool
-    at_s: float
-    entry: Entry | None = field(default=None, compare=False)
-
-    @property
-    def is_refused(self) -> bool:
-        """Whether the response was an error."""
-        result = self.entry.result if self.entry else ""
-        if self.entry is None or isinstance(result, bytes) or not result:
-            return False
-        return self.entry.request is not None or result.startswith(("4", "5"))  # an HTTP status
-
-
 class Injector:
     """Owns the cluster, the timeline and the faults in progress."""
 
@@ -69,17 +54,25 @@ class Injector:
         """Closed after the last task of the run has ended."""
         self.triggers: list[Trigger] = []
         """Every request at which a fault could have begun."""
+        self.renewals: list[Trigger] = []
+        """The same for lease renewals."""
+        self.call_sites = CallSites(loop)
         self.fired: list[PlannedFault] = []
         self.lease_ttls_s: set[int] = set()
         self.fate_of: Callable[[str, bytes], PlannedFault | None] = lambda method, request: None
         """Sees every unary request, and may choose a fault for it or raise `RequestRefused`."""
         self.cluster = Cluster(loop, members, self.log, self._intercept)
         self._observer = Observer(self.cluster.oracle, self.log, lambda: loop.time() - START)
+        if plan.seed >= DOZING_SEED_MIN:
+            Dozing(loop.sim, self.cluster, is_disturbed=lambda: self._outages > 0)
         self._loop = loop
-        self._planned: dict[tuple[int, int], list[PlannedFault]] = {}
+        self._planned: dict[tuple[int, bool, int], list[PlannedFault]] = {}
         for fault in plan.faults:
-            self._planned.setdefault((fault.worker, fault.request), []).append(fault)
-        self._requests: Counter[int] = Counter()
+            self.plan(fault)
+        self._requests: Counter[tuple[int, bool]] = Counter()
+        self._aimed = plan.aimed
+        self._requests_at: Counter[tuple[int, CallSite]] = Counter()
+        self._clock_steps: list[Undo] = []
         self._leases: dict[Worker[Any], dict[int, None]] = {}
         self._in_progress: dict[object, Undo] = {}
         self._member_faults: dict[tuple[Fault, Machine | None], list[float]] = {}
@@ -87,8 +80,9 @@ class Injector:
         self._outages = 0
         """The faults in progress that can fail anyone's request."""
         self._shields = 0
-        self._healed_workers = 0
-        """The workers up to this number trigger no more faults."""
+        self._heals = 0
+        self._is_armed = False
+        """Whether workers trigger faults, as they do from the start of one until `heal`."""
 
     def log(self, actor: str, text: str, *, is_fault: bool = False) -> Entry:
         """Add an entry to the timeline."""
@@ -97,8 +91,11 @@ class Injector:
         return entry
 
     def heal(self) -> None:
-        """End the faults in progress. The workers that have been started trigger no more."""
-        self._healed_workers = len(self.workers)
+        """End the faults in progress. No more are triggered until another worker starts."""
+        self._heals += 1
+        self._is_armed = False
+        while self._clock_steps:
+            self._clock_steps.pop()()
         while self._in_progress:
             self._end(next(iter(self._in_progress)))
 
@@ -134,7 +131,19 @@ class Injector:
 
     # --- triggers
 
-    def request_arrived(
+    def plan(self, fault: PlannedFault) -> None:
+        """Add a fault to the plan."""
+        self._planned.setdefault((fault.worker, fault.at_renewal, fault.request), []).append(fault)
+
+    def add_worker(self, worker: Worker[Any]) -> None:
+        """Number a new worker, and let the requests of all workers trigger faults."""
+        self.workers.append(worker)
+        self._is_armed = True
+        for fault in self._planned.get((len(self.workers), False, 0), ()):
+            if fault.kind not in Fault.REQUESTS:
+                self._loop.sim.after(fault.delay_s, self._fire, fault, None, "", self._heals)
+
+    def request_arrived(  # noqa: PLR0913  # keyword-only options
         self,
         sender: Process,
         text: str,
@@ -142,36 +151,60 @@ class Injector:
         is_write: bool,
         member: Machine | None = None,
         subject: str = "",
+        request: bytes | None = None,
     ) -> tuple[Entry, PlannedFault | None]:
         """Count a request. Return its entry, and the fault that the request itself suffers.
 
         `subject` is what the request is about, for the `hits` that it triggers.
         """
-        number = next(
-            (n for n, worker in enumerate(self.workers, 1) if sender in worker.incarnations), 0
-        )
-        if number <= self._healed_workers:
+        site = self.call_sites.of(sender, text.partition(" ")[0], request)
+        if not (number := self._armed_number(sender)):
             entry = self.log(sender.name, text)
             entry.is_background = any(sender in each.incarnations for each in self.services)
             return entry, None
-        self._requests[number] += 1
-        request = self._requests[number]
-        entry, fate = self.log(f"{sender.name}.{request}", text), None
-        self.triggers.append(Trigger(number, request, is_write, entry.at_s, entry))
-        for fault in self._planned.get((number, request), ()):
+        count = self._count(number, is_renewal=False)
+        entry = self.log(f"{sender.name}.{count}", text)
+        self.triggers.append(Trigger(number, count, is_write, entry.at_s, site, entry))
+        return entry, self._trigger(self.triggers[-1], entry.actor, member, subject)
+
+    def requests_of(self, worker: int) -> int:
+        """Return the number of a worker's latest request."""
+        return self._requests[worker, False]
+
+    def _armed_number(self, sender: Process) -> int:
+        """Return the number of the worker that a process is, or 0 if it triggers no faults."""
+        workers = self.workers if self._is_armed else ()
+        return next((n for n, worker in enumerate(workers, 1) if sender in worker.incarnations), 0)
+
+    def _count(self, worker: int, *, is_renewal: bool) -> int:
+        self._requests[worker, is_renewal] += 1
+        return self._requests[worker, is_renewal]
+
+    def _trigger(
+        self, trigger: Trigger, actor: str, member: Machine | None, subject: str
+    ) -> PlannedFault | None:
+        """Begin the faults that are planned at a request. Return the one that it suffers itself."""
+        self._requests_at[trigger.worker, trigger.site] += 1
+        for site, fault in self._aimed:
+            count = self._requests_at[fault.worker, trigger.site]
+            if (site, fault.worker, fault.request) == (trigger.site, trigger.worker, count):
+                self.plan(replace(fault, request=trigger.request))
+        fate = None
+        for fault in self._planned.get((trigger.worker, trigger.is_renewal, trigger.request), ()):
             if fault.kind not in Fault.REQUESTS:
-                self._loop.sim.after(fault.delay_s, self._fire, fault, member, subject)
+                self._loop.sim.after(fault.delay_s, self._fire, fault, member, subject, self._heals)
             elif fate is None:
                 fate = fault
                 self.fired.append(fault)
                 late = f" by {fault.duration_s:g} s" if fault.kind is Fault.DELAY_REQUEST else ""
-                self.log(entry.actor, _FATES[fault.kind] + late, is_fault=True)
-        return entry, fate
+                what = "in a lease renewal, " if trigger.is_renewal else ""
+                self.log(actor, what + _FATES[fault.kind] + late, is_fault=True)
+        return fate
 
-    def _fire(self, fault: PlannedFault, member: Machine | None, subject: str) -> None:
+    def _fire(self, fault: PlannedFault, member: Machine | None, subject: str, heals: int) -> None:
         if self._shields and fault.kind in _OUTAGES:
-            self._loop.sim.after(_POLL_S, self._fire, fault, member, subject)
-        elif fault.worker > self._healed_workers and fault.kind in self.kinds:
+            self._loop.sim.after(_POLL_S, self._fire, fault, member, subject, heals)
+        elif heals == self._heals and fault.kind in self.kinds:
             self.fired.append(fault)
             worker = self.workers[fault.worker - 1]
             member = None if fault.hits_leader else member
@@ -188,7 +221,12 @@ class Injector:
         subject: str = "",
     ) -> None:
         """Begin a fault of a worker or of the cluster. Without `member`, it hits the leader."""
-        if kind in OF_A_WORKER:
+        if kind in Fault.CLOCKS:
+            assert worker is not None
+            by_s = duration_s if kind is Fault.CLOCK_AHEAD else -duration_s
+            self._clock_steps.append(worker.step_clock(by_s))
+            actor, text, undo = worker.name, f"has its wall clock stepped by {by_s:+g} s", None
+        elif kind in OF_A_WORKER:
             assert worker is not None
             actor = worker.name
             text, undo = self._hit_worker(kind, worker)
@@ -299,6 +337,8 @@ class Injector:
                 methods[path] = UnaryMethod(partial(self._handle, sender, member, path, method))
             elif path.endswith("/Watch"):
                 methods[path] = StreamMethod(partial(self._open_watch, sender, member, method))
+            elif path.endswith("/LeaseKeepAlive"):
+                methods[path] = StreamMethod(partial(self._open_renewals, sender, member, method))
             else:
                 methods[path] = method
         return methods
@@ -313,7 +353,9 @@ class Injector:
         request: bytes,
     ) -> None:
         name = path.rpartition("/")[2]
-        entry, fate = self.request_arrived(sender, name, is_write=name not in _READS, member=member)
+        entry, fate = self.request_arrived(
+            sender, name, is_write=name not in _READS, member=member, request=request
+        )
         entry.request = request
         try:
             fate = self.fate_of(name, request) or fate
@@ -362,7 +404,9 @@ class Injector:
         def admits(request: bytes) -> bool:
             if not rpc_pb2.WatchRequest.FromString(request).HasField("create_request"):
                 return True
-            entry, fate = self.request_arrived(sender, "Watch", is_write=False, member=member)
+            entry, fate = self.request_arrived(
+                sender, "Watch", is_write=False, member=member, request=request
+            )
             entry.request = request
             if fate is not None:
                 self.after(fate.duration_s, partial(member.post, 0.0, end))
@@ -375,6 +419,41 @@ class Injector:
 
         handler = method.open(call)
         return _Filtered(handler, admits)
+
+    def _open_renewals(
+        self, sender: Process, member: Machine, method: StreamMethod, call: StreamCall
+    ) -> StreamHandler:
+        is_broken = False
+
+        def admits(request: bytes) -> bool:
+            nonlocal is_broken
+            if is_broken or not (number := self._armed_number(sender)):
+                return not is_broken
+            site = self.call_sites.of(sender, RENEWAL, request)
+            count = self._count(number, is_renewal=True)
+            trigger = Trigger(number, count, False, self._loop.time() - START, site, None)  # noqa: FBT003
+            self.renewals.append(trigger)
+            if (fate := self._trigger(trigger, f"{sender.name}.r{count}", member, "")) is None:
+                return True
+            is_broken, is_delayed = True, fate.kind is Fault.DELAY_REQUEST
+            if fate.kind is not Fault.LOSE_REQUEST:
+                self.after(fate.duration_s * is_delayed, partial(self._renew, request))
+            self.after(fate.duration_s * (not is_delayed), partial(member.post, 0.0, end))
+            return False
+
+        def end() -> None:
+            if call.is_open:
+                call.finish(*_TIMED_OUT)
+                handler.closed()
+
+        handler = method.open(call)
+        return _Filtered(handler, admits, is_stuck=lambda: is_broken)
+
+    def _renew(self, request: bytes) -> None:
+        """Renew a lease without telling its holder."""
+        lease = LeaseId(rpc_pb2.LeaseKeepAliveRequest.FromString(request).ID)
+        if (leader := self.cluster.leader) is not None:
+            leader.post(0.0, leader.node.keeper.renew, lease, lambda _: None)
 
 
 class _Following(DetachedCall):
@@ -392,7 +471,13 @@ class _Following(DetachedCall):
 class _Filtered:
     """A stream's handler that gets only the admitted messages."""
 
-    def __init__(self, handler: StreamHandler, admits: Callable[[bytes], bool]) -> None:
+    def __init__(
+        self,
+        handler: StreamHandler,
+        admits: Callable[[bytes], bool],
+        is_stuck: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._is_stuck = is_stuck
         self._handler = handler
         self._admits = admits
 
@@ -401,7 +486,8 @@ class _Filtered:
             self._handler.message_received(message)
 
     def half_closed(self) -> None:
-        self._handler.half_closed()
+        if not self._is_stuck():  # or the stream would end as if all had been answered
+            self._handler.half_closed()
 
     def drained(self) -> None:
         self._handler.drained()

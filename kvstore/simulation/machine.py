@@ -12,6 +12,7 @@ from kvstore.apply import Outcome, Reply, attributes_operation
 from kvstore.apply.command import OperationKind
 from kvstore.auth.passwords import COST_MIN
 from kvstore.base import fast_paths
+from kvstore.base.clock import Clock
 from kvstore.base.errors import CorruptWal, MemberFailed, MemberRemoved, MemberTooOld, RpcError
 from kvstore.base.ids import ClusterId, MemberId, Term
 from kvstore.base.limits import Limits
@@ -134,6 +135,8 @@ class Machine:
         """Takes effect at the next start. A lower `version_max` stands for an older release."""
         self.founding_version = 0
         self.publishes_name = profile.publishes_name
+        self.raft_clock: Clock | None = None
+        """Takes the place of the machine's clock in Raft, from the next start."""
         self.methods: dict[str, Method] = {}
         self.connections: dict[object, Callable[[], None]] = {}
         """The clients' open connections, each with a callback for when the process exits."""
@@ -152,6 +155,7 @@ class Machine:
         self._late_timers: deque[_Action] = deque()
         self._may_fail = False
         self._is_healed = False
+        self._dozes = self._has_skipped_tick = False
         self._start_cut_after: int | None = None
         self._rot: tuple[Path, int, int] | None = None
         """The file, offset and bit mask of a corruption that has not been detected yet."""
@@ -271,6 +275,13 @@ class Machine:
         A resumed event loop reads its sockets before it runs timers.
         """
         self._sim.after(delay_s, self._act, self._incarnation, self._late_timers, action, arguments)
+
+    def doze(self, *, dozes: bool) -> None:
+        """Stop the member's ticks, or resume them."""
+        self._dozes = dozes
+        if self._has_skipped_tick and not dozes:
+            self._has_skipped_tick = False
+            self.set_timer(0.0, self._tick)
 
     # --- faults
 
@@ -425,7 +436,7 @@ class Machine:
                 member_id,
                 opened.journal,
                 _ObservedHost(host, member_id, self._oracle),
-                clock,
+                self.raft_clock or clock,
                 entropy,
                 timing,
                 applied=opened.applied,
@@ -458,6 +469,9 @@ class Machine:
         self._sim.now += self.fan_out_s
 
     def _tick(self) -> None:
+        if self._dozes:
+            self._has_skipped_tick = True
+            return
         self.node.tick()
         self._services.tick()
         if self.node.member.machine is not self._machine:

@@ -1,76 +1,167 @@
-"""Draws plans that fit a test, given its run without faults, and shrinks one that fails.
+"""Draws faults that fit a test, given one of its runs.
 
 Independent faults rarely meet, but many bugs need two that do. So a fault often overlaps the one
 before it, or hits the request with which the worker recovers from that one.
 """
 
-import time
-import traceback
-from collections.abc import Callable, Iterator
-from dataclasses import replace
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from random import Random
 from typing import TYPE_CHECKING
 
 from kvstore.simulation.faults import Fault, Plan, PlannedFault
-from kvstore.simulation.injector import Trigger
+from kvstore.simulation.triggers import Trigger
 from kvstore.simulation.world import TIME_LIMIT_S, Run
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
 
 _SEED_MAX = 2**20 - 1
-_SMALL_SEEDS = 3
-_DURATIONS_S = (0.0, 0.1, 1.0, 4.0, 12.0)
-"""The longest exceeds the client's default timeout."""
+_LOOKAHEAD = 12
+_SHORTEST_S = 0.005
+_CLIENT_TIMEOUT_S = 10
+_UNSEEN_TIMEOUTS_S = (30, 60, 120)
+"""A program that compares timestamps has timeouts that no timer or lease shows."""
+_RARE_TIMEOUT_S = 600
+_TIMEOUT_S_MAX = 3600
+"""A longer timer stands for "never"."""
 _STOPS = Fault.DISCONNECT_WORKER | Fault.PAUSE_WORKER
-_FALLING_BEHIND = _STOPS | Fault.MEMBERS | Fault.STALL_WATCH
+_FALLING_BEHIND = _STOPS | Fault.KILL_WORKER | Fault.MEMBERS | Fault.STALL_WATCH
 """After these a worker may need history, so they often come with a compaction."""
+_WEIGHTS = {
+    Fault.PAUSE_WORKER: 4.0,
+    Fault.DISCONNECT_WORKER: 3.0,
+    Fault.KILL_WORKER: 3.0,
+    Fault.LOSE_RESPONSE: 3.0,
+    Fault.DELAY_REQUEST: 3.0,
+    Fault.STALL_WATCH: 3.0,
+    Fault.PARTITION: 2.0,
+    Fault.REVOKE_LEASE: 2.0,
+    Fault.PAUSE_MEMBER: 0.5,
+    Fault.SLOW_DISK: 0.5,
+}
+"""1 for the others. The client hides most faults of members, so they get fewer runs."""
 
 
 def plans(
     calm: Run, faults: Fault = Fault.ALL, max_faults: int = 5, time_limit: float = TIME_LIMIT_S
 ) -> "SearchStrategy[Plan]":
     """Return a Hypothesis strategy for the plans of a test, given its run without faults."""
-    try:
-        from hypothesis import strategies as st  # noqa: PLC0415  # an optional dependency
-    except ImportError as missing:
-        missing.add_note("@simulated needs Hypothesis: pip install 'kvstore-raft[test]'")
-        raise
+    from hypothesis import strategies as st  # noqa: PLC0415  # an optional dependency
+
+    del time_limit  # the time of faults does not count against it
     # Only the seed: Hypothesis favors small and similar examples, which wastes runs of 0.1 s.
-    return st.integers(0, _SEED_MAX).map(Planner(calm, faults, max_faults, time_limit).plan)
+    return st.integers(0, _SEED_MAX).map(Planner(calm, faults, max_faults).plan)
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """A request, and what came after it in its run."""
+
+    trigger: Trigger
+    quiet_s: float
+    """The time until the worker's next request."""
+    is_before_write: bool
+    run: Sequence[Trigger]
+    """All requests of the run, in order."""
+    position: int
+
+    @property
+    def occurrence(self) -> int:
+        """How many requests the worker has sent from this call site, including this one."""
+        own = self.trigger.worker, self.trigger.site
+        return sum((each.worker, each.site) == own for each in self.run[: self.position + 1])
+
+    @property
+    def weight(self) -> float:
+        """Most bugs are at a write, or between a write and the read that it depends on."""
+        return 2.0 if self.trigger.is_write or self.is_before_write else 1.0
+
+
+def moments(run: Run) -> list[Moment]:
+    """Return the moments of all requests and renewals, in order."""
+    triggers = sorted([*run.triggers, *run.renewals], key=lambda trigger: trigger.at_s)
+    following: dict[int, Trigger] = {}
+    found = []
+    for position, trigger in reversed(list(enumerate(triggers))):
+        after = following.get(trigger.worker)
+        if not trigger.is_renewal:
+            following[trigger.worker] = trigger
+        quiet_s = (after.at_s if after else run.virtual_s) - trigger.at_s
+        found.append(Moment(trigger, quiet_s, bool(after and after.is_write), triggers, position))
+    return found[::-1]
+
+
+class Durations:
+    """Draws durations from milliseconds to beyond the longest timeout that a test has shown."""
+
+    def __init__(self, limit_s: float | None = None) -> None:
+        self._limit_s = math.inf if limit_s is None else limit_s
+        self.lease_ttls_s: set[int] = set()
+        self._timers_s: set[int] = set()
+
+    def learn(self, run: Run) -> None:
+        """Note the timeouts of a run."""
+        self.lease_ttls_s |= run.lease_ttls_s
+        # Under faults, a timer is often what remains of a timeout, or a wait for a stepped clock.
+        if not run.plan.faults:
+            self._timers_s |= {s for s in run.timeouts_s if _CLIENT_TIMEOUT_S < s <= _TIMEOUT_S_MAX}
+
+    @property
+    def longest_timeout_s(self) -> int:
+        return max(_CLIENT_TIMEOUT_S, *self.lease_ttls_s, *self._timers_s, 0)
+
+    def brief(self, rng: Random) -> float:
+        """Draw one that the client's default timeout may or may not outlast."""
+        return self.rounded(_log_uniform(_SHORTEST_S, 1.5 * _CLIENT_TIMEOUT_S, rng))
+
+    def moderate(self, rng: Random) -> float:
+        """Draw one that may fall between any two timeouts."""
+        return self.rounded(_log_uniform(1, max(self.longest_timeout_s, *_UNSEEN_TIMEOUTS_S), rng))
+
+    def long(self, rng: Random) -> float:
+        """Draw one that outlasts a timeout."""
+        choices = [sorted(self.lease_ttls_s), [self.longest_timeout_s], _UNSEEN_TIMEOUTS_S]
+        [timeouts_s] = rng.choices(
+            [*choices, [_RARE_TIMEOUT_S]], [8 * bool(self.lease_ttls_s), 4, 7, 0.5]
+        )
+        # An election renews all leases, and whoever takes over needs time to act.
+        return self.rounded(rng.choice(timeouts_s) * rng.uniform(1.1, 1.6) + rng.uniform(2, 6))
+
+    def rounded(self, duration_s: float) -> float:
+        """Return a duration within the limit, with few enough digits for a plan's text."""
+        return float(f"{min(duration_s, self._limit_s):.3g}")
+
+
+def _log_uniform(low: float, high: float, rng: Random) -> float:
+    return math.exp(rng.uniform(math.log(low), math.log(high)))
 
 
 class Planner:
-    """The faults that a test can suffer. The arguments are those of `plans`."""
+    """The faults that a test can suffer, given a run without any."""
 
     def __init__(
         self,
         calm: Run,
         faults: Fault = Fault.ALL,
         max_faults: int = 5,
-        time_limit: float = TIME_LIMIT_S,
+        durations: Durations | None = None,
     ) -> None:
+        self.durations = durations or Durations()
+        self.durations.learn(calm)
         faults &= calm.kinds
         if not calm.lease_ttls_s and faults != Fault.REVOKE_LEASE:
             faults &= ~Fault.REVOKE_LEASE
-        # The client hides most faults of members, so those that the user sees get more runs.
-        self._kinds = [kind for kind in faults for _ in range(1 if kind in Fault.MEMBERS else 2)]
+        self.kinds = list(faults)
         self._counts = range(1, max_faults + 1) if faults and calm.triggers else range(1)
-        # Long enough for each lease to expire, and for timeouts that the store does not see.
-        expiries = {1.5 * ttl_s + 2 for ttl_s in calm.lease_ttls_s}
-        durations = sorted({*_DURATIONS_S, *expiries, 45.0})
-        self._durations = [*durations, *durations[-2:]]
+        watches = any(trigger.site.method.lower() == "watch" for trigger in calm.triggers)
+        self._compacting = 0.5 if watches else 0.15
         # By worker, so that one that only watches gets as many faults as a busy one.
-        workers: dict[int, list[tuple[Trigger, float]]] = {}
-        following: dict[int, Trigger] = {}
-        for trigger in reversed(calm.triggers):
-            after = following.get(trigger.worker)
-            following[trigger.worker] = trigger
-            quiet_s = (after.at_s if after else calm.virtual_s) - trigger.at_s
-            # Most bugs are at a write, or between a write and the read that it depends on.
-            weight = 2 if trigger.is_write or (after and after.is_write) else 1
-            workers.setdefault(trigger.worker, []).extend([(trigger, quiet_s)] * weight)
-        self._workers = [workers[number][::-1] for number in sorted(workers)]
+        workers: dict[int, list[Moment]] = {}
+        for moment in moments(calm):
+            workers.setdefault(moment.trigger.worker, []).append(moment)
+        self._workers = [workers[number] for number in sorted(workers)]
 
     def plan(self, seed: int) -> Plan:
         """Return the plan that `seed` stands for."""
@@ -79,81 +170,82 @@ class Planner:
     def draw(self, rng: Random) -> tuple[PlannedFault, ...]:
         """Return the faults of one plan."""
         faults: list[PlannedFault] = []
+        moment = None
         # Rather many: a needless fault costs one run while shrinking.
         for _ in range(max(rng.choices(self._counts, k=2))):
-            faults.append(self._after(faults[-1], rng) if faults else self._anywhere(rng))
+            if moment is not None and rng.choice((False, True)):
+                faults.append(self.accompany(faults[-1], moment, rng))
+            else:
+                own = rng.choice(self._workers)
+                [moment] = rng.choices(own, [each.weight for each in own])
+                faults.append(self.at(moment, self._kind(moment, rng), rng))
         return tuple(faults)
 
-    def _anywhere(self, rng: Random) -> PlannedFault:
-        trigger, quiet_s = rng.choice(rng.choice(self._workers))
-        delay_s = rng.choice([0.0, 0.0, 0.0, 0.02, rng.random() * quiet_s, min(0.3, quiet_s)])
-        return self._at(trigger.worker, trigger.request, round(delay_s, 2), rng)
+    def weight(self, kind: Fault, trigger: Trigger) -> float:
+        """Return how promising a kind of fault is at a request."""
+        if kind in Fault.LOSE_RESPONSE | Fault.DELAY_REQUEST and not trigger.is_write:
+            return 0.3  # no different from a lost request, except for a renewal
+        return _WEIGHTS.get(kind, 1.0)
 
-    def _after(self, last: PlannedFault, rng: Random) -> PlannedFault:
-        may_compact = Fault.COMPACT in self._kinds and last.duration_s >= 1
-        if may_compact and last.kind in _FALLING_BEHIND and rng.choice((True, False)):
-            return replace(last, kind=Fault.COMPACT, hits_leader=False)
-        match rng.randrange(6):
-            case 0:
-                return self._at(last.worker, last.request + 1, 0.0, rng)
-            case 1:
-                return self._at(last.worker, last.request, last.delay_s, rng)
-            case _:
-                return self._anywhere(rng)
-
-    def _at(self, worker: int, request: int, delay_s: float, rng: Random) -> PlannedFault:
-        kind = rng.choice(self._kinds)
-        # A worker that stops only for a moment is no different from a slow network.
-        durations = self._durations[2:] if kind in _STOPS else self._durations
+    def at(self, moment: Moment, kind: Fault, rng: Random) -> PlannedFault:
+        """Return a fault of a given kind that begins at a request, or before the next one."""
+        trigger, delay_s = moment.trigger, 0.0
+        if kind in Fault.CLOCKS and rng.randrange(3) == 0:  # a skew, rather than a step
+            return PlannedFault(kind, trigger.worker, 0, 0.0, self._duration(kind, moment, rng))
+        if kind not in Fault.REQUESTS:
+            soon_s = min(rng.choice([0.02, 0.3]), moment.quiet_s)
+            delay_s = rng.choice([0.0, 0.0, soon_s, rng.random() * moment.quiet_s])
         return PlannedFault(
             kind,
-            worker,
-            request,
-            0.0 if kind in Fault.REQUESTS else delay_s,
-            0.0 if kind is Fault.REVOKE_LEASE else rng.choice(durations),
-            hits_leader=kind in Fault.MEMBERS and rng.choice((False, True)),
+            trigger.worker,
+            trigger.request,
+            float(f"{round(delay_s, 2):.4g}"),
+            self._duration(kind, moment, rng),
+            hits_leader=kind in Fault.MEMBERS and rng.randrange(3) == 0,
+            at_renewal=trigger.is_renewal,
         )
 
+    def accompany(self, fault: PlannedFault, moment: Moment, rng: Random) -> PlannedFault:
+        """Return a fault that overlaps one at `moment`, or hits the recovery from it."""
+        may_compact = Fault.COMPACT in self.kinds and fault.duration_s >= 1
+        if may_compact and fault.kind in _FALLING_BEHIND and rng.random() < self._compacting:
+            return replace(fault, kind=Fault.COMPACT, hits_leader=False)
+        later = moment.run[moment.position + 1 :]
+        until_s = moment.trigger.at_s + fault.delay_s + fault.duration_s
+        during = [each for each in later if each.at_s < until_s]
+        # A fault of a member shows only to a worker that another fault sends there.
+        if during and rng.randrange(6) < (5 if fault.kind in Fault.MEMBERS else 2):
+            worker = rng.choice(sorted({each.worker for each in during}))
+            trigger = rng.choice([each for each in during if each.worker == worker])
+            other = replace(moment, trigger=trigger, position=moment.run.index(trigger))
+            return self.at(other, self._kind(other, rng), rng)
+        if rng.choice((False, True)):
+            retry = replace(moment.trigger, request=moment.trigger.request + 1)
+            moment = replace(moment, trigger=retry)
+        companion = self.at(moment, self._kind(moment, rng), rng)
+        return companion if companion.kind in Fault.REQUESTS else replace(companion, delay_s=0.0)
 
-def shrink(failed: Run, run: Callable[[Plan], Run], cpu_s_max: float = 20.0) -> Run:
-    """Return the simplest run that was found to fail in the same place as `failed`."""
-    deadline, tried, where = time.process_time() + cpu_s_max, {failed.plan}, origin(failed.error)
-    candidates = _simpler(failed.plan)
-    while (plan := next(candidates, None)) is not None and time.process_time() < deadline:
-        if plan not in tried:
-            tried.add(plan)
-            if origin((result := run(plan)).error) == where:
-                failed, candidates = result, _simpler(result.plan)
-    return failed
+    def _kind(self, moment: Moment, rng: Random) -> Fault:
+        return rng.choices(self.kinds, [self.weight(k, moment.trigger) for k in self.kinds])[0]
 
+    def _duration(self, kind: Fault, moment: Moment, rng: Random) -> float:
+        durations = self.durations
+        if kind is Fault.REVOKE_LEASE:
+            return 0.0
 
-def origin(error: BaseException | None) -> str:
-    """Return the type of an error and the line that raised it, which tell one bug from another."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    frames = traceback.extract_tb(error.__traceback__)[-1:] if error else []
-    return " ".join([type(error).__name__, *(f"at {f.filename}:{f.lineno}" for f in frames)])
+        def until_a_request(rng: Random) -> float:
+            """What is held up does the most harm just after something else has happened."""
+            later = moment.run[moment.position + 1 :][:_LOOKAHEAD] or [moment.trigger]
+            gap_s = rng.choice(later).at_s - moment.trigger.at_s
+            return durations.rounded(gap_s + _log_uniform(_SHORTEST_S, 3, rng))
 
-
-def _simpler(plan: Plan) -> Iterator[Plan]:
-    """Yield plans that are one step simpler, first those with fewer faults."""
-    seed, faults = plan.seed, plan.faults
-    rests = [(fault, faults[:at] + faults[at + 1 :]) for at, fault in enumerate(faults)]
-    for _, rest in reversed(rests):
-        yield Plan(seed, rest)
-    for dropped, rest in rests:  # without it, its worker may send one retry less
-        yield Plan(seed, tuple(_renumbered(fault, dropped) for fault in rest))
-    for at, fault in enumerate(faults):
-        shorter = (each for each in _DURATIONS_S if each < fault.duration_s)
-        variants = [replace(fault, duration_s=each) for each in shorter]
-        if fault.delay_s:
-            variants.append(replace(fault, delay_s=0.0))
-        for variant in variants:
-            yield Plan(seed, (*faults[:at], variant, *faults[at + 1 :]))
-    for smaller in range(min(seed, _SMALL_SEEDS)):
-        yield Plan(smaller, faults)
-
-
-def _renumbered(fault: PlannedFault, dropped: PlannedFault) -> PlannedFault:
-    is_later = fault.worker == dropped.worker and fault.request > dropped.request
-    return replace(fault, request=fault.request - 1) if is_later else fault
+        if kind is Fault.DELAY_REQUEST:
+            weights = 2, 3, 1, 4
+        elif kind in _STOPS | Fault.CLOCKS:
+            weights = 1, 2, 6, 1
+        elif kind in Fault.KILL_WORKER | Fault.PARTITION | Fault.COMPACT | Fault.WATCHES:
+            weights = 2, 3, 4, 1
+        else:  # to a worker, these all end as a failed request
+            weights = 6, 3, 1, 0
+        draws = durations.brief, durations.moderate, durations.long, until_a_request
+        return rng.choices(draws, weights)[0](rng)

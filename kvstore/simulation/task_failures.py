@@ -9,8 +9,10 @@ from collections.abc import Callable
 from typing import Any
 
 from kvstore.base.errors import KvstoreError
-from kvstore.simulation.fakes.loop import Process, VirtualLoop
+from kvstore.simulation.call_sites import TRANSPORTS
+from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START
+from kvstore.simulation.fakes.threads import ThreadLoop
 
 _ASSERTIONS = frozenset({"AssertionError", "Failed"})
 """By name, because `pytest.fail` raises the second, and pytest need not be installed."""
@@ -21,7 +23,7 @@ class TaskFailures:
 
     def __init__(
         self,
-        loop: VirtualLoop,
+        loop: ThreadLoop,
         process: Process,
         log: Callable[[str, str], object],
         *,
@@ -47,6 +49,12 @@ class TaskFailures:
             if not (is_abandoned and _is_due_to_a_fault(error)):
                 self._fail(task, error)
                 return
+        for process, future in self._loop.failed_calls:
+            if process is self._process and "_is_retrieved" not in vars(future):
+                error = future._exception  # noqa: SLF001
+                assert error is not None
+                if not (is_interrupted and _is_due_to_a_fault(error)):
+                    self._loop.failed(error)
 
     def _watch(self, task: asyncio.Task[Any]) -> None:
         # The first task is the process's own, whose result is checked by whoever started it.
@@ -88,6 +96,6 @@ def _is_due_to_a_fault(error: BaseException | None) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return all(map(_is_due_to_a_fault, error.exceptions))
     libraries = {kind.__module__.partition(".")[0] for kind in type(error).__mro__}
-    if isinstance(error, KvstoreError | OSError) or libraries & {"kvstore_kube", "grpc", "aiohttp"}:
+    if isinstance(error, OSError) or libraries & TRANSPORTS:
         return True
     return _is_due_to_a_fault(error.__cause__ or error.__context__)

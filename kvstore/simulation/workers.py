@@ -42,6 +42,7 @@ class Worker(Generic[Result]):
         self._context = contextvars.copy_context()
         self._faults: Counter[tuple[str, Process]] = Counter()
         """The faults in progress, so that a short one does not end a long one of its kind."""
+        self._clock_offset_s = 0.0
         self._start()
 
     def __await__(self) -> Generator[Any, None, Result | None]:
@@ -91,6 +92,14 @@ class Worker(Generic[Result]):
 
         return self._counted("disconnect", reconnect)
 
+    def step_clock(self, by_s: float) -> Callable[[], None]:
+        def step(by_s: float) -> None:
+            self._clock_offset_s += by_s
+            self.process.clock_offset_s = self._clock_offset_s
+
+        step(by_s)
+        return lambda: step(-by_s)
+
     # --- internals
 
     def _counted(self, kind: str, undo: Callable[[], None]) -> Callable[[], None]:
@@ -110,6 +119,7 @@ class Worker(Generic[Result]):
 
     def _start(self) -> None:
         process = self._context.run(Process, self.name, self._rng, is_user_code=True)
+        process.clock_offset_s = self._clock_offset_s  # the host's clock outlives a process
         self.incarnations.append(process)
         self.failures = TaskFailures(self._loop, process, self._log, is_worker=True)
         # Otherwise the first worker would always be ahead of the second.

@@ -4,7 +4,7 @@ import asyncio
 import inspect
 import itertools
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from random import Random
 from typing import Any, TypeVar
@@ -20,9 +20,10 @@ from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.fakes.threads import MAIN_THREAD, blocks_in_threads, wait_for
 from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.forking_clients import ForkingAsyncClient, ForkingClient
-from kvstore.simulation.injector import Injector, Trigger
+from kvstore.simulation.injector import Injector
 from kvstore.simulation.isolation import isolated
 from kvstore.simulation.task_failures import TaskFailures
+from kvstore.simulation.triggers import Trigger
 from kvstore.simulation.watchdog import thread_stacks
 from kvstore.simulation.workers import Job, Worker
 from kvstore.wire.pb import kv_pb2
@@ -103,7 +104,7 @@ class World:
             rng=Random(f"{self._seed}/{number}"),
             log=self.injector.log,
         )
-        self.injector.workers.append(worker)
+        self.injector.add_worker(worker)
         return worker
 
     @blocks_in_threads
@@ -128,7 +129,7 @@ class World:
     async def heal(self) -> None:
         """End all faults, and wait until the cluster has recovered.
 
-        Workers that are still running trigger no more faults; workers started later do.
+        No more faults occur until another worker is started. Then all workers trigger them again.
         """
         self.injector.heal()
         await self.injector.cluster.settle()
@@ -146,7 +147,7 @@ class World:
 
         Args:
             fault: any one that is not among `Fault.REQUESTS`.
-            duration: the virtual seconds until it ends.
+            duration: the virtual seconds until it ends, or by which a clock is stepped.
             worker: the worker that one of `Fault.WORKERS` or `Fault.WATCHES` hits.
             member: the member that one of `Fault.MEMBERS` hits, from 1; by default the leader.
         """
@@ -205,6 +206,13 @@ class Run:
     lease_ttls_s: set[int]
     kinds: Fault
     """The kinds of faults that could have occurred."""
+    renewals: list[Trigger] = field(default_factory=list)
+    timeouts_s: set[int] = field(default_factory=set)
+    """The delays of the workers' timers."""
+    events: int = 0
+    """How many events were simulated: a measure of CPU time that is the same in each replay."""
+    expiries: int = 0
+    """How many leases expired."""
 
     @property
     def digest(self) -> str:
@@ -258,6 +266,7 @@ def simulate(
         return [main, *(worker.process for worker in injector.workers)]
 
     with isolated(loop, plan.seed), injector.cleanup:
+        injector.call_sites.install(injector.cleanup)
         task = loop.create_task(run_test(), name="test", context=main.context.copy())
         sim.after(time_limit, injector.after_excused_time, time_is_up)
         try:
@@ -269,7 +278,7 @@ def simulate(
         except BaseException as error:  # the result of the run; pytest.fail raises no Exception
             errors.append(error)
         finally:
-            run = _result(plan, errors, injector, sim.now - START)
+            run = _result(plan, errors, injector, sim)
             _tear_down(loop, injector, [*processes(), loop.kernel])
     _raise_runner_timeout(errors)
     return run
@@ -288,17 +297,22 @@ def _raise_runner_timeout(errors: list[BaseException]) -> None:
             raise error
 
 
-def _result(plan: Plan, errors: list[BaseException], injector: Injector, virtual_s: float) -> Run:
+def _result(plan: Plan, errors: list[BaseException], injector: Injector, sim: Simulator) -> Run:
     fired: list[PlannedFault] = [fault for fault in plan.faults if fault in injector.fired]
+    fired += [fault for fault in injector.fired if fault not in plan.faults]
     entries, injector.timeline = injector.timeline, []
     return Run(
         Plan(plan.seed, tuple(fired)),
         errors[0] if errors else None,
         entries,
-        virtual_s,
+        sim.now - START,
         list(injector.triggers),
         injector.lease_ttls_s,
         injector.kinds,
+        list(injector.renewals),
+        {s for worker in injector.workers for each in worker.incarnations for s in each.timeouts_s},
+        sim.events_run,
+        sum(entry.kind is timeline.Kind.EXPIRY for entry in entries),
     )
 
 

@@ -25,6 +25,7 @@ _ITERATION_S = 1e-6
 _SPINS_MAX = 1000
 _SPINNING_ITERATION_S = 1e-3
 """After `_SPINS_MAX` iterations without waiting, time passes faster, so that polling loops end."""
+_TIMEOUT_S_MAX = 1e9
 _UNWIND_ROUNDS_MAX = 100
 """How often the tasks of a dead process are canceled. One that swallows them all is abandoned."""
 
@@ -46,6 +47,8 @@ class Process:
         """How far its wall clock is ahead."""
         self.tasks: list[asyncio.Task[Any]] = []
         self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
+        self.timeouts_s: set[int] = set()
+        """The delays of its timers, rounded."""
         self.held: list[asyncio.Handle] = []
         """The callbacks that became ready during a pause."""
         self.context = contextvars.copy_context()
@@ -88,6 +91,8 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self.profiler: Callable[[Any, str, Any], object] | None = None
         """A function for `sys.setprofile`, active while user code runs."""
         self.failed = failed
+        self.annotated: Callable[[contextvars.Context], contextvars.Context] = lambda same: same
+        """Gets and returns the context of each new task or thread."""
         self._ready: list[tuple[asyncio.Handle, Process]] = []
         self._numbers = itertools.count(1)
         self._exception_handler: Any = None
@@ -204,7 +209,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:
         handle = asyncio.TimerHandle(when, callback, args, self, context)
-        self.sim.at(when, self._fire, handle, self._process_of(context))
+        process = self._process_of(context)
+        process.timeouts_s.add(round(min(when - self.sim.now, _TIMEOUT_S_MAX)))
+        self.sim.at(when, self._fire, handle, process)
         return handle
 
     def _fire(self, handle: asyncio.TimerHandle, process: Process) -> None:
@@ -229,7 +236,9 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         context: contextvars.Context | None = None,
         **options: Any,
     ) -> asyncio.Task[Result]:
-        if context is not None and _PROCESS not in context:
+        if context is None:
+            context = self.annotated(contextvars.copy_context())
+        elif _PROCESS not in context:
             context.run(_PROCESS.set, self.current_process)
         number = next(self._numbers)
         if options.get("eager_start") is None:

@@ -45,6 +45,9 @@ class NetworkLoop(ThreadLoop):
         self.acceptors: dict[Address, Acceptor] = {}
         self.descriptors: WeakValueDictionary[int, Any] = WeakValueDictionary()
         """The open sockets of `blocking_sockets`."""
+        self.on_write: Callable[[SimSocket], None] = lambda socket: None
+        self.on_delivery: Callable[[SimSocket], None] = lambda socket: None
+        """Gets a socket just before its peer's protocol gets what it wrote."""
         self._sockets: dict[Process, dict[SimSocket, None]] = {}
 
     # --- faults
@@ -221,6 +224,7 @@ class SimSocket(asyncio.Transport):
         if self._has_sent_eof:
             raise RuntimeError("Cannot call write() after write_eof()")
         if data and not self._is_closed:
+            self._loop.on_write(self)
             (self.tap or self.send)(bytes(data))
 
     def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
@@ -289,6 +293,7 @@ class SimSocket(asyncio.Transport):
     def _read(self) -> None:
         while self._unread and self._is_reading and not self._is_closed:
             if data := self._unread.pop(0):
+                self._loop.on_delivery(self.peer)
                 self._protocol.data_received(data)
             elif not self._has_read_eof:
                 self._has_read_eof = True

@@ -47,7 +47,8 @@ def _start(handle: Any) -> None:
             loop.failed(thread.error)
 
     process = loop.current_process
-    thread = SimThread(loop, run, name=handle.name, context=process.context.copy(), ended=ended)
+    context = loop.annotated(process.context.copy())
+    thread = SimThread(loop, run, name=handle.name, context=context, ended=ended)
     thread.handle, handle._ident, vars(handle)[_ATTRIBUTE] = handle, thread.number, thread
     loop.has_blocking_code = True
     thread.resume_later(loop.switch_s(process))

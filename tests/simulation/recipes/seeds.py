@@ -10,7 +10,8 @@ from unittest import mock
 
 from kvstore.client.recipes import work_items
 from kvstore.simulation import Fault, Plan, Run, World, simulate
-from kvstore.simulation.planning import Planner, origin, shrink
+from kvstore.simulation.planning import Planner
+from kvstore.simulation.shrinking import origin, shrink
 from tests.simulation.outcome import Outcome
 from tests.simulation.recipes import coordination, shared_state
 from tests.simulation.recipes.workload import Workload, play

@@ -1,0 +1,75 @@
+"""What the runs of a passing search have covered, in a few lines."""
+
+from collections import Counter
+
+from kvstore.simulation.call_sites import CallSite
+from kvstore.simulation.faults import Fault, Plan
+from kvstore.simulation.world import Run
+
+_SITES_MAX = 5
+_INDENT = "\n    "
+
+
+class Coverage:
+    """Sums up runs."""
+
+    def __init__(self) -> None:
+        self.runs = 0
+        self.given_up: list[Plan] = []
+        """Plans in which an outage outlasted a deadline of the program, which then raised."""
+        self._virtual_s = 0.0
+        self._faults: Counter[Fault] = Counter()
+        self._longest_s = 0.0
+        self._succeeded = self._refused = self._renewals = self._expiries = 0
+        self._sites: set[CallSite] = set()
+        self._calm_sites: set[CallSite] = set()
+        self._hit_sites: set[CallSite] = set()
+        self._served_sites: set[CallSite] = set()
+
+    def add(self, run: Run) -> None:
+        """Count a run."""
+        faults = run.plan.faults
+        self.runs += 1
+        self._virtual_s += run.virtual_s
+        self._faults.update(fault.kind for fault in faults)
+        durations_s = [fault.duration_s for fault in faults if fault.kind not in Fault.CLOCKS]
+        self._longest_s = max([self._longest_s, *durations_s])
+        self._renewals += len(run.renewals)
+        self._expiries += run.expiries
+        self._refused += sum(trigger.is_refused for trigger in run.triggers)
+        self._succeeded += sum(trigger.has_succeeded for trigger in run.triggers)
+        for trigger in (*run.triggers, *run.renewals):
+            self._sites.add(trigger.site)
+            if not faults:
+                self._calm_sites.add(trigger.site)
+            if not trigger.is_refused:
+                self._served_sites.add(trigger.site)
+            if any(map(trigger.begins, faults)):
+                self._hit_sites.add(trigger.site)
+
+    def __str__(self) -> str:
+        lines = [
+            f"{self.runs} runs, {self._virtual_s:.0f} virtual seconds",
+            f"faults: {self._faults.total()} of {len(self._faults)} kinds,"
+            f" lasting up to {self._longest_s:g} s",
+            f"requests: {self._succeeded} succeeded, {self._refused} refused;"
+            f" leases: {self._renewals} renewals, {self._expiries} expiries",
+            f"call sites: faults hit {len(self._hit_sites)} of {len(self._sites)};"
+            f" {len(self._sites - self._calm_sites)} ran only after a fault",
+        ]
+        if missed := self._sites - self._hit_sites:
+            lines.append(f"no fault reached: {_listed(missed)}")
+        if refused := self._sites - self._served_sites:
+            lines.append(f"always refused: {_listed(refused)}")
+        if self.given_up:
+            lines.append(
+                f"not judged: {len(self.given_up)} runs that a timeout ended during a long outage,"
+                f" such as '{self.given_up[0]}'. With max_duration, they fail"
+            )
+        return _INDENT.join(lines)
+
+
+def _listed(sites: set[CallSite]) -> str:
+    names = list(dict.fromkeys(map(str, sorted(sites))))
+    more = [f"{len(names) - _SITES_MAX} more"] if len(names) > _SITES_MAX else []
+    return ", ".join(names[:_SITES_MAX] + more)

@@ -1,0 +1,148 @@
+"""Chooses the next plan of a search from what the earlier runs have reached.
+
+A target is a call site together with the kind of response that it got. Each target keeps a few of
+the simplest plans that reach it. Most plans extend one of those: with the same seed and the same
+faults the run is the same up to that request, so the new fault hits it for certain, even in code
+that only runs after other faults. Targets, and the kinds of faults at each, take turns.
+"""
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from kvstore.simulation.call_sites import CallSite
+from kvstore.simulation.dozing import DOZING_SEED_MIN
+from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.planning import Durations, Moment, Planner, moments
+from kvstore.simulation.world import Run
+
+_SEED_END = 10_000_000
+_ROUTES_MAX = 24
+_SHARES = (55, 25, 20)
+"""Of extensions, sweeps and blind plans."""
+_SWEPT = {Fault.DELAY_REQUEST: 3, Fault.LOSE_RESPONSE: 2, Fault.KILL_WORKER: 1}
+_SWEPT_MAX = 3
+_CALM_SHARE = 0.03
+"""Of runs without faults, which supply other schedules to extend."""
+_COMPANIONS = (0, 0, 1, 1, 2)
+
+
+@dataclass(frozen=True, slots=True)
+class _Route:
+    """A plan that leads to a request, and has no fault after it."""
+
+    plan: Plan
+    moment: Moment
+
+
+@dataclass(slots=True)
+class _Target:
+    routes: list[_Route] = field(default_factory=list)
+    """They have equally many faults."""
+    seen: int = 0
+    tries: Counter[Fault] = field(default_factory=Counter)
+
+
+class Explorer:
+    """The state of one search. The same RNG and the same runs give the same plans."""
+
+    def __init__(
+        self, calm: Run, faults: Fault, max_faults: int, durations: Durations, rng: Random
+    ) -> None:
+        self._planner = Planner(calm, faults, max_faults, durations)
+        self._max_faults = max_faults
+        self._rng = rng
+        self._targets: dict[tuple[CallSite, bool], _Target] = {}
+
+    def learn(self, run: Run) -> None:
+        """Keep the ways in which a run has reached its call sites."""
+        self._planner.durations.learn(run)
+        before: set[PlannedFault] = {fault for fault in run.plan.faults if not fault.request}
+        routes: dict[tuple[CallSite, bool], dict[int, list[_Route]]] = {}
+        plan = _only(run.plan, before)
+        for moment in moments(run):
+            trigger = moment.trigger
+            by_worker = routes.setdefault((trigger.site, trigger.is_negative), {})
+            own = by_worker.setdefault(trigger.worker, [])
+            if not own or own[0].plan is plan:
+                own.append(_Route(plan, moment))
+            if begun := {fault for fault in run.plan.faults if trigger.begins(fault)}:
+                before |= begun
+                plan = _only(run.plan, before)
+        for key, by_worker in routes.items():
+            for own in by_worker.values():
+                # The first and the last turn of a loop differ from the others.
+                for route in (own[0], self._rng.choice(own), self._rng.choice(own), own[-1]):
+                    if len(route.plan.faults) < self._max_faults:
+                        self._keep(self._targets.setdefault(key, _Target()), route)
+
+    def next_plan(self) -> Plan:
+        """Return the plan to run next."""
+        rng = self._rng
+        seed = rng.randrange(DOZING_SEED_MIN, _SEED_END)
+        if not self._planner.kinds or not self._targets or rng.random() < _CALM_SHARE:
+            return Plan(seed)
+        [draw] = rng.choices((self._extension, self._sweep, self._blind), _SHARES)
+        return draw(seed)
+
+    def _blind(self, seed: int) -> Plan:
+        """Return many faults anywhere, which find what no call site hints at."""
+        return Plan(seed, self._planner.draw(self._rng))
+
+    def _extension(self, _: int) -> Plan:
+        """Return a plan that reaches a target, with a fault there, and maybe some around it."""
+        rng = self._rng
+        target = min(self._targets.values(), key=self._turn)
+        route = rng.choice(target.routes)
+        kind = min(self._planner.kinds, key=lambda kind: self._turn_of(kind, target))
+        target.tries[kind] += 1
+        added = [self._planner.at(route.moment, kind, rng)]
+        # Alone, a fault of a member rarely shows.
+        for _ in range(max(rng.choice(_COMPANIONS), 2 * (kind in Fault.MEMBERS))):
+            added.append(self._planner.accompany(added[0], route.moment, rng))
+        return Plan(route.plan.seed, (*route.plan.faults, *added)[: self._max_faults])
+
+    def _sweep(self, seed: int) -> Plan:
+        """Return faults at several writes. They hardly disturb each other, so they share a run."""
+        rng = self._rng
+        writes = [each for each in self._targets.values() if each.routes[0].moment.trigger.is_write]
+        if not writes or not (kinds := [k for k in self._planner.kinds if k in _SWEPT]):
+            return self._blind(seed)
+        first = rng.choice(rng.choice(writes).routes).plan
+        plan = first if first.faults else Plan(seed)
+        reachable = [
+            route
+            for target in writes
+            if (route := rng.choice(target.routes)).plan.faults in ((), first.faults)
+        ]
+        count = min(len(reachable), _SWEPT_MAX, self._max_faults - len(plan.faults))
+        aimed = []
+        for moment in (route.moment for route in rng.sample(reachable, count)):
+            [kind] = rng.choices(kinds, [_SWEPT[kind] for kind in kinds])
+            fault = replace(self._planner.at(moment, kind, rng), request=moment.occurrence)
+            aimed.append((moment.trigger.site, fault))
+        return replace(plan, aimed=tuple(aimed))
+
+    def _turn_of(self, kind: Fault, target: _Target) -> float:
+        weight = self._planner.weight(kind, target.routes[0].moment.trigger)
+        return (target.tries[kind] + self._rng.random()) / weight
+
+    def _turn(self, target: _Target) -> float:
+        return (target.tries.total() + self._rng.random()) / target.routes[0].moment.weight
+
+    def _keep(self, target: _Target, route: _Route) -> None:
+        """Keep a uniform sample of the routes with the fewest faults."""
+        fewest = len(target.routes[0].plan.faults) if target.routes else self._max_faults
+        if len(route.plan.faults) < fewest:
+            target.routes, target.seen = [], 0
+        elif len(route.plan.faults) > fewest:
+            return
+        target.seen += 1
+        if len(target.routes) < _ROUTES_MAX:
+            target.routes.append(route)
+        elif (slot := self._rng.randrange(target.seen)) < _ROUTES_MAX:
+            target.routes[slot] = route
+
+
+def _only(plan: Plan, faults: set[PlannedFault]) -> Plan:
+    return Plan(plan.seed, tuple(fault for fault in plan.faults if fault in faults))

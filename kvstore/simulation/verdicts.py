@@ -1,0 +1,117 @@
+"""Turns runs into a test's outcome: a failure with its report, a refusal, or a warning."""
+
+import os
+import shlex
+import traceback
+import warnings
+from collections.abc import Callable
+from itertools import zip_longest
+
+from kvstore.simulation.errors import NotSimulated, SimulationFailed
+from kvstore.simulation.explanation import explained
+from kvstore.simulation.faults import Fault, Plan
+from kvstore.simulation.world import Run
+
+REPLAY_VARIABLE = "KVSTORE_REPLAY"
+_CLOCK_HINT = "If it is the test that compares the workers' times, let it use world.now."
+
+
+def replay_plan(plan: Plan, run: Callable[..., Run], *, detect_real_clocks: bool) -> None:
+    __tracebackhide__ = True
+    result = run(plan, detect_real_clocks=detect_real_clocks)
+    raise_if_failed(result, run)
+    if missed := [str(fault) for fault in plan.faults if fault not in result.plan.faults]:
+        warnings.warn(
+            f"the plan '{plan}' passed, but {' and '.join(missed)} did not occur: the worker sent"
+            " fewer requests, or the run ended first. Update the plan or remove it",
+            stacklevel=1,
+        )
+
+
+def run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
+    """Run without faults, and check that the test can be simulated at all."""
+    __tracebackhide__ = True
+    calm = run(0, detect_real_clocks=True)
+    raise_if_failed(calm, run)
+    check_replay(calm, run(0))
+    if needs_requests and not calm.triggers:
+        raise SimulationFailed(
+            "no worker sent a request, so no fault could be injected. Pass the code under test to"
+            " world.run() or world.start(); the test's own requests suffer no faults",
+            calm.plan,
+        )
+    if needs_requests:
+        _check_progress(calm)
+    return calm
+
+
+def _check_progress(calm: Run) -> None:
+    """Refuse a test that holds only because its workers achieve nothing."""
+    __tracebackhide__ = True
+    writes = [trigger for trigger in calm.triggers if trigger.is_write]
+    if all(trigger.is_refused for trigger in calm.triggers):
+        raise SimulationFailed(
+            "every request of the workers was refused, even without faults, so the test checks"
+            f" nothing. The first one:\n{calm.triggers[0].entry}",
+            calm.plan,
+        )
+    if writes and all(trigger.is_refused for trigger in writes):
+        warnings.warn(
+            "every write of the workers was refused, even without faults, so the test may check"
+            f" nothing. The first one:\n{writes[0].entry}",
+            stacklevel=1,
+        )
+
+
+def check_replay(first: Run, second: Run) -> None:
+    __tracebackhide__ = True
+    if isinstance(second.error, NotSimulated):
+        raise second.error
+    if first.digest == second.digest and type(first.error) is type(second.error):
+        return
+    pairs = zip_longest(first.timeline, second.timeline, fillvalue="(nothing more)")
+    ends = (f"ends with {first.error!r}", f"ends with {second.error!r}")
+    one, two = next(((one, two) for one, two in pairs if one != two), ends)
+    raise NotSimulated(
+        f"two runs of the plan '{first.plan}' differ:\n  first:  {one}\n  second: {two}\n"
+        "Look for state that outlives a run, such as a global or a fixture that the test changes,"
+        " and for the order of a set of objects, id() or an RNG of a C library"
+    ) from first.error or second.error
+
+
+def raise_if_failed(result: Run | None, run: Callable[..., Run]) -> None:
+    __tracebackhide__ = True
+    if result is None or result.error is None:
+        return
+    error = result.error
+    # Skipping a test and pytest.xfail() raise these, and pytest need not be installed.
+    if isinstance(error, NotSimulated) or type(error).__name__ in {
+        "Skipped",
+        "SkipTest",
+        "XFailed",
+    }:
+        raise error
+    check_replay(result, run(result.plan, detect_real_clocks=True))
+    raise SimulationFailed(_report(result), result.plan) from error
+
+
+def _report(result: Run) -> str:
+    faults = [entry for entry in result.timeline if entry.is_fault]
+    test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
+    command = f"pytest {shlex.quote(test)}" if test else "<your command>"
+    count = {0: "no fault", 1: "1 fault"}.get(len(faults), f"{len(faults)} faults")
+    summary = "".join(traceback.format_exception_only(result.error)).rstrip()
+    return explained(
+        result.timeline,
+        [
+            summary,
+            "",
+            f"It fails with {count}{':' if faults else '.'}",
+            *map(str, faults),
+            *([_CLOCK_HINT] if any(f.kind in Fault.CLOCKS for f in result.plan.faults) else []),
+            "",
+            "Replay it with:",
+            f"  {REPLAY_VARIABLE}='{result.plan}' {command}",
+            f"or keep it as a regression test with @simulated(replay='{result.plan}').",
+        ],
+    )
