@@ -16,8 +16,6 @@ def test_a_bug_shows_only_with_its_plan_and_its_twin_survives_that(name):
     program = PROGRAMS[name]
     bug, twin = (partial(program.scenario, is_fixed=each) for each in (False, True))
     assert simulate(bug).error is None
-    if not program.plan:
-        pytest.skip("no fault changes a wall clock")
     assert program.symptom in str(simulate(bug, program.plan).error)
     assert simulate(twin, program.plan).error is None
 

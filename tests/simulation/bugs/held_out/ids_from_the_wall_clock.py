@@ -12,7 +12,7 @@ from functools import partial
 from kvstore.client import Client, ModRevision, Put, RpcError
 
 SYMPTOM = "a later entry has a lower ID"
-PLAN = ""  # needs a fault that changes a wall clock
+PLAN = "0 clock_behind@1.2+1/60 kill_worker@1.2+2/1"
 IS_BLOCKING = True
 
 

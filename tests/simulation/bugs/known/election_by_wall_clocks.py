@@ -14,7 +14,7 @@ from kvstore.client import ModRevision, Put, RpcError
 from tests.simulation.bugs.waiting import run_staggered
 
 SYMPTOM = "two leaders at once"
-PLAN = ""  # needs a fault that changes a wall clock
+PLAN = "0 clock_ahead@2.2/20"
 IS_BLOCKING = False
 
 LEASE_S, RENEW_DEADLINE_S, RETRY_S = 15, 10, 2
