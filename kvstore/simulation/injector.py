@@ -453,7 +453,9 @@ class Injector:
         """Renew a lease without telling its holder."""
         lease = LeaseId(rpc_pb2.LeaseKeepAliveRequest.FromString(request).ID)
         if (leader := self.cluster.leader) is not None:
-            leader.post(0.0, leader.node.keeper.renew, lease, lambda _: None)
+            leader.post(
+                0.0, leader.node.keeper.renew, lease, partial(self._observer.renewed_unseen, lease)
+            )
 
 
 class _Following(DetachedCall):

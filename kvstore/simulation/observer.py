@@ -12,6 +12,8 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from kvstore.apply.command import OperationKind, decode_entry
+from kvstore.base.errors import RpcError
+from kvstore.lease.lessor import TimeToLive
 from kvstore.mvcc import Event
 from kvstore.raft import consensus
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
@@ -69,6 +71,13 @@ class Observer:
 
         self._unfold()
         return end
+
+    def renewed_unseen(self, lease_id: int, result: TimeToLive | RpcError) -> None:
+        """Record a renewal whose response a fault keeps from the client."""
+        if isinstance(result, TimeToLive) and result.remaining_s > 0:
+            lease = self._lease(lease_id)
+            lease.renewed_at_s, lease.renewals = self._now(), None
+            self._add(Kind.RENEWAL, lease.owner, f"renews lease {lease_id:x} without a response")
 
     def _unfold(self) -> None:
         for lease in self._leases.values():

@@ -74,6 +74,21 @@ def test_renewals_are_folded_but_not_across_a_fault():
     ]
 
 
+def test_an_expiry_counts_from_a_renewal_whose_response_was_lost():
+    async def test(world):
+        async def hold():
+            async with world.client().lease(9):
+                await asyncio.sleep(20)
+
+        await world.run(hold)
+
+    entries = timeline_of(test, "0 lose_response@1.r1/5 pause_worker@1.r1/30")
+    assert lines(entries, Kind.RENEWAL, Kind.EXPIRY)[:2] == [
+        "w1 renews lease without a response",
+        "cluster lease of w1 expires, last renewed at 3",
+    ]
+
+
 def test_a_late_renewal_and_a_compacted_watch_are_shown():
     async def test(world):
         client = world.client()
