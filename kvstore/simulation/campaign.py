@@ -33,8 +33,7 @@ class Campaign:
 
     def search(self, run: Callable[[Plan], Run], calm: Run, seeds: int, rng: Random) -> Run | None:
         """Return a failed run, or None after `seeds` runs, or more of them if they are cheap."""
-        explorer = Explorer(calm, self.faults, self.max_faults, Durations(self.max_duration), rng)
-        events = 0
+        explorer, events = self._explorer(calm, rng), 0
         for count in range(seeds * _RUNS_PER_SEED_MAX):
             if count >= seeds and events >= seeds * _EVENTS_PER_SEED:
                 break
@@ -44,6 +43,19 @@ class Campaign:
             events += result.events + _EVENTS_PER_START
             explorer.learn(result)
         return None
+
+    def probe(self, run: Callable[[Plan], Run], calm: Run, runs: int, rng: Random) -> Run | None:
+        """Return a failed run, or None after a few, all of which have faults."""
+        explorer = self._explorer(calm, rng)
+        explorer.learn(calm)
+        for _ in range(runs):
+            if (result := self.judged(run, explorer.next_plan())).error is not None:
+                return result
+            explorer.learn(result)
+        return None
+
+    def _explorer(self, calm: Run, rng: Random) -> Explorer:
+        return Explorer(calm, self.faults, self.max_faults, Durations(self.max_duration), rng)
 
     def allows(self, plan: Plan) -> bool:
         """Whether a plan that failed earlier is within the options."""

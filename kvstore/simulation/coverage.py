@@ -1,5 +1,7 @@
 """What the runs of a passing search have covered, in a few lines."""
 
+import atexit
+import sys
 from collections import Counter
 
 from kvstore.simulation.call_sites import CallSite
@@ -15,6 +17,7 @@ class Coverage:
 
     def __init__(self) -> None:
         self.runs = 0
+        self.has_failed = False
         self.given_up: list[Plan] = []
         """Plans in which an outage outlasted a deadline of the program, which then raised."""
         self._virtual_s = 0.0
@@ -67,6 +70,23 @@ class Coverage:
                 f" such as '{self.given_up[0]}'. With max_duration, they fail"
             )
         return _INDENT.join(lines)
+
+
+_announced: dict[str, Coverage] = {}
+
+
+def announce(headline: str, coverage: Coverage) -> None:
+    """Have `flush` report a test. One that Hypothesis drives cannot tell which example is last."""
+    _announced[headline] = coverage
+
+
+@atexit.register
+def flush() -> None:
+    """Print the announced reports. The pytest plugin does so after each test."""
+    for headline, coverage in _announced.items():
+        if not coverage.has_failed:
+            sys.stderr.write(f"simulated: {headline}: {coverage}\n")
+    _announced.clear()
 
 
 def _listed(sites: set[CallSite]) -> str:

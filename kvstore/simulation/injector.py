@@ -135,10 +135,18 @@ class Injector:
         """Add a fault to the plan."""
         self._planned.setdefault((fault.worker, fault.at_renewal, fault.request), []).append(fault)
 
-    def add_worker(self, worker: Worker[Any]) -> None:
-        """Number a new worker, and let the requests of all workers trigger faults."""
-        self.workers.append(worker)
+    def unplan(self, worker: int) -> None:
+        """Drop the faults that a worker has not triggered yet."""
+        self._planned = {key: faults for key, faults in self._planned.items() if key[0] != worker}
+
+    def arm(self) -> None:
+        """Let the requests of all workers trigger faults."""
         self._is_armed = True
+
+    def add_worker(self, worker: Worker[Any]) -> None:
+        """Number a new worker, and `arm`."""
+        self.workers.append(worker)
+        self.arm()
         for fault in self._planned.get((len(self.workers), False, 0), ()):
             if fault.kind not in Fault.REQUESTS:
                 self._loop.sim.after(fault.delay_s, self._fire, fault, None, "", self._heals)

@@ -7,6 +7,7 @@ import warnings
 from collections.abc import Callable
 from itertools import zip_longest
 
+from kvstore.simulation import hypothesis_hooks
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
 from kvstore.simulation.explanation import explained
 from kvstore.simulation.faults import Fault, Plan
@@ -16,11 +17,15 @@ REPLAY_VARIABLE = "KVSTORE_REPLAY"
 _CLOCK_HINT = "If it is the test that compares the workers' times, let it use world.now."
 
 
-def replay_plan(plan: Plan, run: Callable[..., Run], *, detect_real_clocks: bool) -> None:
+def replay_plan(
+    plan: Plan, run: Callable[..., Run], *, detect_real_clocks: bool, warns: bool
+) -> None:
+    """Run a recorded plan. With `warns`, say if it no longer fits the test."""
     __tracebackhide__ = True
     result = run(plan, detect_real_clocks=detect_real_clocks)
     raise_if_failed(result, run)
-    if missed := [str(fault) for fault in plan.faults if fault not in result.plan.faults]:
+    missed = [str(fault) for fault in plan.faults if fault not in result.plan.faults]
+    if missed and warns:
         warnings.warn(
             f"the plan '{plan}' passed, but {' and '.join(missed)} did not occur: the worker sent"
             " fewer requests, or the run ended first. Update the plan or remove it",
@@ -79,39 +84,56 @@ def check_replay(first: Run, second: Run) -> None:
     ) from first.error or second.error
 
 
-def raise_if_failed(result: Run | None, run: Callable[..., Run]) -> None:
+def raise_if_failed(result: Run, run: Callable[..., Run]) -> None:
+    """Report a failure, after checking that it replays."""
     __tracebackhide__ = True
-    if result is None or result.error is None:
+    if result.error is None:
         return
-    error = result.error
-    # Skipping a test and pytest.xfail() raise these, and pytest need not be installed.
-    if isinstance(error, NotSimulated) or type(error).__name__ in {
-        "Skipped",
-        "SkipTest",
-        "XFailed",
-    }:
-        raise error
+    raise_if_no_verdict(result)
     check_replay(result, run(result.plan, detect_real_clocks=True))
-    raise SimulationFailed(_report(result), result.plan) from error
-
-
-def _report(result: Run) -> str:
-    faults = [entry for entry in result.timeline if entry.is_fault]
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
     command = f"pytest {shlex.quote(test)}" if test else "<your command>"
+    replay = [
+        "Replay it with:",
+        f"  {REPLAY_VARIABLE}='{result.plan}' {command}",
+        f"or keep it as a regression test with @simulated(replay='{result.plan}').",
+    ]
+    if hypothesis_hooks.is_in_example():
+        replay.append("The plan fits the example that Hypothesis prints: add that with @example.")
+    raise SimulationFailed(_report(result, replay), result.plan) from result.error
+
+
+def raise_if_no_verdict(result: Run) -> None:
+    """Pass on an error that says nothing about the code under test."""
+    __tracebackhide__ = True
+    # Skipping a test and pytest.xfail() raise these, and pytest need not be installed.
+    is_skip = type(result.error).__name__ in {"Skipped", "SkipTest", "XFailed"}
+    if result.error is not None and (
+        is_skip
+        or isinstance(result.error, NotSimulated)
+        or hypothesis_hooks.is_control_flow(result.error)
+    ):
+        raise result.error
+
+
+def report_steps(result: Run) -> str:
+    """Return the report of a state machine's failure."""
+    return _report(result, ["The steps that Hypothesis prints replay it, as the body of a test."])
+
+
+def _report(result: Run, replay: list[str]) -> str:
+    faults = [entry for entry in result.timeline if entry.is_fault]
     count = {0: "no fault", 1: "1 fault"}.get(len(faults), f"{len(faults)} faults")
-    summary = "".join(traceback.format_exception_only(result.error)).rstrip()
+    steps_clocks = any(fault.kind in Fault.CLOCKS for fault in result.plan.faults)
     return explained(
         result.timeline,
         [
-            summary,
+            "".join(traceback.format_exception_only(result.error)).rstrip(),
             "",
             f"It fails with {count}{':' if faults else '.'}",
             *map(str, faults),
-            *([_CLOCK_HINT] if any(f.kind in Fault.CLOCKS for f in result.plan.faults) else []),
+            *([_CLOCK_HINT] if steps_clocks else []),
             "",
-            "Replay it with:",
-            f"  {REPLAY_VARIABLE}='{result.plan}' {command}",
-            f"or keep it as a regression test with @simulated(replay='{result.plan}').",
+            *replay,
         ],
     )

@@ -31,7 +31,7 @@ from kvstore.wire.pb import kv_pb2
 Result = TypeVar("Result")
 
 TIME_LIMIT_S = 600.0
-_LATENCIES_S = ((0.0001, 0.002), (0.0005, 0.01), (0.001, 0.04))
+LATENCIES_S = ((0.0001, 0.002), (0.0005, 0.01), (0.001, 0.04))
 _LANDING_S = 0.2
 """Long enough for a request that was delayed until the end of the faults to be applied."""
 
@@ -244,7 +244,7 @@ def simulate(
     plan = plan if isinstance(plan, Plan) else Plan.parse(str(plan))
     errors: list[BaseException] = []
     sim = Simulator(plan.seed)
-    latency_s = _LATENCIES_S[plan.seed % len(_LATENCIES_S)]
+    latency_s = LATENCIES_S[plan.seed % len(LATENCIES_S)]
     loop = NetworkLoop(sim, errors.append, latency_s)  # type: ignore[abstract]  # see `_refusal`
     if detect_real_clocks:
         loop.profiler = clock_detector(errors.append)

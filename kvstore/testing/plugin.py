@@ -10,9 +10,11 @@
 
 A shared cluster is healed between tests but keeps its data; use `key_prefix` to avoid collisions.
 `--kvstore-server etcd` runs the same tests against a real etcd. The report of a failed test
-includes the members' logs.
+includes the members' logs, and the summary says what the simulated tests have covered.
 """
 
+import re
+import sys
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from kvstore.testing.program import Program
 
 _CLUSTERS = ("cluster", "cluster_of_3", "session_cluster", "session_cluster_of_3")
+_COVERAGE = re.compile(r"^simulated: (.*(?:\n    .*)*)", re.MULTILINE)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -106,6 +109,25 @@ def pytest_runtest_makereport(
             if used is not None and hasattr(used, "logs"):
                 report.sections.append((f"logs of {name}", used.logs()))
     return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    """Print what a simulated test has covered, while its output is still captured."""
+    try:
+        return (yield)
+    finally:
+        if (coverage := sys.modules.get("kvstore.simulation.coverage")) is not None:
+            coverage.flush()
+
+
+def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
+    """Show what the simulated tests that passed have covered, unless -q is given."""
+    passed = terminalreporter.stats.get("passed", ())
+    reports = [text for report in passed for text in _COVERAGE.findall(report.capstderr)]
+    if reports and terminalreporter.verbosity >= 0:
+        terminalreporter.section("simulated")
+        terminalreporter.line("\n".join(reports))
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
