@@ -6,6 +6,7 @@ faults the run is the same up to that request, so the new fault hits it for cert
 that only runs after other faults. Targets, and the kinds of faults at each, take turns.
 """
 
+import math
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -18,13 +19,16 @@ from kvstore.simulation.world import Run
 
 _SEED_END = 10_000_000
 _ROUTES_MAX = 24
-_SHARES = (55, 25, 20)
+_SHARES = (68, 17, 15)
 """Of extensions, sweeps and blind plans."""
 _SWEPT = {Fault.DELAY_REQUEST: 3, Fault.LOSE_RESPONSE: 2, Fault.KILL_WORKER: 1}
 _SWEPT_MAX = 3
+_INTERVAL_S = 0.3
+_UNRIVALED = 0.1
+"""The weight of a moment after which no other worker sends anything."""
 _CALM_SHARE = 0.03
 """Of runs without faults, which supply other schedules to extend."""
-_COMPANIONS = (0, 0, 1, 1, 2)
+_COMPANIONS = (0, 0, 0, 1, 1, 2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,10 +37,14 @@ class _Route:
 
     plan: Plan
     moment: Moment
+    is_hit: bool
+    """Whether a fault began at the request, in the run that showed this route."""
 
 
 @dataclass(slots=True)
 class _Target:
+    is_interval: bool
+    """Whether it is the time after the request, in which the worker acts on the response."""
     routes: list[_Route] = field(default_factory=list)
     """They have equally many faults."""
     seen: int = 0
@@ -52,7 +60,7 @@ class Explorer:
         self._planner = Planner(calm, faults, max_faults, durations)
         self._max_faults = max_faults
         self._rng = rng
-        self._targets: dict[tuple[CallSite, bool], _Target] = {}
+        self._targets: dict[tuple[CallSite, bool, bool], _Target] = {}
 
     def learn(self, run: Run) -> None:
         """Keep the ways in which a run has reached its call sites."""
@@ -64,17 +72,19 @@ class Explorer:
             trigger = moment.trigger
             by_worker = routes.setdefault((trigger.site, trigger.is_negative), {})
             own = by_worker.setdefault(trigger.worker, [])
+            begun = {fault for fault in run.plan.faults if trigger.begins(fault)}
             if not own or own[0].plan is plan:
-                own.append(_Route(plan, moment))
-            if begun := {fault for fault in run.plan.faults if trigger.begins(fault)}:
+                own.append(_Route(plan, moment, bool(begun)))
+            if begun:
                 before |= begun
                 plan = _only(run.plan, before)
         for key, by_worker in routes.items():
             for own in by_worker.values():
                 # The first and the last turn of a loop differ from the others.
                 for route in (own[0], self._rng.choice(own), self._rng.choice(own), own[-1]):
-                    if len(route.plan.faults) < self._max_faults:
-                        self._keep(self._targets.setdefault(key, _Target()), route)
+                    self._keep(key, route, is_interval=False)
+                    if route.moment.quiet_s > _INTERVAL_S and not route.moment.trigger.is_renewal:
+                        self._keep(key, route, is_interval=True)
 
     def next_plan(self) -> Plan:
         """Return the plan to run next."""
@@ -92,20 +102,32 @@ class Explorer:
     def _extension(self, _: int) -> Plan:
         """Return a plan that reaches a target, with a fault there, and maybe some around it."""
         rng = self._rng
-        target = min(self._targets.values(), key=self._turn)
-        route = rng.choice(target.routes)
+        has_timed_kinds = any(kind not in Fault.REQUESTS for kind in self._planner.kinds)
+        targets = [t for t in self._targets.values() if has_timed_kinds or not t.is_interval]
+        target = min(targets, key=self._turn)
         kind = min(self._planner.kinds, key=lambda kind: self._turn_of(kind, target))
         target.tries[kind] += 1
-        added = [self._planner.at(route.moment, kind, rng)]
+        weights = [_UNRIVALED + route.moment.rivalry for route in target.routes]
+        [route] = rng.choices(target.routes, None if kind in Fault.REQUESTS else weights)
+        fault = self._planner.at(route.moment, kind, rng)
+        if fault.request and kind not in Fault.REQUESTS:
+            # Early rather than late: the interval may end with a wait for the other workers.
+            later_s = round(0.1 + rng.random() ** 2 * (route.moment.quiet_s - 0.1), 2)
+            delay_s = later_s if target.is_interval else min(fault.delay_s, 0.02)
+            fault = replace(fault, delay_s=float(f"{delay_s:.4g}"))
         # Alone, a fault of a member rarely shows.
-        for _ in range(max(rng.choice(_COMPANIONS), 2 * (kind in Fault.MEMBERS))):
-            added.append(self._planner.accompany(added[0], route.moment, rng))
+        count = 2 if kind in Fault.MEMBERS else rng.choice(_COMPANIONS)
+        added = [fault, *(self._planner.accompany(fault, route.moment, rng) for _ in range(count))]
         return Plan(route.plan.seed, (*route.plan.faults, *added)[: self._max_faults])
 
     def _sweep(self, seed: int) -> Plan:
         """Return faults at several writes. They hardly disturb each other, so they share a run."""
         rng = self._rng
-        writes = [each for each in self._targets.values() if each.routes[0].moment.trigger.is_write]
+        writes = [
+            target
+            for target in self._targets.values()
+            if target.routes[0].moment.trigger.changes_keys and not target.is_interval
+        ]
         if not writes or not (kinds := [k for k in self._planner.kinds if k in _SWEPT]):
             return self._blind(seed)
         first = rng.choice(rng.choice(writes).routes).plan
@@ -124,14 +146,23 @@ class Explorer:
         return replace(plan, aimed=tuple(aimed))
 
     def _turn_of(self, kind: Fault, target: _Target) -> float:
+        if target.is_interval and kind in Fault.REQUESTS:
+            return math.inf
         weight = self._planner.weight(kind, target.routes[0].moment.trigger)
         return (target.tries[kind] + self._rng.random()) / weight
 
     def _turn(self, target: _Target) -> float:
-        return (target.tries.total() + self._rng.random()) / target.routes[0].moment.weight
+        route = target.routes[0]
+        # Faults reach many call sites in ways that differ little, such as a cleanup after an error.
+        weight = route.moment.weight / max(1, len(route.plan.faults))
+        return (target.tries.total() + self._rng.random()) / weight
 
-    def _keep(self, target: _Target, route: _Route) -> None:
+    def _keep(self, key: tuple[CallSite, bool], route: _Route, *, is_interval: bool) -> None:
         """Keep a uniform sample of the routes with the fewest faults."""
+        # An interval that a fault has caused is no time in which the worker acts.
+        if len(route.plan.faults) >= self._max_faults or (is_interval and route.is_hit):
+            return
+        target = self._targets.setdefault((*key, is_interval), _Target(is_interval))
         fewest = len(target.routes[0].plan.faults) if target.routes else self._max_faults
         if len(route.plan.faults) < fewest:
             target.routes, target.seen = [], 0

@@ -135,10 +135,6 @@ class Injector:
         """Add a fault to the plan."""
         self._planned.setdefault((fault.worker, fault.at_renewal, fault.request), []).append(fault)
 
-    def unplan(self, worker: int) -> None:
-        """Drop the faults that a worker has not triggered yet."""
-        self._planned = {key: faults for key, faults in self._planned.items() if key[0] != worker}
-
     def arm(self) -> None:
         """Let the requests of all workers trigger faults."""
         self._is_armed = True

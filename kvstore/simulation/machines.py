@@ -27,7 +27,7 @@ from kvstore.simulation.world import LATENCIES_S
 
 _DURATIONS_S = (0.0, 0.02, 0.3, 2.0, 6.0, 12.0, 20.0, 40.0, 75.0, 150.0)
 _DELAYS_S = (0.0, 0.0, 0.0, 0.02, 0.3, 3.0)
-_REQUESTS = (1, 1, 1, 2, 2, 3, 4, 5)
+_REQUESTS = (1, 1, 1, 2, 2, 3, 4, 6, 10, 20)
 _WORKERS = (0, 0, 0, 1, 2, 3)
 _OFTEN = Fault.REQUESTS | Fault.WORKERS
 _MARKS = stateful.Rule, stateful.Invariant
@@ -143,13 +143,14 @@ class _Driver:
         self.stepped = SteppedWorld(Plan(DOZING_SEED_MIN), members=members, time_limit=time_limit)
         self.pending: list[PlannedFault] = []
         """Their workers and requests are relative to the next rule."""
+        self._planned = 0
         self._name = name
         self._campaign = campaign
         self._injector = self.stepped.world.injector
 
     @property
     def can_suffer(self) -> bool:
-        return len(self._injector.fired) + len(self.pending) < self._campaign.max_faults
+        return self._planned + len(self.pending) < self._campaign.max_faults
 
     def reseed(self, seed: int) -> None:
         """Draw other latencies from now on."""
@@ -166,16 +167,13 @@ class _Driver:
     def act(self, rule: Callable[[], Any], name: str) -> Any:
         """Call a rule as the first worker, with the pending faults."""
         __tracebackhide__ = True
-        faults = [fault for fault in map(self._placed, self.pending) if fault is not None]
-        self.pending.clear()
-        for fault in faults:
+        for fault in filter(None, map(self._placed, self.pending)):
             self._injector.plan(fault)
+            self._planned += 1
+        self.pending.clear()
         self._injector.arm()
         self._injector.log(self.stepped.worker.name, f"{name}()")
-        result = self._step(rule, in_worker=True)
-        # Or dropping one rule from an example would move the faults of the others.
-        self._injector.unplan(worker=1)
-        return result
+        return self._step(rule, in_worker=True)
 
     def finish(self, teardown: Callable[[], Any]) -> None:
         """Heal, call the machine's own `teardown`, and end the run."""

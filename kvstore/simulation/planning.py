@@ -30,16 +30,20 @@ _STOPS = Fault.DISCONNECT_WORKER | Fault.PAUSE_WORKER
 _FALLING_BEHIND = _STOPS | Fault.KILL_WORKER | Fault.MEMBERS | Fault.STALL_WATCH
 """After these a worker may need history, so they often come with a compaction."""
 _WEIGHTS = {
-    Fault.PAUSE_WORKER: 4.0,
-    Fault.DISCONNECT_WORKER: 3.0,
+    Fault.PAUSE_WORKER: 5.0,
+    Fault.DISCONNECT_WORKER: 4.0,
     Fault.KILL_WORKER: 3.0,
     Fault.LOSE_RESPONSE: 3.0,
     Fault.DELAY_REQUEST: 3.0,
     Fault.STALL_WATCH: 3.0,
     Fault.PARTITION: 2.0,
     Fault.REVOKE_LEASE: 2.0,
-    Fault.PAUSE_MEMBER: 0.5,
-    Fault.SLOW_DISK: 0.5,
+    Fault.CLOCK_AHEAD: 1.5,
+    Fault.KILL_MEMBER: 0.7,
+    Fault.COMPACT: 0.5,
+    Fault.POWER_CUT: 0.5,
+    Fault.PAUSE_MEMBER: 0.3,
+    Fault.SLOW_DISK: 0.3,
 }
 """1 for the others. The client hides most faults of members, so they get fewer runs."""
 
@@ -76,7 +80,14 @@ class Moment:
     @property
     def weight(self) -> float:
         """Most bugs are at a write, or between a write and the read that it depends on."""
-        return 2.0 if self.trigger.is_write or self.is_before_write else 1.0
+        return 2.0 if self.trigger.changes_keys or self.is_before_write else 1.0
+
+    @property
+    def rivalry(self) -> float:
+        """The share of the run for which other workers go on, and so can exploit a fault here."""
+        own = self.trigger
+        last_s = next((t.at_s for t in reversed(self.run) if t.worker != own.worker), 0.0)
+        return max(0.0, last_s - own.at_s) / (self.run[-1].at_s - self.run[0].at_s or 1.0)
 
 
 def moments(run: Run) -> list[Moment]:
@@ -89,7 +100,9 @@ def moments(run: Run) -> list[Moment]:
         if not trigger.is_renewal:
             following[trigger.worker] = trigger
         quiet_s = (after.at_s if after else run.virtual_s) - trigger.at_s
-        found.append(Moment(trigger, quiet_s, bool(after and after.is_write), triggers, position))
+        found.append(
+            Moment(trigger, quiet_s, bool(after and after.changes_keys), triggers, position)
+        )
     return found[::-1]
 
 
@@ -124,7 +137,7 @@ class Durations:
         """Draw one that outlasts a timeout."""
         choices = [sorted(self.lease_ttls_s), [self.longest_timeout_s], _UNSEEN_TIMEOUTS_S]
         [timeouts_s] = rng.choices(
-            [*choices, [_RARE_TIMEOUT_S]], [8 * bool(self.lease_ttls_s), 4, 7, 0.5]
+            [*choices, [_RARE_TIMEOUT_S]], [10 * bool(self.lease_ttls_s), 3, 7, 0.4]
         )
         # An election renews all leases, and whoever takes over needs time to act.
         return self.rounded(rng.choice(timeouts_s) * rng.uniform(1.1, 1.6) + rng.uniform(2, 6))
@@ -183,8 +196,8 @@ class Planner:
 
     def weight(self, kind: Fault, trigger: Trigger) -> float:
         """Return how promising a kind of fault is at a request."""
-        if kind in Fault.LOSE_RESPONSE | Fault.DELAY_REQUEST and not trigger.is_write:
-            return 0.3  # no different from a lost request, except for a renewal
+        if kind in Fault.LOSE_RESPONSE | Fault.DELAY_REQUEST and not trigger.changes_keys:
+            return 1.0 if trigger.is_write else 0.3  # for a read, no different from a lost request
         return _WEIGHTS.get(kind, 1.0)
 
     def at(self, moment: Moment, kind: Fault, rng: Random) -> PlannedFault:
@@ -242,7 +255,7 @@ class Planner:
         if kind is Fault.DELAY_REQUEST:
             weights = 2, 3, 1, 4
         elif kind in _STOPS | Fault.CLOCKS:
-            weights = 1, 2, 6, 1
+            weights = 1, 1, 7, 1
         elif kind in Fault.KILL_WORKER | Fault.PARTITION | Fault.COMPACT | Fault.WATCHES:
             weights = 2, 3, 4, 1
         else:  # to a worker, these all end as a failed request

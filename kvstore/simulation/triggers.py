@@ -26,6 +26,11 @@ class Trigger:
         return self.site.method == RENEWAL
 
     @property
+    def changes_keys(self) -> bool:
+        """Whether it is a write, other than that of a lease."""
+        return self.is_write and not self.site.method.startswith("Lease")
+
+    @property
     def is_refused(self) -> bool:
         """Whether the response was an error."""
         result = self.entry.result if self.entry else ""

@@ -136,7 +136,7 @@ def ledger(*, is_fixed):
 
 def test_a_machines_data_rules_and_faults_shrink_together_and_its_steps_replay():
     machine = ledger(is_fixed=False)
-    short = settings(machine.TestCase.settings, stateful_step_count=6, **REPEATABLE)
+    short = settings(machine.TestCase.settings, stateful_step_count=10, **REPEATABLE)
     with pytest.raises(SimulationFailed, match=r"(?s)paid twice.*It fails with 1 fault") as found:
         run_state_machine_as_test(machine, settings=short)
     steps = [line for line in found.value.__notes__ if line.startswith(("state", "accounts"))]
