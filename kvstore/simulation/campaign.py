@@ -34,8 +34,9 @@ class Campaign:
     def search(self, run: Callable[[Plan], Run], calm: Run, seeds: int, rng: Random) -> Run | None:
         """Return a failed run, or None after `seeds` runs, or more of them if they are cheap."""
         explorer, events = self._explorer(calm, rng), 0
+        # The first run has no faults.
         for count in range(seeds * _RUNS_PER_SEED_MAX):
-            if count >= seeds and events >= seeds * _EVENTS_PER_SEED:
+            if count > seeds and events >= seeds * _EVENTS_PER_SEED:
                 break
             result = self.judged(run, explorer.next_plan())
             if result.error is not None:

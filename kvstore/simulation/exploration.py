@@ -7,7 +7,7 @@ that only runs after other faults. Targets, and the kinds of faults at each, tak
 """
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field, replace
 from random import Random
 
@@ -24,6 +24,8 @@ _SHARES = (68, 17, 15)
 _SWEPT = {Fault.DELAY_REQUEST: 3, Fault.LOSE_RESPONSE: 2, Fault.KILL_WORKER: 1}
 _SWEPT_MAX = 3
 _INTERVAL_S = 0.3
+_TIME_WEIGHT = 10
+"""Shared among intervals by their length: a fault in the middle of long work is a likely one."""
 _UNRIVALED = 0.1
 """The weight of a moment after which no other worker sends anything."""
 _CALM_SHARE = 0.03
@@ -48,6 +50,8 @@ class _Target:
     routes: list[_Route] = field(default_factory=list)
     """They have equally many faults."""
     seen: int = 0
+    time_share: float = 0.0
+    """Of an interval: how much of their time the workers spend in it, without faults."""
     tries: Counter[Fault] = field(default_factory=Counter)
 
 
@@ -68,7 +72,7 @@ class Explorer:
         before: set[PlannedFault] = {fault for fault in run.plan.faults if not fault.request}
         routes: dict[tuple[CallSite, bool], dict[int, list[_Route]]] = {}
         plan = _only(run.plan, before)
-        for moment in moments(run):
+        for moment in (found := moments(run)):
             trigger = moment.trigger
             by_worker = routes.setdefault((trigger.site, trigger.is_negative), {})
             own = by_worker.setdefault(trigger.worker, [])
@@ -85,6 +89,8 @@ class Explorer:
                     self._keep(key, route, is_interval=False)
                     if route.moment.quiet_s > _INTERVAL_S and not route.moment.trigger.is_renewal:
                         self._keep(key, route, is_interval=True)
+        if not run.plan.faults:
+            self._share_time(found)
 
     def next_plan(self) -> Plan:
         """Return the plan to run next."""
@@ -94,6 +100,16 @@ class Explorer:
             return Plan(seed)
         [draw] = rng.choices((self._extension, self._sweep, self._blind), _SHARES)
         return draw(seed)
+
+    def _share_time(self, calm: list[Moment]) -> None:
+        requests = [moment for moment in calm if not moment.trigger.is_renewal]
+        total_s = sum(moment.quiet_s for moment in requests)
+        spent_s: defaultdict[tuple[CallSite, bool, bool], float] = defaultdict(float)
+        for moment in requests:
+            spent_s[moment.trigger.site, moment.trigger.is_negative, True] += moment.quiet_s
+        for key, seconds in spent_s.items():
+            if key in self._targets:
+                self._targets[key].time_share = seconds / total_s
 
     def _blind(self, seed: int) -> Plan:
         """Return many faults anywhere, which find what no call site hints at."""
@@ -154,7 +170,8 @@ class Explorer:
     def _turn(self, target: _Target) -> float:
         route = target.routes[0]
         # Faults reach many call sites in ways that differ little, such as a cleanup after an error.
-        weight = route.moment.weight / max(1, len(route.plan.faults))
+        weight = route.moment.weight / (1 + len(route.plan.faults) / 2)
+        weight += _TIME_WEIGHT * target.time_share
         return (target.tries.total() + self._rng.random()) / weight
 
     def _keep(self, key: tuple[CallSite, bool], route: _Route, *, is_interval: bool) -> None:
