@@ -128,6 +128,13 @@ class Cluster:
             for machine in self.machines
         )
 
+    def start(self, machine: Machine) -> None:
+        """Start a member, unless it is running."""
+        if not machine.is_alive:
+            machine.start()
+            machine.publish_name()
+            self._processes[machine] = Process(f"m{machine.id}", Random(0), is_user_code=False)
+
     def send(self, path: str, request: bytes, call: DetachedCall) -> None:
         """Give a request to the leader, or else to any running member."""
         running = [machine for machine in self.machines if machine.is_alive]
@@ -147,7 +154,7 @@ class Cluster:
         if machine.is_alive:
             machine.kill()
             self._loop.kill(self._processes.pop(machine))
-        return partial(self._start, machine)
+        return partial(self.start, machine)
 
     def cut_power(self) -> Undo:
         for machine in self.machines:
@@ -177,6 +184,9 @@ class Cluster:
                 self._network.break_link(machine.id, other.id)
         return partial(self._isolated.remove, machine)
 
+    def stall(self, sender: Machine, receiver: Machine, duration_s: float) -> None:
+        self._network.stall(sender.id, receiver.id, self._loop.time() + duration_s)
+
     def hold_disk(self, machine: Machine, duration_s: float) -> Undo:
         machine.hold_disk(duration_s)
         return partial(machine.hold_disk, 0.0)
@@ -193,13 +203,7 @@ class Cluster:
 
     def _start_all(self) -> None:
         for machine in self.machines:
-            self._start(machine)
-
-    def _start(self, machine: Machine) -> None:
-        if not machine.is_alive:
-            machine.start()
-            machine.publish_name()
-            self._processes[machine] = Process(f"m{machine.id}", Random(0), is_user_code=False)
+            self.start(machine)
 
     def _accept(
         self, machine: Machine, client: Process

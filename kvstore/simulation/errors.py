@@ -4,7 +4,7 @@ from kvstore.simulation.faults import Plan
 
 
 class NotSimulated(Exception):
-    """Code in a simulation used real I/O, a thread or a real clock, so its runs could differ."""
+    """Code in a simulation used real I/O or a real clock, so its runs could differ."""
 
 
 class TimeLimitExceeded(AssertionError):

@@ -10,12 +10,16 @@ def explained(entries: list[Entry], summary: list[str]) -> str:
     """Return the lines of `summary`, followed by who held what and by an excerpt."""
     held = holders(entries)
     head = "\n".join([*summary, *(["", "Who held what:", *held] if held else [])])
-    text_path = _saved("".join(f"{entry}\n" for entry in entries), ".txt")
+    text_path = _saved("".join(map(_with_site, entries)), ".txt")
     page_path = _saved(page(entries, head), ".html")
     return (
         f"{head}\n\nAs a chart: {page_path}\n"
         f"Timeline, in virtual seconds (in full: {text_path}):\n{excerpt(entries)}"
     )
+
+
+def _with_site(entry: Entry) -> str:
+    return f"{entry}\n" if entry.site is None else f"{entry}  [{entry.site}]\n"
 
 
 def _saved(text: str, suffix: str) -> str:

@@ -164,10 +164,12 @@ class Injector:
         site = self.call_sites.of(sender, text.partition(" ")[0], request)
         if not (number := self._armed_number(sender)):
             entry = self.log(sender.name, text)
+            entry.site = site
             entry.is_background = any(sender in each.incarnations for each in self.services)
             return entry, None
         count = self._count(number, is_renewal=False)
         entry = self.log(f"{sender.name}.{count}", text)
+        entry.site = site
         self.triggers.append(Trigger(number, count, is_write, entry.at_s, site, entry))
         return entry, self._trigger(self.triggers[-1], entry.actor, member, subject)
 

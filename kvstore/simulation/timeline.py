@@ -6,7 +6,7 @@ are decoded only if the timeline is printed.
 
 import hashlib
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from google.protobuf.message import DecodeError
@@ -55,6 +55,8 @@ class Entry:
     """When the response came, the fault or the hold ended, or the last folded renewal came."""
     subject: str = ""
     """What is held."""
+    site: object = field(default=None, repr=False, compare=False)
+    """The `CallSite` of a request. The digest leaves it out, so that an edit does not change it."""
 
     @property
     def description(self) -> str:

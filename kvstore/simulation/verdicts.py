@@ -2,18 +2,24 @@
 
 import os
 import shlex
+import sys
 import traceback
 import warnings
 from collections.abc import Callable
 from itertools import zip_longest
 
 from kvstore.simulation import hypothesis_hooks
+from kvstore.simulation.divergence import likely_cause
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
 from kvstore.simulation.explanation import explained
 from kvstore.simulation.faults import Fault, Plan
 from kvstore.simulation.world import Run
 
 REPLAY_VARIABLE = "KVSTORE_REPLAY"
+_REPLAY_HINT = (
+    "If it failed with the same code, the likely cause is the order of a set of strings, which"
+    " differs between processes: set PYTHONHASHSEED=1 for both the search and the replay."
+)
 _CLOCK_HINT = "If it is the test that compares the workers' times, let it use world.now."
 
 
@@ -31,6 +37,8 @@ def replay_plan(
             " fewer requests, or the run ended first. Update the plan or remove it",
             stacklevel=1,
         )
+    if os.environ.get(REPLAY_VARIABLE):
+        sys.stderr.write(f"simulated: the plan '{plan}' passed. {_REPLAY_HINT}\n")
 
 
 def run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
@@ -38,7 +46,7 @@ def run_calmly(run: Callable[..., Run], *, needs_requests: bool) -> Run:
     __tracebackhide__ = True
     calm = run(0, detect_real_clocks=True)
     raise_if_failed(calm, run)
-    check_replay(calm, run(0))
+    check_replay(calm, run(0), run)
     if needs_requests and not calm.triggers:
         raise SimulationFailed(
             "no worker sent a request, so no fault could be injected. Pass the code under test to"
@@ -68,7 +76,7 @@ def _check_progress(calm: Run) -> None:
         )
 
 
-def check_replay(first: Run, second: Run) -> None:
+def check_replay(first: Run, second: Run, run: Callable[..., Run]) -> None:
     __tracebackhide__ = True
     if isinstance(second.error, NotSimulated):
         raise second.error
@@ -79,8 +87,7 @@ def check_replay(first: Run, second: Run) -> None:
     one, two = next(((one, two) for one, two in pairs if one != two), ends)
     raise NotSimulated(
         f"two runs of the plan '{first.plan}' differ:\n  first:  {one}\n  second: {two}\n"
-        "Look for state that outlives a run, such as a global or a fixture that the test changes,"
-        " and for the order of a set of objects, id() or an RNG of a C library"
+        + likely_cause(first, second, str(one), lambda: run(first.plan))
     ) from first.error or second.error
 
 
@@ -90,9 +97,11 @@ def raise_if_failed(result: Run, run: Callable[..., Run]) -> None:
     if result.error is None:
         return
     raise_if_no_verdict(result)
-    check_replay(result, run(result.plan, detect_real_clocks=True))
+    check_replay(result, run(result.plan, detect_real_clocks=True), run)
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
     command = f"pytest {shlex.quote(test)}" if test else "<your command>"
+    if (hash_seed := os.environ.get("PYTHONHASHSEED", "")).isdecimal():
+        command = f"PYTHONHASHSEED={hash_seed} {command}"
     replay = [
         "Replay it with:",
         f"  {REPLAY_VARIABLE}='{result.plan}' {command}",

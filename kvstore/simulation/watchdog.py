@@ -45,11 +45,10 @@ def _limit_s() -> float:
 
 
 class _Watchdog:
-    def __init__(self, loop: ThreadLoop, *, can_signal: bool) -> None:
+    def __init__(self, loop: ThreadLoop) -> None:
         self.stopping = threading.Event()
         self._loop = loop
         self._loop_ident = threading.get_ident()
-        self._can_signal = can_signal
         self._limit_s = _limit_s()
 
     def run(self) -> None:
@@ -59,7 +58,8 @@ class _Watchdog:
         while not self.stopping.wait(interval_s):
             used_s = _cpu_of_others_s() - cpu_s
             cpu_s += used_s
-            if now != self._loop.time():
+            running = self._loop.running
+            if now != self._loop.time() or (running is not None and running.is_away):
                 now, busy_s, idle_s = self._loop.time(), 0.0, 0.0
                 continue
             busy_s += used_s
@@ -96,8 +96,6 @@ class _Watchdog:
             thread.abandon()
         else:
             interrupt(self._loop_ident)
-            if self._can_signal:
-                signal.pthread_kill(self._loop_ident, signal.SIGURG)  # ends a system call
         return True
 
 
@@ -106,19 +104,25 @@ def _cpu_of_others_s() -> float:
 
 
 @contextlib.contextmanager
-def watched(loop: ThreadLoop) -> Iterator[None]:
-    """Fail the run and interrupt its code, if virtual time stands still during the block."""
-    can_signal = (
-        threading.current_thread() is threading.main_thread()
-        and signal.getsignal(signal.SIGURG) == signal.SIG_DFL
-    )
-    watchdog = _Watchdog(loop, can_signal=can_signal)
-    thread = threading.Thread(target=watchdog.run, name="kvstore-watchdog", daemon=True)
+def interruptible() -> Iterator[None]:
+    """Let `interrupt` end a system call of this thread, which is possible for the main one only."""
     with contextlib.ExitStack() as undo:
-        if can_signal:
+        is_main = threading.current_thread() is threading.main_thread()
+        if is_main and signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
             undo.callback(signal.signal, signal.SIGURG, signal.SIG_DFL)
             signal.signal(signal.SIGURG, lambda *_: None)
-        thread.start()
-        undo.callback(thread.join)
-        undo.callback(watchdog.stopping.set)
         yield
+
+
+@contextlib.contextmanager
+def watched(loop: ThreadLoop) -> Iterator[None]:
+    """Fail the run and interrupt its code, if virtual time stands still during the block."""
+    watchdog = _Watchdog(loop)
+    thread = threading.Thread(target=watchdog.run, name="kvstore-watchdog", daemon=True)
+    with interruptible():
+        thread.start()
+        try:
+            yield
+        finally:
+            watchdog.stopping.set()
+            thread.join()

@@ -23,7 +23,8 @@ through `responses`. `recorded_watch` is a watch that chaos runs can move betwee
 
 `stateful`, the base class for property tests, needs Hypothesis and must be imported explicitly. It
 runs `workers` within a `session`, which checks each example. A `witness` finds the changes that no
-response reported, and `completion` adds them to the history.
+response reported, and `completion` adds them to the history. `simulated_target` is the
+interface through which `kvstore.simulation` runs the same tests.
 
 Invariants: closing a cluster removes its processes, disks and proxies, and a cluster does not
 outlive the process that created it, unless that process is killed with SIGKILL. No two clusters on

@@ -1,6 +1,5 @@
 """One member of a test cluster: fixed flags, and a process that can be restarted."""
 
-import contextlib
 import os
 import signal
 import subprocess
@@ -138,11 +137,15 @@ class Member:
         """Whether `GET /health` reports that the member serves linearizable reads."""
         if not self.is_running or self.is_paused:
             return False
-        with contextlib.suppress(urllib.error.URLError, OSError):
-            url = f"http://{self.endpoint}/health"
+        url = f"http://{self.endpoint}/health"
+        try:
             with urllib.request.urlopen(url, timeout=STATUS_TIMEOUT_S) as response:
                 return b'"health":"true"' in response.read()
-        return False
+        except urllib.error.HTTPError as error:
+            error.close()
+            return False
+        except OSError:
+            return False
 
     # --- the process
 

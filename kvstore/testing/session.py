@@ -4,6 +4,7 @@ import copy
 import tempfile
 import uuid
 from collections.abc import Mapping, Sequence, Set
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -27,12 +28,13 @@ from kvstore.client import EVERYTHING, Client, Timing, prefix
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.completion import OBSERVED, completed
 from kvstore.testing.recording import SharedRecorder
+from kvstore.testing.simulated_target import SimulatedTarget, Simulation
 from kvstore.testing.taps import REQUEST_KINDS
 from kvstore.testing.waiting import wait_until
 from kvstore.testing.witness import NotWitnessed, Witness
 
-Target = Cluster | str | Sequence[str]
-"""A cluster for exclusive use, or the endpoints of any etcd, which may be shared."""
+Target = Cluster | SimulatedTarget | str | Sequence[str]
+"""A real or simulated cluster for exclusive use, or the endpoints of any etcd, shared or not."""
 
 _WRITES = frozenset({"put", "delete", "txn", "revoke", "grant"})
 _SEARCH_S = 60.0
@@ -65,25 +67,33 @@ class Session:
         model: Model[Any] | None = None,
     ) -> None:
         """`credentials` are arguments of `Client`; by default, those of the cluster's user."""
-        self.cluster = target if isinstance(target, Cluster) else None
-        self.endpoints = target.endpoints if isinstance(target, Cluster) else target
-        self.name = f"{name}-{uuid.uuid4().hex[:12]}"
+        self.is_simulated = isinstance(target, SimulatedTarget)
+        self.name = name if self.is_simulated else f"{name}-{uuid.uuid4().hex[:12]}"
         self.examples = 0
         self.last_error = ""
         """Why the latest call failed."""
-        user, password = ("", "") if self.cluster is None else self.cluster.user
-        own = {"user": user or None, "password": password}
-        self.client_options = {"endpoints": self.endpoints, **(credentials or own)}
+        self._target = target
+        self._credentials = credentials
         self._model = model
-        # The test's own calls are not recorded, and on a cluster they need access to all keys.
-        is_own = self.cluster is not None and (user or not credentials)
-        options = {"endpoints": self.endpoints, **own} if is_own else self.client_options
-        self._client = Client(**options, timing=Timing())
+        self._simulation: Simulation | None = None
         self._witness: Witness | None = None
         self._open: tuple[Operation, ...] = ()
         self._has_checked = False
         self._has_used_model = False
         self._not_witnessed = ""
+        if not isinstance(target, SimulatedTarget):
+            self._connect(target)
+
+    def _connect(self, target: Cluster | str | Sequence[str]) -> None:
+        self.cluster = target if isinstance(target, Cluster) else None
+        self.endpoints = target.endpoints if isinstance(target, Cluster) else target
+        user, password = ("", "") if self.cluster is None else self.cluster.user
+        own = {"user": user or None, "password": password}
+        self.client_options = {"endpoints": self.endpoints, **(self._credentials or own)}
+        # The test's own calls are not recorded, and on a cluster they need access to all keys.
+        is_own = self.cluster is not None and (user or not self._credentials)
+        options = {"endpoints": self.endpoints, **own} if is_own else self.client_options
+        self._client = Client(**options, timing=Timing())
 
     @property
     def prefix(self) -> str:
@@ -92,8 +102,35 @@ class Session:
 
     def close(self) -> None:
         """Close the session's connections."""
-        self._dismiss_witness()
-        self._client.close()
+        if not self.is_simulated:
+            self._dismiss_witness()
+            self._client.close()
+
+    # --- simulated members
+
+    def start_simulation(self, seed: int) -> None:
+        """Give the next example a world of its own, which no earlier example has affected."""
+        assert isinstance(self._target, SimulatedTarget)
+        self.examples, self._open, self._witness = 0, (), None
+        self._simulation = self._target.start(seed)
+        with self.inside():
+            self._connect(self._simulation.cluster)
+
+    def end_simulation(self) -> None:
+        """End the example's world, if it has one."""
+        if self._simulation is not None and not self._simulation.has_ended:
+            with closing(self._simulation), self.inside():
+                self._dismiss_witness()
+                self._client.close()
+
+    @property
+    def has_simulation_ended(self) -> bool:
+        """Whether the example's world is gone, as after an exception in one of its threads."""
+        return self._simulation is not None and self._simulation.has_ended
+
+    def inside(self) -> AbstractContextManager[None]:
+        """Return the context for all code of an example that may use the cluster."""
+        return nullcontext() if self._simulation is None else self._simulation.inside()
 
     # --- before and after all examples
 
@@ -184,7 +221,7 @@ class Session:
         if models and "etcd" not in models:
             history = _without_unchecked_requests(history, models, own)
         if not history.has_evidence:
-            return _checked(history, models, None), False
+            return self._check(history, models, None), False
         self._has_used_model |= any(
             o.kind in own and o.outcome is Outcome.OK for o in history.operations
         )
@@ -192,7 +229,7 @@ class Session:
         if is_store_checked:
             report = self._check_store(history, models, model)
         else:
-            report = _checked(history, models, model)
+            report = self._check(history, models, model)
         if not report.history.is_complete and report.verdict is Verdict.UNKNOWN:
             return report, False
         self._has_checked = True
@@ -207,14 +244,18 @@ class Session:
             witnessed = self._witness.watches(history)
         except NotWitnessed as error:
             self._not_witnessed = str(error)
-            return _checked(replace(history, is_complete=self.cluster is not None), models, model)
+            return self._check(
+                replace(history, is_complete=self.cluster is not None), models, model
+            )
         whole = completed(history, witnessed)
-        report = _checked(whole, models, model)
+        report = self._check(whole, models, model)
         is_observed = any(o.client == OBSERVED for o in whole.operations)
         if self.cluster is None or report.verdict is not Verdict.HOLDS or not is_observed:
             return report
         # Nobody else uses a cluster, so the workers' requests and leases must explain all changes.
-        strict = _checked(replace(history, watches=whole.watches), models, model, _SECOND_SEARCH_S)
+        strict = self._check(
+            replace(history, watches=whole.watches), models, model, _SECOND_SEARCH_S
+        )
         if strict.verdict is not Verdict.VIOLATED:
             return report
         why = (
@@ -228,6 +269,17 @@ class Session:
             for one in strict.findings
         )
         return replace(strict, findings=tuple(findings))
+
+    def _check(
+        self,
+        history: History,
+        models: Sequence[str],
+        model: Model[Any] | None,
+        seconds: float = _SEARCH_S,
+    ) -> Report:
+        with nullcontext() if self._simulation is None else self._simulation.outside():
+            budget = Budget(steps=1 << 62, seconds=seconds, clock=SystemClock())
+            return check(history, models=models, model=model, budget=budget)
 
     def _model_for(self, history: History) -> Model[Any] | None:
         """Return the model; if it names no kinds, a copy that covers all of `client.call`."""
@@ -273,13 +325,6 @@ class Session:
 
             wait_until(is_empty, what="an empty store")
         return revisions[0]
-
-
-def _checked(
-    history: History, models: Sequence[str], model: Model[Any] | None, seconds: float = _SEARCH_S
-) -> Report:
-    budget = Budget(steps=1 << 62, seconds=seconds, clock=SystemClock())
-    return check(history, models=models, model=model, budget=budget)
 
 
 def _without_unchecked_requests(history: History, models: Sequence[str], own: Set[str]) -> History:

@@ -14,7 +14,8 @@ and the paths of the history and its timeline; so does an assertion of the test'
 which no call succeeds also fails.
 
 Real processes are not deterministic, so Hypothesis cannot shrink an example. Instead, the report
-shows a minimal failing part of the history. `kvstore.simulation` has tests that replay and shrink.
+shows a minimal failing part of the history. With `kvstore.simulation.SimulatedMembers` as the
+target, the same test shrinks and replays.
 """
 
 import asyncio
@@ -28,6 +29,8 @@ from functools import wraps
 from typing import Any, ClassVar, TypeVar
 
 from hypothesis import HealthCheck, Phase, settings
+from hypothesis import strategies as st
+from hypothesis.control import current_build_context
 from hypothesis.errors import HypothesisException
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
@@ -37,6 +40,7 @@ from kvstore.client import ClaimLost, LockLost, Timing, Tls, WaitTimeout
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.recording import AsyncRecordingClient, RecordingClient
 from kvstore.testing.session import NotConsistent, NotDecided, NothingJudged, Session, Target, keep
+from kvstore.testing.simulated_target import SimulatedTarget
 from kvstore.testing.workers import Workers
 
 __all__ = [
@@ -60,6 +64,7 @@ SETTINGS = settings(
     suppress_health_check=(HealthCheck.too_slow, HealthCheck.data_too_large),
 )
 """The default settings of `run_consistency_test`."""
+_SEEDS = st.integers(0, 999_999)
 
 
 class ConsistencyTest(RuleBasedStateMachine):
@@ -94,13 +99,15 @@ class ConsistencyTest(RuleBasedStateMachine):
         self.prefix = session.prefix
         options = {**session.client_options, "timing": Timing(timeout_s=self.timeout_s)}
         self.__workers = Workers(self.recorder, options)
-        self.__runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
+        self.__loops: list[asyncio.AbstractEventLoop] = []
+        self.__runner = asyncio.Runner(loop_factory=self.__new_loop)
         self.__to_await: list[Coroutine[Any, Any, object]] = []
         steps: list[Any] = [*self.rules, *self.invariants, *self._initialize_rules_to_run]
         for step in steps:
-            # Hypothesis calls them without awaiting. All examples share these objects.
-            if inspect.iscoroutinefunction(step.function):
-                object.__setattr__(step, "function", self.__blocking(step.function))
+            if not hasattr(step.function, "is_step"):  # all examples share these objects
+                object.__setattr__(step, "function", self.__step(step.function))
+                conditions = tuple(map(self.__step, step.preconditions))
+                object.__setattr__(step, "preconditions", conditions)
 
     # --- for rules
 
@@ -172,8 +179,13 @@ class ConsistencyTest(RuleBasedStateMachine):
 
     def _abandon(self) -> None:
         """End the example without waiting for the workers, and without checking it."""
-        with closing(self.__runner):
+        with self._session.inside(), closing(self.__runner):
             self.__workers.close()
+
+    def _close_loop(self) -> None:
+        """Close the rules' loop, in case a failed simulation has left it open."""
+        for loop in self.__loops:
+            loop.close()
 
     def _end_example(self, failure: BaseException | None) -> tuple[BaseException | None, Report]:
         """Tear down and check the example; return the error that it fails with, and the report."""
@@ -202,16 +214,28 @@ class ConsistencyTest(RuleBasedStateMachine):
             return violation, report
         return failure or (NotDecided(report.text) if has_failed else None), report
 
+    def __new_loop(self) -> asyncio.AbstractEventLoop:
+        self.__loops.append(asyncio.new_event_loop())
+        return self.__loops[-1]
+
     def __heal(self) -> None:
         if self.cluster is not None and self.cluster.is_faulty:
             self.cluster.heal()
 
     @staticmethod
-    def __blocking(function: Callable[..., Any]) -> Callable[..., Any]:
-        @wraps(function)
-        def run(test: "ConsistencyTest", /, **arguments: Any) -> Any:
-            return test.__runner.run(function(test, **arguments))  # noqa: SLF001  # the same class
+    def __step(function: Callable[..., Any]) -> Callable[..., Any]:
+        """Await what Hypothesis would not, and enter the simulation if there is one."""
 
+        @wraps(function)
+        def run(test: Any, /, **arguments: Any) -> Any:
+            if not isinstance(test, ConsistencyTest):  # a mixin's rule may serve other machines
+                return function(test, **arguments)
+            with test._session.inside():  # noqa: SLF001  # the same class
+                result = function(test, **arguments)
+                is_async = inspect.iscoroutinefunction(function)
+                return test.__runner.run(result) if is_async else result  # noqa: SLF001
+
+        vars(run)["is_step"] = True
         return run
 
 
@@ -228,9 +252,12 @@ def _failures() -> tuple[type[BaseException], ...]:
 
 
 def _validate(test: type[ConsistencyTest], target: object, model: object, tls: object) -> None:
-    if not isinstance(target, Cluster | str | Iterable):
-        raise TypeError(f"the target is a Cluster or endpoints, not a {type(target).__name__}")
-    if isinstance(target, Cluster) and tls is not None:
+    if not isinstance(target, Cluster | SimulatedTarget | str | Iterable):
+        raise TypeError(
+            f"the target is a Cluster or endpoints, not a {type(target).__name__}. "
+            "For a simulation, pass SimulatedMembers(3)"
+        )
+    if isinstance(target, Cluster | SimulatedTarget) and tls is not None:
         raise ValueError("a Cluster has no TLS: pass the endpoints of members that have")
     if isinstance(model, type):
         raise TypeError(f"the model is an instance: pass {model.__name__}()")
@@ -249,13 +276,42 @@ class _Examples:
         self._handled: BaseException | None = None
         """What the callers were handling when the example began."""
 
+    def factory(self) -> Any:
+        """Return `new` under the test's name, and with its `@seed` or `@reproduce_failure`."""
+
+        def new() -> ConsistencyTest:
+            return self.new()
+
+        new.__name__ = self._test.__name__
+        for name in ("_hypothesis_internal_use_seed", "_hypothesis_internal_use_reproduce_failure"):
+            vars(new)[name] = getattr(self._test, name, None)
+        return new
+
     def new(self) -> ConsistencyTest:
         self._handled = sys.exception()
-        example = self._test(self._session)
-        vars(example)["teardown"] = lambda: self._end(example)
+        session = self._session
+        if session.is_simulated:
+            session.start_simulation(current_build_context().data.draw(_SEEDS))
+        try:
+            with session.inside():
+                example = self._test(session)
+        except BaseException:
+            session.end_simulation()
+            raise
+
+        def teardown() -> None:
+            try:
+                self._end(example)
+            finally:
+                session.end_simulation()
+                example._close_loop()  # noqa: SLF001
+
+        vars(example)["teardown"] = teardown
         return example
 
     def _end(self, example: ConsistencyTest) -> None:
+        if self._session.has_simulation_ended:
+            return
         # Hypothesis calls `teardown` in a `finally`, so this is what a rule or an invariant raised.
         raised = sys.exception()
         if raised is self._handled or isinstance(raised, HypothesisException):
@@ -263,11 +319,15 @@ class _Examples:
         if isinstance(raised, KeyboardInterrupt):
             example._abandon()  # noqa: SLF001
             return
-        failure, report = example._end_example(raised if isinstance(raised, _failures()) else None)  # noqa: SLF001
+        with self._session.inside():
+            failure, report = example._end_example(  # noqa: SLF001
+                raised if isinstance(raised, _failures()) else None
+            )
         if failure is not None:
             self._latest = failure, report
             self._first = self._first or self._latest
-        if self._first is not None and isinstance(self._first[0], NotConsistent):
+        replays = self._session.is_simulated
+        if not replays and self._first is not None and isinstance(self._first[0], NotConsistent):
             raise self._first[0]  # also in later examples, because Hypothesis reruns a failed one
         if failure is not None and failure is not raised:
             raise failure
@@ -275,6 +335,8 @@ class _Examples:
     def explained(self, raised: BaseException) -> BaseException:
         """Return the error for the test to fail with, which names the history and the timeline."""
         if self._first is None or self._latest is None:
+            return raised
+        if self._session.is_simulated and self._latest[0] is not raised:
             return raised
         # A race rarely happens again, which Hypothesis reports as a flaky test.
         error, report = self._latest if self._latest[0] is raised else self._first
@@ -284,6 +346,12 @@ class _Examples:
         else:
             error.add_note(f"The checker's report on this example: {report.text}{paths}")
         return error
+
+
+def _replaying(given: settings) -> settings:
+    """Add shrinking, unless the test has chosen its phases, and the line that replays a failure."""
+    phases = (*given.phases, Phase.shrink) if given.phases == SETTINGS.phases else given.phases
+    return settings(given, phases=phases, print_blob=True, report_multiple_bugs=False)
 
 
 def run_consistency_test(  # noqa: PLR0913  # keyword options
@@ -297,7 +365,7 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
     password: str = "",
     token: str | None = None,
 ) -> None:
-    """Run a test on a cluster in exclusive use, or on the endpoints of any etcd.
+    """Run a test on a cluster in exclusive use, on simulated members, or on any etcd's endpoints.
 
     `model` checks the operations that workers record with `client.call`. Workers connect with
     `tls`, `user`, `password` and `token` as a `Client` does. Without these, they authenticate as
@@ -312,17 +380,16 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
     given = {"tls": tls, "user": user, "password": password, "token": token}
     credentials = given if tls or user or token else None
     with closing(Session(target, test.__name__, credentials=credentials, model=model)) as session:
-        if session.cluster is None:
+        if session.is_simulated:
+            settings = _replaying(settings)
+        elif session.cluster is None:
             session.require_connection(test.timeout_s)
         examples = _Examples(test, session)
         try:
             # Hypothesis disables random rules in each example, so a few examples may all consist of
             # faults alone. That must not fail a correct test.
             for _ in range(math.ceil(SETTINGS.max_examples / settings.max_examples)):
-                run_state_machine_as_test(
-                    lambda: examples.new(),  # type: ignore[arg-type]  # noqa: PLW0108
-                    settings=settings,
-                )
+                run_state_machine_as_test(examples.factory(), settings=settings)
                 if session.has_evidence or session.has_only_errors:
                     break
         except _failures() as raised:

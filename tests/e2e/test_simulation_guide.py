@@ -9,7 +9,9 @@ from tests.support.readme import ROOT, blocks
 pytest_plugins = ["pytester"]
 
 _BLOCKS = blocks(ROOT / "docs/guides/simulation.md")
-JOBS, REAL, SIMULATED, ATOMIC, FENCED, PINNED = (b.text for b in _BLOCKS if b.language == "python")
+JOBS, REAL, SIMULATED, ATOMIC, FENCED, PINNED, BLOCKING = (
+    block.text for block in _BLOCKS if block.language == "python"
+)
 REPORTS = [block.text for block in _BLOCKS if block.language == "text"]
 
 
@@ -46,3 +48,12 @@ def test_the_fenced_queue_passes(
     pinned = SIMULATED.replace("@simulated\n", PINNED)
     assert pinned != SIMULATED
     run_pytest(pytester, jobs=JOBS + FENCED, test_simulated=pinned).assert_outcomes(passed=1)
+
+
+def test_the_blocking_example_loses_an_update(
+    pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(pytester.path))
+    result = run_pytest(pytester, test_blocking=BLOCKING)
+    result.assert_outcomes(failed=1)
+    assert "assert 1 >= 2" in str(result.stdout)

@@ -25,6 +25,7 @@ class Page(NamedTuple):
     application: str = ""
     model: str = ""
     threads: str = ""
+    simulated: str = ""
     """The guides of released versions lack some of these."""
 
 
@@ -33,7 +34,9 @@ def pages_with_new(*names: str) -> pytest.MarkDecorator:
     seen: set[str] = {""}
     chosen = []
     for edition in editions("docs/guides/testing.md"):
-        page = Page(*(block.text for block in edition.values[0] if block.language == "python"))
+        texts = [block.text for block in edition.values[0] if block.language == "python"]
+        simulated = "".join(text for text in texts if "SimulatedMembers" in text)
+        page = Page(*(text for text in texts if text != simulated), simulated=simulated)
         examples = {getattr(page, name) for name in names}
         if not examples <= seen:
             chosen.append(pytest.param(page, id=edition.id))
@@ -62,6 +65,13 @@ def test_the_documented_tests_pass(page: Page, pytester: pytest.Pytester) -> Non
     pytester.makepyfile(test_page="".join([page.fixtures, page.lock, *further]))
     result = pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=280)
     result.assert_outcomes(passed=3 + len(further))
+
+
+@pages_with_new("simulated")
+def test_the_lock_passes_on_simulated_members(page: Page, pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(test_page=page.lock + page.simulated)
+    result = pytester.runpytest_subprocess("-p", "no:cacheprovider", "-k", "virtual", timeout=280)
+    result.assert_outcomes(passed=1)
 
 
 @pytest.mark.timeout(900)

@@ -3,4 +3,8 @@
 `simulator` has the event queue, virtual time and the seeded RNG. On top of it, a member gets a
 `disk`, a `peer_network` and the rest of its `host`; asyncio code gets an event `loop` and
 `sockets`.
+
+Blocking code gets `threads` that take turns, `locks`, a `clock`, `blocking_sockets` and `polling`.
+`thread_library` and `native_libraries` put Python's modules and grpcio on these, with `patches`
+that last for one run.
 """

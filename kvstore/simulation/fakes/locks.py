@@ -5,11 +5,13 @@ need no fakes. It wraps a real lock, and so keeps working if it outlives the run
 """
 
 import _thread
+import sys
 import threading
 from types import SimpleNamespace
 from typing import Any
 
 from kvstore.simulation.fakes.threads import (
+    Killed,
     Waiters,
     here,
     is_importing,
@@ -41,23 +43,34 @@ class Lock:
     _real: Any
     _preempts: bool
     _waiters: Waiters
+    _denied: tuple[object, ...] = ()
+    """Killed threads that will release the lock without holding it."""
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:  # noqa: FBT001, FBT002
         if here.loop is None or not blocking or (timeout < 0 and timeout != -1):
             return bool(self._real.acquire(blocking, timeout))
+        thread = here.thread
+        # The end of `Condition.wait`: its caller releases the lock even after an exception.
+        is_restoring = sys._getframe(1).f_code.co_name == "_acquire_restore"  # noqa: SLF001
         # Imports and logging hold real locks, and do not happen alike in all runs.
-        if self._preempts and here.thread is not None and not is_logging_or_importing():
-            here.thread.preempt()
+        if thread and self._preempts and not is_restoring and not is_logging_or_importing():
+            thread.preempt()
         if self._take():
             return True
         if is_importing():
             return bool(self._real.acquire(blocking, timeout))
         timeout_s = None if timeout < 0 else timeout
-        return wait_until("waiting for a thread", self._take, [self._waiters], timeout_s)
+        try:
+            return wait_until("waiting for a thread", self._take, [self._waiters], timeout_s)
+        except Killed:
+            if is_restoring:
+                self._denied += (thread,)
+            raise
 
     def release(self) -> None:
-        self._real.release()
-        self._waiters.wake()
+        if here.thread not in self._denied:
+            self._real.release()
+            self._waiters.wake()
 
     def locked(self) -> bool:
         return bool(self._real.locked())

@@ -5,6 +5,7 @@ import _thread
 import asyncio
 import concurrent.futures
 import itertools
+import logging
 import queue
 import signal
 import threading
@@ -89,15 +90,15 @@ def _set_exception(
 ) -> None:
     """Keep a pool from hiding the exception of a call whose result nobody asks for."""
     real(future, error)
-    if (
-        (thread := here.thread)
-        and thread.process.is_alive
-        and thread.handle in pools._threads_queues
-    ):
-        if isinstance(error, AssertionError):
-            thread.loop.failed(error)
-        elif "_is_retrieved" not in vars(future):
-            thread.loop.failed_calls.append((thread.process, future))
+    thread = here.thread
+    if thread is None or not thread.process.is_alive or thread.handle not in pools._threads_queues:
+        return
+    if any(each.is_guest for each in thread.loop.threads):
+        return  # a consistency test collects the errors of its workers itself
+    if isinstance(error, AssertionError):
+        thread.loop.failed(error)
+    else:
+        thread.loop.failed_calls.append((thread.process, future))
 
 
 def _retrieving(real: Any) -> Any:
@@ -111,6 +112,12 @@ def _retrieving(real: Any) -> Any:
 def _handle_signal(number: int, handler: object, real: Any = signal.signal) -> object:
     """Do nothing in a simulated thread: its process receives no signals."""
     return real(number, handler) if here.thread is None else signal.SIG_DFL
+
+
+def _log(logger: Any, record: object, real: Any = logging.Logger.handle) -> None:
+    """Drop what a killed thread logs while it unwinds."""
+    if here.thread is None or here.thread.process.is_alive:
+        real(logger, record)
 
 
 def _running_loop(real: Any = asyncio.events._get_running_loop) -> object:
@@ -139,6 +146,7 @@ _PATCHES: list[Patch] = [
     (threading.Thread, "start", either(threading.Thread.start, _start)),
     (threading.Thread, "join", _join),
     (threading.Thread, "is_alive", _is_alive),
+    (logging.Logger, "handle", _log),
     (asyncio.events, "_get_running_loop", _running_loop),
     *numbered(threading.Thread),
     *numbered(concurrent.futures.Future),
@@ -164,11 +172,7 @@ def patches() -> list[Patch]:
 
 
 async def join_threads(loop: ThreadLoop, process: Process) -> None:
-    """Do what Python does before it exits: end the pools, and wait for all but daemon threads.
-
-    Raises:
-        Exception: that of a call in a pool, if nobody has asked for its result.
-    """
+    """Do what Python does before it exits: end the pools, and wait for all but daemon threads."""
 
     def join(handle: Any) -> None:
         if handle in pools._threads_queues and (pool := handle._args[0]()) is not None:
@@ -181,6 +185,10 @@ async def join_threads(loop: ThreadLoop, process: Process) -> None:
         if thread.handle is not None and not thread.handle.daemon
     ]:
         await loop.call(partial(join, handles[0]))
+
+
+def raise_unretrieved_calls(loop: ThreadLoop, process: Process) -> None:
+    """Raise the exception of a call in a pool, if nobody has asked for its result."""
     for owner, future in loop.failed_calls:
         if owner is process and "_is_retrieved" not in vars(future):
             future.result()

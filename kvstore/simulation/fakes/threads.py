@@ -12,6 +12,7 @@ import ctypes
 import inspect
 import itertools
 import logging
+import signal
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -97,6 +98,8 @@ def simulating() -> "ThreadLoop | None":
 def interrupt(ident: int) -> None:
     """Raise `Killed` in a real thread, as soon as it runs Python code."""
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(ident), ctypes.py_object(Killed))
+    if ident == threading.main_thread().ident:
+        signal.pthread_kill(ident, signal.SIGURG)  # ends a system call, if it has a handler
 
 
 class Waiters:
@@ -132,6 +135,9 @@ class SimThread:
         self.result: Any = None
         self.error: BaseException | None = None
         self.is_done = False
+        self.is_guest = False
+        self.is_away = False
+        """Whether it has its turn, but is busy in the real world. Only a guest can be."""
         self.joiners = Waiters()
         self.handle: threading.Thread | None = None
         """What `threading.current_thread()` returns in it."""
@@ -185,7 +191,8 @@ class SimThread:
         assert self.real.ident is not None
         if not self._is_abandoned:
             self._is_abandoned = True
-            self.loop.abandoned.append(self.real)
+            if not self.is_guest:
+                self.loop.abandoned.append(self.real)
             interrupt(self.real.ident)
             self._back.release()
 
@@ -199,7 +206,7 @@ class SimThread:
                     self.real.start()
                 self._go.release()
                 self._back.acquire()
-                if self.is_done and not self._is_abandoned:
+                if self.is_done and not (self._is_abandoned or self.is_guest):
                     self.real.join()  # the finalizers of its thread-local data run last
         except BaseException:  # such as Ctrl-C
             if self.real is not None and self.real.ident and self._back.locked():
@@ -241,7 +248,8 @@ class SimThread:
     def preempt(self) -> None:
         """Give way, if the seed says so."""
         loop = self.loop
-        if loop.has_blocking_code and loop.scheduler(self.process).random() < _PREEMPTION:
+        may_switch = loop.has_blocking_code and self.process.is_alive
+        if may_switch and loop.scheduler(self.process).random() < _PREEMPTION:
             self.give_way()
 
     def _check_alive(self) -> None:

@@ -106,7 +106,8 @@ def test_a_response_to_the_blocking_client_is_lost():
         world.run(job)
         assert world.contents() == {b"k": b"v"}
 
-    passes(test, "0 lose_response@1.1/1")
+    (trigger,) = passes(test, "0 lose_response@1.1/1").triggers
+    assert str(trigger.entry.site).startswith("Put at test_blocking_clients.py:")
 
 
 @pytest.mark.parametrize(
@@ -124,7 +125,9 @@ def test_a_request_to_the_gateway_suffers_faults(fault, is_applied):
         assert bool(world.contents()) == is_applied
 
     run = passes(test, f"0 {fault}@1.1/1")
-    assert any("w1.1" in str(entry) and "put 'k' = 'v'" in str(entry) for entry in run.timeline)
+    (entry,) = (entry for entry in run.timeline if "put 'k' = 'v'" in str(entry))
+    assert entry.actor == "w1.1"
+    assert str(entry.site).startswith("Put at test_blocking_clients.py:")
 
 
 def test_members_advertise_their_urls_from_the_start():

@@ -77,7 +77,9 @@ def test_asyncio_stubs(has_own_loop):
                 await stub(channel, "KV/Put")(rpc_pb2.PutRequest())
         assert await watch.code() is grpc.StatusCode.CANCELLED
 
-    passes((lambda world: asyncio.run(use(world))) if has_own_loop else use)
+    run = passes((lambda world: asyncio.run(use(world))) if has_own_loop else use)
+    sites = [str(entry.site) for entry in run.timeline if entry.text in {"Watch", "Put"}]
+    assert len({site for site in sites if " at test_grpc.py:" in site}) == 3
 
 
 @pytest.mark.parametrize(
@@ -98,7 +100,8 @@ def test_a_call_suffers_faults(fault, code, is_applied):
         assert world.run(job) == [code]
         assert bool(world.contents()) == is_applied
 
-    passes(test, f"0 {fault}")
+    (trigger,) = passes(test, f"0 {fault}").triggers
+    assert str(trigger.entry.site).startswith("Put at test_grpc.py:")
 
 
 def test_a_call_fails_fast_unless_it_waits_for_the_member():

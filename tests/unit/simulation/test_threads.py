@@ -94,11 +94,14 @@ def test_timeouts_are_virtual():
     passes(test)
 
 
+@pytest.mark.slow
 def test_the_seed_decides_a_race_and_replays_it():
     def test(world):
         lock, total = threading.RLock(), [0]
+        together = threading.Barrier(3)
 
         def add(number):
+            together.wait()
             with lock, lock:
                 seen = total[0]
             with lock:
@@ -184,6 +187,26 @@ def test_a_fault_stops_all_threads_of_a_worker(fault):
         assert len(starts) == (2 if fault is Fault.KILL_WORKER else 1)
 
     passes(test)
+
+
+def test_a_killed_waiter_neither_releases_the_lock_of_another_nor_logs(caplog):
+    def test(world):
+        lock = threading.Lock()
+        condition = threading.Condition(lock)
+
+        def wait():
+            with condition:
+                condition.wait()
+
+        worker = world.start(lambda: ThreadPoolExecutor().submit(wait).result())
+        time.sleep(1)
+        with lock:
+            worker.stop()
+            time.sleep(1)
+            assert lock.locked()
+
+    passes(test)
+    assert not caplog.records
 
 
 def test_to_thread_may_block_and_a_thread_may_run_its_own_loop():
