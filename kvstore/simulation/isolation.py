@@ -19,7 +19,7 @@ import warnings
 import zlib
 from collections.abc import Iterator
 from functools import cache
-from types import ModuleType
+from multiprocessing.process import BaseProcess
 from typing import Any
 
 from kvstore.client import sync_connection
@@ -28,14 +28,14 @@ from kvstore.simulation.fakes import (
     aiohttp_client,
     blocking_sockets,
     clock,
-    locks,
     native_libraries,
     patches,
     polling,
     thread_library,
 )
 from kvstore.simulation.fakes.loop import VirtualLoop
-from kvstore.simulation.fakes.patches import Patch, either
+from kvstore.simulation.fakes.patches import Patch, either, refusing
+from kvstore.simulation.fakes.references import References
 from kvstore.simulation.fakes.threads import Killed, ThreadLoop, entered, here, simulating
 from kvstore.simulation.watchdog import watched
 
@@ -86,9 +86,8 @@ def _open_channel(*args: Any, use_grpcio: bool) -> object:
     return open_channel(*args, use_grpcio=use_grpcio and here.loop is None)
 
 
-_REPLACEMENTS = {
-    id(real): (real, fake)
-    for real, fake in (
+_REFERENCES = References(
+    (
         *clock.REPLACEMENTS,
         *thread_library.REPLACEMENTS,
         *blocking_sockets.REPLACEMENTS,
@@ -97,38 +96,11 @@ _REPLACEMENTS = {
         (uuid.getnode, either(uuid.getnode, lambda: zlib.crc32(_hostname().encode()))),
         (socket.gethostname, either(socket.gethostname, _hostname)),
     )
-}
-_searched: dict[str, list[tuple[ModuleType, str, object]]] = {}
-"""For each module, its globals that are replaced, such as that of `from time import time`."""
-
-
-def _globals_to_replace(name: str, module: ModuleType) -> list[tuple[ModuleType, str, object]]:
-    if type(module) is not ModuleType or name in {"_thread", "_queue"}:
-        return []
-    has_own_locks = name.partition(".")[0] not in sys.stdlib_module_names
-    return [
-        (module, attribute, value)
-        for attribute, value in vars(module).items()
-        if id(value) in _REPLACEMENTS or (has_own_locks and type(value) in locks.REAL_TYPES)
-    ]
-
-
-def _module_patches() -> Iterator[Patch]:
-    for name in sys.modules.keys() - _searched.keys():
-        _searched[name] = _globals_to_replace(name, sys.modules[name])
-    replacements = {key: fake for key, (_, fake) in _REPLACEMENTS.items()}
-    for found in _searched.values():
-        for module, attribute, original in found:
-            if vars(module).get(attribute) is not original:
-                continue  # the test has replaced it with a mock of its own
-            if id(original) not in replacements:
-                replacements[id(original)] = locks.Lock.around(original, preempts=False)
-            yield module, attribute, replacements[id(original)]
+)
 
 
 def _patches() -> list[Patch]:
     return [
-        *_module_patches(),
         *clock.PATCHES,
         *thread_library.patches(),
         *blocking_sockets.PATCHES,
@@ -137,6 +109,7 @@ def _patches() -> list[Patch]:
         *native_libraries.PATCHES,
         (uuid, "_generate_time_safe", None),  # so that `uuid1` uses the functions above
         (uuid, "_last_timestamp", None),
+        (BaseProcess, "start", refusing(BaseProcess.start, _REFUSED_EVENTS["os.fork"])),
         (random.Random, "seed", _seed),
         (sync_connection, "open_channel", _open_channel),
     ]
@@ -212,6 +185,7 @@ def isolated(loop: ThreadLoop, seed: int) -> Iterator[None]:
     with contextlib.ExitStack() as undo:
         undo.enter_context(watched(loop))
         clock.redirect_wall_clock(undo)
+        _REFERENCES.replace(undo)
         patches.apply(_patches(), undo)
         _ignore_proxies(undo)
         _report_forgotten_awaits(loop, undo)

@@ -7,18 +7,19 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvstore.client import AsyncClient, Client, Event, Text, decoding
 from kvstore.client.keys import encoded
 from kvstore.simulation import timeline
+from kvstore.simulation.blocking_methods import for_caller
 from kvstore.simulation.errors import TimeLimitExceeded
 from kvstore.simulation.fakes.clock import clock_detector
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START, Simulator
 from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.fakes.thread_library import raise_unretrieved_calls
-from kvstore.simulation.fakes.threads import MAIN_THREAD, blocks_in_threads, wait_for
+from kvstore.simulation.fakes.threads import MAIN_THREAD, wait_for
 from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.forking_clients import ForkingAsyncClient, ForkingClient
 from kvstore.simulation.injector import Injector
@@ -47,6 +48,13 @@ class World:
         self.injector = injector
         self._seed = seed
         self._clients = itertools.count()
+
+    if not TYPE_CHECKING:  # or else a type checker would accept any attribute
+
+        def __getattribute__(self, name: str) -> Any:
+            """Make `run` and `heal` block in a plain function."""
+            attribute = super().__getattribute__(name)
+            return for_caller(attribute) if name in {"run", "heal"} else attribute
 
     @property
     def now(self) -> float:
@@ -108,7 +116,6 @@ class World:
         self.injector.add_worker(worker)
         return worker
 
-    @blocks_in_threads
     async def run(self, *jobs: Job[Result]) -> list[Result | None]:
         """Start a worker for each job, wait for all of them, and `heal`.
 
@@ -126,7 +133,6 @@ class World:
 
     # --- faults
 
-    @blocks_in_threads
     async def heal(self) -> None:
         """End all faults, and wait until the cluster has recovered.
 

@@ -6,5 +6,5 @@
 
 Blocking code gets `threads` that take turns, `locks`, a `clock`, `blocking_sockets` and `polling`.
 `thread_library` and `native_libraries` put Python's modules and grpcio on these, with `patches`
-that last for one run.
+that last for one run, and `references` finds what modules have stored before it.
 """

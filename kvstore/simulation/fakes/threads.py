@@ -17,16 +17,14 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
-from functools import wraps
 from random import Random
 from types import FrameType
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, TypeVar
 
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
 from kvstore.simulation.fakes.simulator import Simulator
 
 Result = TypeVar("Result")
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 MAIN_THREAD = "MainThread"
 """The name of the thread that runs a plain job or test."""
@@ -471,18 +469,3 @@ def wait_for(what: str, start: Callable[[], Awaitable[Result]]) -> Result:
     task.add_done_callback(done.wake)
     wait_until(what, task.done, [done], None)
     return task.result()
-
-
-def blocks_in_threads(function: Function) -> Function:
-    """Make an async function return its result if a simulated thread calls it.
-
-    A lambda still gets the coroutine, to return it as in `lambda world: gather(world.run(...))`.
-    """
-
-    @wraps(function)
-    def call(*args: Any, **options: Any) -> Any:
-        if here.thread is None or sys._getframe(1).f_code.co_name == "<lambda>":  # noqa: SLF001
-            return function(*args, **options)
-        return wait_for(f"{function.__name__}()", lambda: function(*args, **options))
-
-    return cast("Function", call)

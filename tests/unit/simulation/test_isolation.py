@@ -5,6 +5,7 @@ import _thread
 import asyncio
 import contextlib
 import datetime as dt
+import multiprocessing
 import os
 import random
 import secrets
@@ -120,6 +121,7 @@ def test_other_threads_keep_the_real_world():
         (lambda path: uvloop.new_event_loop(), "uvloop does its I/O in C"),
         (lambda path: select.select([0], [], [], 0), "polling a real file"),
         (lambda path: subprocess.Popen(["true"]), "a real process"),
+        (lambda path: multiprocessing.get_context("spawn").Process().start(), "a real process"),
         (lambda path: path.write_text("x"), "writing to the file"),
         (sqlite3.connect, "the database file"),
         (lambda path: time.process_time(), "time.process_time() reads the real clock"),

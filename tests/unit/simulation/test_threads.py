@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import queue
+import sched
 import signal
 import sys
 import threading
@@ -72,6 +74,19 @@ def test_a_lambda_may_still_return_an_awaitable():
     passes(test)
     passes(lambda world: asyncio.wait_for(world.run(job), 10))
 
+    def returning(world):
+        return asyncio.wait_for(test(world), 10), asyncio.wait_for(world.run(job), 10)
+
+    passes(lambda world: asyncio.gather(*returning(world)))
+
+    def blocking(world):
+        def helper():
+            return world.run(job)
+
+        assert helper() == [["a", "b"]]
+
+    passes(lambda world: blocking(world))  # noqa: PLW0108
+
 
 def test_timeouts_are_virtual():
     def test(world):
@@ -135,6 +150,35 @@ def test_a_lock_and_a_queue_of_a_module_work():
         assert world.now > 20
 
     passes(test)
+
+
+@dataclasses.dataclass
+class Account:
+    shared = threading.RLock()
+    wait = time.sleep
+    lock: object = dataclasses.field(default_factory=threading.Lock)
+
+    def hold(self, clock=time.monotonic, *, sleep=time.sleep):
+        with self.lock:
+            sleep(10)
+        with self.shared:
+            self.wait(10)
+        return clock()
+
+
+def test_what_classes_and_defaults_have_stored_is_simulated():
+    def test(world):
+        account = Account()
+        first, second = sorted(world.run(account.hold, account.hold))
+        assert second - first == pytest.approx(10, abs=0.1)
+        scheduler = sched.scheduler()
+        scheduler.enter(100, 0, world.log, ["due"])
+        scheduler.run()
+        assert world.now > 130
+
+    passes(test)
+    assert Account.hold.__defaults__ == (time.monotonic,)
+    assert type(Account().lock) is type(MODULE_LOCK)
 
 
 def test_a_worker_ends_after_its_threads_except_daemons():
