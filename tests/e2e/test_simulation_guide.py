@@ -9,9 +9,8 @@ from tests.support.readme import ROOT, blocks
 pytest_plugins = ["pytester"]
 
 _BLOCKS = blocks(ROOT / "docs/guides/simulation.md")
-JOBS, REAL, SIMULATED, ATOMIC, FENCED, PINNED, BLOCKING = (
-    block.text for block in _BLOCKS if block.language == "python"
-)
+_CODE = [block.text for block in _BLOCKS if block.language == "python"]
+JOBS, REAL, SIMULATED, ATOMIC, FENCED, PINNED, BLOCKING, GIVEN, MACHINE = _CODE
 REPORTS = [block.text for block in _BLOCKS if block.language == "text"]
 
 
@@ -57,3 +56,16 @@ def test_the_blocking_example_loses_an_update(
     result = run_pytest(pytester, test_blocking=BLOCKING)
     result.assert_outcomes(failed=1)
     assert "assert 1 >= 2" in str(result.stdout)
+
+
+def test_the_generated_tests_pass(
+    pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KVSTORE_SEEDS", "3")
+    few = "\nfrom hypothesis import settings\nfew = settings(max_examples=3, deadline=None)\n"
+    run_pytest(
+        pytester,
+        jobs=JOBS + FENCED,
+        test_given=f"{GIVEN}{few}few(test_each_job_is_paid_once)",
+        test_machine=f"{MACHINE}{few}TestVisits.settings = few",
+    ).assert_outcomes(passed=2)
