@@ -68,7 +68,7 @@ class Explorer:
 
     def learn(self, run: Run) -> None:
         """Keep the ways in which a run has reached its call sites."""
-        self._planner.durations.learn(run)
+        self._planner.learn(run)
         before: set[PlannedFault] = {fault for fault in run.plan.faults if not fault.request}
         routes: dict[tuple[CallSite, bool], dict[int, list[_Route]]] = {}
         plan = _only(run.plan, before)
@@ -165,6 +165,8 @@ class Explorer:
         if target.is_interval and kind in Fault.REQUESTS:
             return math.inf
         weight = self._planner.weight(kind, target.routes[0].moment.trigger)
+        if target.is_interval and kind in Fault.CLUSTER:
+            weight /= 3  # much the same as at the next request
         return (target.tries[kind] + self._rng.random()) / weight
 
     def _turn(self, target: _Target) -> float:

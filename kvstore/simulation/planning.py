@@ -162,11 +162,10 @@ class Planner:
         durations: Durations | None = None,
     ) -> None:
         self.durations = durations or Durations()
-        self.durations.learn(calm)
-        faults &= calm.kinds
-        if not calm.lease_ttls_s and faults != Fault.REVOKE_LEASE:
-            faults &= ~Fault.REVOKE_LEASE
-        self.kinds = list(faults)
+        self._faults = faults = faults & calm.kinds
+        self._futile = Fault.CLOCKS | Fault.REVOKE_LEASE
+        self.kinds: list[Fault] = []
+        self.learn(calm)
         self._counts = range(1, max_faults + 1) if faults and calm.triggers else range(1)
         watches = any(trigger.site.method.lower() == "watch" for trigger in calm.triggers)
         self._compacting = 0.5 if watches else 0.15
@@ -175,6 +174,15 @@ class Planner:
         for moment in moments(calm):
             workers.setdefault(moment.trigger.worker, []).append(moment)
         self._workers = [workers[number] for number in sorted(workers)]
+
+    def learn(self, run: Run) -> None:
+        """Note the timeouts of a run, and which kinds of faults can matter to the workers."""
+        self.durations.learn(run)
+        if run.reads_wall_clock:
+            self._futile &= ~Fault.CLOCKS
+        if run.lease_ttls_s:
+            self._futile &= ~Fault.REVOKE_LEASE
+        self.kinds = list(self._faults & ~self._futile or self._faults)
 
     def plan(self, seed: int) -> Plan:
         """Return the plan that `seed` stands for."""

@@ -220,6 +220,8 @@ class Run:
     """How many events were simulated: a measure of CPU time that is the same in each replay."""
     expiries: int = 0
     """How many leases expired."""
+    reads_wall_clock: bool = True
+    """Whether a worker did, other than for a log."""
 
     @property
     def digest(self) -> str:
@@ -308,6 +310,7 @@ def _raise_runner_timeout(errors: list[BaseException]) -> None:
 def _result(plan: Plan, errors: list[BaseException], injector: Injector, sim: Simulator) -> Run:
     fired: list[PlannedFault] = [fault for fault in plan.faults if fault in injector.fired]
     fired += [fault for fault in injector.fired if fault not in plan.faults]
+    processes = [process for worker in injector.workers for process in worker.incarnations]
     entries, injector.timeline = injector.timeline, []
     return Run(
         Plan(plan.seed, tuple(fired)),
@@ -318,9 +321,10 @@ def _result(plan: Plan, errors: list[BaseException], injector: Injector, sim: Si
         injector.lease_ttls_s,
         injector.kinds,
         list(injector.renewals),
-        {s for worker in injector.workers for each in worker.incarnations for s in each.timeouts_s},
+        {timeout_s for process in processes for timeout_s in process.timeouts_s},
         sim.events_run,
         sum(entry.kind is timeline.Kind.EXPIRY for entry in entries),
+        any(process.reads_wall_clock for process in processes),
     )
 
 

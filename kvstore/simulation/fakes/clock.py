@@ -17,7 +17,7 @@ from kvstore.base.clock import SystemClock
 from kvstore.simulation.errors import NotSimulated
 from kvstore.simulation.fakes.patches import Patch
 from kvstore.simulation.fakes.simulator import DriftingClock
-from kvstore.simulation.fakes.threads import ThreadLoop, here, is_importing
+from kvstore.simulation.fakes.threads import ThreadLoop, here, is_importing, is_logging_or_importing
 
 _READS_MAX = 200_000
 
@@ -36,7 +36,9 @@ def _monotonic(loop: ThreadLoop) -> float:
 
 def _unix(loop: ThreadLoop) -> float:
     _monotonic(loop)
-    return DriftingClock(loop.sim).unix() + loop.current_process.clock_offset_s
+    process = loop.current_process
+    process.reads_wall_clock = process.reads_wall_clock or not is_logging_or_importing()
+    return DriftingClock(loop.sim).unix() + process.clock_offset_s
 
 
 def _clock(real: Callable[[], Any], read: Callable[[ThreadLoop], float]) -> Callable[[], Any]:

@@ -45,6 +45,7 @@ class Process:
         self.is_disconnected = False
         self.clock_offset_s = 0.0
         """How far its wall clock is ahead."""
+        self.reads_wall_clock = False
         self.tasks: list[asyncio.Task[Any]] = []
         self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
         self.timeouts_s: set[int] = set()

@@ -220,6 +220,24 @@ def test_a_wall_clock_is_skewed_and_stepped_until_it_is_healed():
     assert offsets == [30, -70, 0]
 
 
+@pytest.mark.slow
+def test_the_search_steps_clocks_if_a_worker_reads_one():
+    async def trusts_clocks(world):
+        stamps = []
+
+        async def write():
+            with contextlib.suppress(RpcError):
+                await world.client().get("k")
+            stamps.append(time.time())
+
+        await world.run(write, write)
+        assert stamps == sorted(stamps), "an earlier time"
+
+    [fault] = failing_plan(trusts_clocks, r"(?s)an earlier time.*world\.now").faults
+    assert fault.kind in Fault.CLOCKS
+    assert Fault.CLOCK_AHEAD not in Planner(passes(unfenced_write)).kinds
+
+
 # --- call sites
 
 
