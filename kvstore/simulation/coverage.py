@@ -55,7 +55,7 @@ class Coverage:
             f"{self.runs} runs, {self._virtual_s:.0f} virtual seconds",
             f"faults: {self._faults.total()} of {len(self._faults)} kinds,"
             f" lasting up to {self._longest_s:g} s",
-            f"requests: {self._succeeded} succeeded, {self._refused} refused;"
+            f"requests: {self._succeeded} succeeded, {self._refused} failed;"
             f" leases: {self._renewals} renewals, {self._expiries} expiries",
             f"call sites: faults hit {len(self._hit_sites)} of {len(self._sites)};"
             f" {len(self._sites - self._calm_sites)} ran only after a fault",

@@ -114,6 +114,7 @@ def pytest_runtest_makereport(
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None, None, None]:
     """Print what a simulated test has covered, while its output is still captured."""
+    __tracebackhide__ = True
     try:
         return (yield)
     finally:

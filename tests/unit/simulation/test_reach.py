@@ -380,7 +380,7 @@ def test_pytest_shows_what_a_passing_test_covered(pytester):
         [
             "test_it.test_it passed with KVSTORE_SEARCH=1: * runs, * virtual seconds",
             "    faults: * of 1 kinds, *",
-            "    requests: * succeeded, 0 refused; leases: 0 renewals, 0 expiries",
+            "    requests: * succeeded, 0 failed; leases: 0 renewals, 0 expiries",
             "    call sites: faults hit ? of 3; 1 ran only after a fault",
             "    no fault reached: *Range at test_it.py:7*",
         ]
