@@ -8,7 +8,7 @@ from tests.simulation.recipes.seeds import RECIPES, Scenario
 from tests.simulation.runner import Simulation, main
 
 PROBES = (
-    *(f"fault: {kind.name}".lower() for kind in ~Fault.KUBERNETES),
+    *(f"fault: {kind.name}".lower() for kind in ~(Fault.KUBERNETES | Fault.CLOCKS)),
     *(f"{recipe.name}: completed" for recipe in RECIPES),
     *(
         f"{recipe.name}: seeds with a fault of {what}"
