@@ -15,6 +15,8 @@ from kvstore.simulation.fakes.threads import (
     here,
 )
 
+_HANDOVER_S = 0.2
+
 
 class Guest(SimThread):
     """A simulated thread whose real one belongs to someone else. It keeps its turn while away."""
@@ -67,7 +69,8 @@ class Guest(SimThread):
             super()._hand_back()
         except BaseException as error:  # such as Ctrl-C, while another thread has the turn
             self.loop.failed(error)
-            self._go.acquire()
+            # If it has been resumed, it may or may not have taken the turn already.
+            self._go.acquire(timeout=-1 if self._is_parked else _HANDOVER_S)
             raise Killed from error
 
     def _die(self) -> NoReturn:

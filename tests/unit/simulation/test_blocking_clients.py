@@ -130,6 +130,21 @@ def test_a_request_to_the_gateway_suffers_faults(fault, is_applied):
     assert str(entry.site).startswith("Put at test_blocking_clients.py:")
 
 
+def test_users_work_and_tls_is_ignored():
+    def test(world):
+        admin = world.blocking_client()
+        admin.user_add("root", "secret")
+        admin.role_add("root")
+        admin.user_grant_role("root", "root")
+        admin.auth_enable()
+        Client(f"https://{world.endpoints[0]}", user="root", password="secret").put("k", "v")
+        with pytest.raises(urllib.error.HTTPError, match="400") as raised:
+            post(world.endpoints[0], "kv/range", key=encoded("k"))
+        raised.value.close()
+
+    assert simulate(test, members=1).error is None
+
+
 def test_members_advertise_their_urls_from_the_start():
     def test(world):
         members = post(world.endpoints[0], "cluster/member/list")["members"]
