@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from kvstore.simulation import Run, simulate
-from kvstore.simulation.planning import Planner
+from kvstore.simulation.planning import Durations, Planner
 
 
 def compare(scenarios: Sequence[str], seeds: range, members: int = 3) -> list[tuple[dict, dict]]:
@@ -49,7 +49,9 @@ def _report(scenarios: Sequence[str], seeds: Sequence[int], members: int) -> Non
         name = scenarios[seed % len(scenarios)]
         if name not in calm:
             calm[name] = simulate(tests[name], members=members)
-        run = simulate(tests[name], Planner(calm[name]).plan(seed), members=members)
+        # Nodes without a kubelet stop being ready during a longer outage.
+        planner = Planner(calm[name], durations=Durations(30))
+        run = simulate(tests[name], planner.plan(seed), members=members)
         report = {
             "seed": seed,
             "scenario": name,

@@ -10,7 +10,7 @@ from unittest import mock
 
 from kvstore.client.recipes import work_items
 from kvstore.simulation import Fault, Plan, Run, World, simulate
-from kvstore.simulation.planning import Planner
+from kvstore.simulation.planning import Durations, Planner
 from kvstore.simulation.shrinking import origin, shrink
 from tests.simulation.outcome import Outcome
 from tests.simulation.recipes import coordination, shared_state
@@ -28,6 +28,8 @@ RECIPES: tuple[type[Workload], ...] = (
     shared_state.Queue,
     shared_state.Cache,
 )
+_DURATION_S_MAX = 12.0
+"""Beyond the leases and the client's timeout, but within the deadlines that the checks rely on."""
 _LOST_SHARE_MAX = 0.2
 """The share of requests that are lost or delayed in the worst seeds."""
 
@@ -87,7 +89,9 @@ class _Outcome(Outcome):
 def _planners(scenario: Scenario) -> tuple[Planner, Planner]:
     calm, _ = scenario.run(0)
     lost_max = max(1, int(_LOST_SHARE_MAX * len(calm.triggers)))
-    return Planner(calm, ~Fault.REQUESTS, 4), Planner(calm, Fault.REQUESTS, lost_max)
+    durations = Durations(_DURATION_S_MAX)
+    others = Planner(calm, ~Fault.REQUESTS, 4, durations)
+    return others, Planner(calm, Fault.REQUESTS, lost_max, durations)
 
 
 def _met(run: Run, workloads: Sequence[Workload]) -> Counter[str]:
