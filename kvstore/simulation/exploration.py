@@ -131,8 +131,8 @@ class Explorer:
             later_s = round(0.1 + rng.random() ** 2 * (route.moment.quiet_s - 0.1), 2)
             delay_s = later_s if target.is_interval else min(fault.delay_s, 0.02)
             fault = replace(fault, delay_s=float(f"{delay_s:.4g}"))
-        # Alone, a fault of a member rarely shows.
-        count = 2 if kind in Fault.MEMBERS else rng.choice(_COMPANIONS)
+        # Alone, a fault of a member shows less often.
+        count = rng.choice((0, 1, 2, 2) if kind in Fault.MEMBERS else _COMPANIONS)
         added = [fault, *(self._planner.accompany(fault, route.moment, rng) for _ in range(count))]
         return Plan(route.plan.seed, (*route.plan.faults, *added)[: self._max_faults])
 

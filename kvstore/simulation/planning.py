@@ -206,6 +206,8 @@ class Planner:
         """Return how promising a kind of fault is at a request."""
         if kind in Fault.LOSE_RESPONSE | Fault.DELAY_REQUEST and not trigger.changes_keys:
             return 1.0 if trigger.is_write else 0.3  # for a read, no different from a lost request
+        if kind is Fault.PARTITION and trigger.is_serializable:
+            return 8.0  # other requests to a member that is cut off merely fail
         return _WEIGHTS.get(kind, 1.0)
 
     def at(self, moment: Moment, kind: Fault, rng: Random) -> PlannedFault:

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from google.protobuf.message import DecodeError
+
 from kvstore.simulation.call_sites import CallSite
 from kvstore.simulation.faults import PlannedFault
 from kvstore.simulation.timeline import Entry
@@ -29,6 +31,15 @@ class Trigger:
     def changes_keys(self) -> bool:
         """Whether it is a write, other than that of a lease."""
         return self.is_write and not self.site.method.startswith("Lease")
+
+    @property
+    def is_serializable(self) -> bool:
+        """Whether it is a read that a member answers by itself."""
+        request = self.entry.request if self.entry and self.site.method == "Range" else None
+        try:
+            return request is not None and rpc_pb2.RangeRequest.FromString(request).serializable
+        except DecodeError:
+            return False
 
     @property
     def is_refused(self) -> bool:

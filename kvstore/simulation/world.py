@@ -34,6 +34,8 @@ Result = TypeVar("Result")
 
 TIME_LIMIT_S = 600.0
 LATENCIES_S = ((0.0001, 0.002), (0.0005, 0.01), (0.001, 0.04))
+_EVENTS_PER_SWITCH = 4
+"""What it costs to resume a thread."""
 _LANDING_S = 0.2
 """Long enough for a request that was delayed until the end of the faults to be applied."""
 
@@ -288,7 +290,7 @@ def simulate(
         except BaseException as error:  # the result of the run; pytest.fail raises no Exception
             errors.append(error)
         finally:
-            run = _result(plan, errors, injector, sim)
+            run = _result(plan, errors, injector, loop)
             _tear_down(loop, injector, [*processes(), loop.kernel])
     _raise_runner_timeout(errors)
     return run
@@ -307,7 +309,7 @@ def _raise_runner_timeout(errors: list[BaseException]) -> None:
             raise error
 
 
-def _result(plan: Plan, errors: list[BaseException], injector: Injector, sim: Simulator) -> Run:
+def _result(plan: Plan, errors: list[BaseException], injector: Injector, loop: NetworkLoop) -> Run:
     fired: list[PlannedFault] = [fault for fault in plan.faults if fault in injector.fired]
     fired += [fault for fault in injector.fired if fault not in plan.faults]
     processes = [process for worker in injector.workers for process in worker.incarnations]
@@ -316,13 +318,13 @@ def _result(plan: Plan, errors: list[BaseException], injector: Injector, sim: Si
         Plan(plan.seed, tuple(fired)),
         errors[0] if errors else None,
         entries,
-        sim.now - START,
+        loop.time() - START,
         list(injector.triggers),
         injector.lease_ttls_s,
         injector.kinds,
         list(injector.renewals),
         {timeout_s for process in processes for timeout_s in process.timeouts_s},
-        sim.events_run,
+        loop.sim.events_run + _EVENTS_PER_SWITCH * loop.switches,
         sum(entry.kind is timeline.Kind.EXPIRY for entry in entries),
         any(process.reads_wall_clock for process in processes),
     )

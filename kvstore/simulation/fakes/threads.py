@@ -197,6 +197,7 @@ class SimThread:
     def _switch(self) -> None:
         loop = self.loop
         resumer, loop.running = loop.running, self
+        loop.switches += 1
         try:
             with entered(None):
                 if self.real is None:
@@ -300,6 +301,7 @@ class ThreadLoop(VirtualLoop):
         self.threads: dict[SimThread, None] = {}
         """Those that have not ended, as an ordered set."""
         self.running: SimThread | None = None
+        self.switches = 0
         self.abandoned: list[threading.Thread] = []
         self.failed_calls: list[tuple[Process, Future[Any]]] = []
         """The futures of thread pools that hold an exception."""
