@@ -25,6 +25,8 @@ class AsyncChannel:
         self._server_name = (tls.server_name or endpoint.host) if self._tls else None
         self._is_closed = False
         self._connecting = asyncio.Lock()
+        self._connect_deadlines: list[asyncio.Timeout] = []
+        """Those of the calls that wait for a connection."""
         self._connections: list[_Connection] = []
         """New calls use the last connection; the others are draining after a GOAWAY."""
 
@@ -56,6 +58,9 @@ class AsyncChannel:
     def close(self) -> None:
         """Cancel all calls and close the connections."""
         self._is_closed = True
+        for deadline in self._connect_deadlines:
+            if not deadline.expired():
+                deadline.reschedule(0)
         for connection in self._connections:
             connection.lose(CLOSED, Code.CANCELLED)
 
@@ -74,8 +79,10 @@ class AsyncChannel:
 
     async def _ensure_connected(self, timeout_s: float | None) -> "_Connection":
         connect_timeout_s = min(timeout_s or self._timing.timeout_s, self._timing.connect_timeout_s)
+        deadline = asyncio.timeout(connect_timeout_s)
+        self._connect_deadlines.append(deadline)
         try:
-            async with asyncio.timeout(connect_timeout_s), self._connecting:
+            async with deadline, self._connecting:
                 connection = self._usable()
                 if connection is None:
                     connection = await self._connect()
@@ -86,6 +93,8 @@ class AsyncChannel:
                 return connection
         except (OSError, UnicodeError, ProtocolError) as error:
             raise connect_failure(self._endpoint.target, error) from error
+        finally:
+            self._connect_deadlines.remove(deadline)
 
     async def _connect(self) -> "_Connection":
         """Connect, and wait for the server's SETTINGS frame."""

@@ -2,8 +2,10 @@
 
 import pytest
 
+from kvstore.simulation import Plan
 from tests.conftest import FULL
 from tests.simulation import failed_seeds
+from tests.simulation.recipes import shared_state
 from tests.simulation.recipes.seeds import RECIPES, Scenario
 
 pytestmark = pytest.mark.slow
@@ -20,3 +22,12 @@ def test_a_recipe_holds_with_many_participants(recipe):
 @pytest.mark.parametrize("seed", [0, 1, *failed_seeds.RECIPES])
 def test_all_recipes_hold_together(seed):
     assert Scenario().run_seed(seed).detail == ""
+
+
+def test_closing_a_client_ends_a_read_that_is_still_connecting():
+    plan = Plan.parse(
+        "2 disconnect_worker@1.2/130 pause_worker@5.3/70 delay_request@1.2/1.72"
+        " delay_request@3.2/0.0218"
+    )
+    run, _ = Scenario((shared_state.Transact,), workers=5, turns=2).run(plan)
+    assert run.error is None

@@ -242,3 +242,19 @@ async def test_a_connection_that_is_told_to_go_away_closes_its_transport_once() 
     transport.close()  # as asyncio does at the end of the stream
     connection.connection_lost(None)
     assert connection.is_lost
+
+
+async def test_closing_ends_the_calls_that_are_still_connecting() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        endpoint = Endpoint.parse(f"127.0.0.1:{silent.getsockname()[1]}", tls=False)
+        channel = AsyncChannel(endpoint, Tls(), Timing(timeout_s=3600, connect_timeout_s=3600))
+        calls = [asyncio.create_task(channel.stream(PATH)) for _ in range(2)]
+        silent.setblocking(False)
+        accepted, _ = await asyncio.get_running_loop().sock_accept(silent)
+        with accepted:
+            channel.close()
+            async with asyncio.timeout(5):
+                failures = await asyncio.gather(*calls, return_exceptions=True)
+    for failure in failures:
+        assert isinstance(failure, AttemptFailed)
+        assert was_never_sent(failure.code, failure.text)
