@@ -88,6 +88,51 @@ def test_a_lambda_may_still_return_an_awaitable():
     passes(lambda world: blocking(world))  # noqa: PLW0108
 
 
+def test_a_plain_function_may_store_the_coroutines_that_it_returns():
+    def stored(world):
+        running = world.run(asyncio.sleep(1))
+        return asyncio.wait_for(running, 10)
+
+    def collected(world):
+        runs = []
+        for _ in range(2):
+            runs.append(world.run(asyncio.sleep(100)))  # noqa: PERF401
+        return asyncio.gather(*runs)
+
+    def aliased(world):
+        run = world.run
+
+        async def test():
+            assert await run(asyncio.sleep(1, "a")) == ["a"]
+
+        return test()
+
+    passes(stored)
+    passes(aliased)
+    assert passes(collected).virtual_s < 150
+
+
+def test_a_result_that_is_dropped_or_unpacked_is_waited_for():
+    def test(world):
+        world.run(lambda: time.sleep(10))
+        [slept] = world.run(lambda: time.sleep(10))
+        assert world.now > 20
+        return slept
+
+    passes(test)
+
+
+def test_under_the_decorator_a_plain_function_always_blocks():
+    def first_result(world):
+        return world.run(lambda: "a")[0]
+
+    @simulated(members=1, seeds=0, faults=Fault.NONE)
+    def test(world):
+        return first_result(world)
+
+    test()
+
+
 def test_timeouts_are_virtual():
     def test(world):
         held = threading.Lock()
