@@ -93,10 +93,17 @@ class SteppedWorld:
 
         self.world, self.worker = world, world.start(work())
         self._results.put(None)
-        while (step := self._steps.get()) is not None:
+        while (step := self._next_step()) is not None:
             if step.in_worker:
                 requests.put_nowait(step.function)
                 result = await responses.get()
             else:
                 result = await world.loop.call(step.function)
             self._results.put(result)
+
+    def _next_step(self) -> _Step | None:
+        self.world.loop.is_between_steps = True
+        try:
+            return self._steps.get()
+        finally:
+            self.world.loop.is_between_steps = False

@@ -34,7 +34,9 @@ class TaskFailures:
         self._log = log
         self._is_worker = is_worker
         self._raised_at_s: dict[asyncio.Task[Any], float] = {}
+        self._inner_tasks: list[asyncio.Task[Any]] = []
         process.task_created = self._watch
+        process.inner_task_created = self._watch_inner
 
     def report(self, *, is_interrupted: bool = False) -> None:
         """Fail the run with the first exception that nobody has retrieved, if there is one.
@@ -42,7 +44,7 @@ class TaskFailures:
         Args:
             is_interrupted: whether the process might have awaited its tasks later.
         """
-        for task in self._process.tasks:
+        for task in (*self._process.tasks, *self._inner_tasks):
             if not task._log_traceback or (error := _error_of(task)) is None:  # noqa: SLF001
                 continue
             is_abandoned = is_interrupted or getattr(task, "was_canceled_late", False)
@@ -53,13 +55,18 @@ class TaskFailures:
             if process is self._process and "_is_retrieved" not in vars(future):
                 error = future._exception  # noqa: SLF001
                 assert error is not None
-                if not (is_interrupted and _is_due_to_a_fault(error)):
+                is_abandoned = is_interrupted or "_is_abandoned" in vars(future)
+                if not (is_abandoned and _is_due_to_a_fault(error)):
                     self._loop.failed(error)
 
     def _watch(self, task: asyncio.Task[Any]) -> None:
         # The first task is the process's own, whose result is checked by whoever started it.
         if len(self._process.tasks) > 1:
             task.add_done_callback(self._ended, context=self._loop.kernel.context)
+
+    def _watch_inner(self, task: asyncio.Task[Any]) -> None:
+        self._inner_tasks.append(task)
+        task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[Any]) -> None:
         if self._process.is_alive and (error := _error_of(task)) is not None:

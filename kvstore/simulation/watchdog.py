@@ -59,7 +59,8 @@ class _Watchdog:
             used_s = _cpu_of_others_s() - cpu_s
             cpu_s += used_s
             running = self._loop.running
-            if now != self._loop.time() or (running is not None and running.is_away):
+            is_away = self._loop.is_between_steps or (running is not None and running.is_away)
+            if now != self._loop.time() or is_away:
                 now, busy_s, idle_s = self._loop.time(), 0.0, 0.0
                 continue
             busy_s += used_s

@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.sockets import NetworkLoop
-from kvstore.simulation.fakes.thread_library import join_threads, raise_unretrieved_calls
+from kvstore.simulation.fakes.thread_library import join_threads
 from kvstore.simulation.task_failures import TaskFailures
 
 Result = TypeVar("Result")
@@ -153,5 +153,4 @@ class Worker(Generic[Result]):
 async def _call(loop: NetworkLoop, function: Any) -> Any:
     result = await loop.call(function)
     await join_threads(loop, loop.current_process)
-    raise_unretrieved_calls(loop, loop.current_process)
     return result

@@ -18,7 +18,6 @@ from kvstore.simulation.fakes.clock import clock_detector
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START, Simulator
 from kvstore.simulation.fakes.sockets import NetworkLoop
-from kvstore.simulation.fakes.thread_library import raise_unretrieved_calls
 from kvstore.simulation.fakes.threads import MAIN_THREAD, wait_for
 from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.forking_clients import ForkingAsyncClient, ForkingClient
@@ -266,7 +265,6 @@ def simulate(
     async def run_test() -> None:
         await injector.cluster.settle()
         await loop.call(partial(test, World(loop, injector, plan.seed)))
-        raise_unretrieved_calls(loop, main)
         _report_tasks(failures, injector, is_interrupted=False)
 
     def time_is_up() -> None:

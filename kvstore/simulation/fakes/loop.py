@@ -48,6 +48,8 @@ class Process:
         self.reads_wall_clock = False
         self.tasks: list[asyncio.Task[Any]] = []
         self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
+        self.inner_task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
+        """Gets the tasks of the loops that its threads run."""
         self.timeouts_s: set[int] = set()
         """The delays of its timers, rounded."""
         self.held: list[asyncio.Handle] = []

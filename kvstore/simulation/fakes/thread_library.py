@@ -10,6 +10,7 @@ import queue
 import signal
 import threading
 import time
+import warnings
 import weakref
 from concurrent.futures import _base as futures
 from concurrent.futures import thread as pools
@@ -20,6 +21,7 @@ from kvstore.simulation.fakes import locks
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.patches import Patch, either, numbered, refusing
 from kvstore.simulation.fakes.threads import (
+    Killed,
     SimThread,
     ThreadLoop,
     blocking_thread,
@@ -91,10 +93,12 @@ def _set_exception(
     """Keep a pool from hiding the exception of a call whose result nobody asks for."""
     real(future, error)
     thread = here.thread
-    if thread is None or not thread.process.is_alive or thread.handle not in pools._threads_queues:
+    if thread is None or thread.handle not in pools._threads_queues:
         return
-    if any(each.is_guest for each in thread.loop.threads):
-        return  # a consistency test collects the errors of its workers itself
+    if not thread.process.is_alive:
+        raise Killed  # or else the pool would go on with the calls in its queue
+    if thread.loop.has_guest:
+        return
     if isinstance(error, AssertionError):
         thread.loop.failed(error)
     else:
@@ -103,8 +107,11 @@ def _set_exception(
 
 def _retrieving(real: Any) -> Any:
     def method(future: Any, *args: object, **options: object) -> object:
-        vars(future)["_is_retrieved"] = True
-        return real(future, *args, **options)
+        try:
+            return real(future, *args, **options)
+        finally:
+            has_ended = future._state not in {futures.PENDING, futures.RUNNING}
+            vars(future)["_is_retrieved" if has_ended else "_is_abandoned"] = True
 
     return either(real, method)
 
@@ -114,10 +121,42 @@ def _handle_signal(number: int, handler: object, real: Any = signal.signal) -> o
     return real(number, handler) if here.thread is None else signal.SIG_DFL
 
 
-def _log(logger: Any, record: object, real: Any = logging.Logger.handle) -> None:
-    """Drop what a killed thread logs while it unwinds."""
-    if here.thread is None or here.thread.process.is_alive:
-        real(logger, record)
+def _is_unwinding() -> bool:
+    return here.thread is not None and not here.thread.process.is_alive
+
+
+def _log(logger: Any, record: Any, real: Any = logging.Logger.handle) -> None:
+    """Drop what a killed thread logs, and fail the run if a future's callback has raised."""
+    if _is_unwinding():
+        return
+    if logger is futures.LOGGER and record.exc_info and here.loop is not None:
+        here.loop.failed(record.exc_info[1])
+    real(logger, record)
+
+
+def _show_warning(message: object, real: Any = warnings._showwarnmsg) -> None:  # type: ignore[attr-defined]
+    """Drop a killed thread's warnings, such as that its client was closed meanwhile."""
+    if not _is_unwinding():
+        real(message)
+
+
+def _create_task(
+    own_loop: Any, *args: Any, real: Any = asyncio.BaseEventLoop.create_task, **options: Any
+) -> Any:
+    """Keep a loop of `asyncio.run` from hiding the exception of a task that nobody awaits."""
+    task = real(own_loop, *args, **options)
+    if here.thread is not None and not here.thread.loop.has_guest:
+        here.thread.process.inner_task_created(task)
+    return task
+
+
+def _handle_exception(
+    own_loop: Any, context: Any, real: Any = asyncio.BaseEventLoop.default_exception_handler
+) -> None:
+    """Do the same for the exception of a callback."""
+    if here.thread is not None and not (_is_unwinding() or here.thread.loop.has_guest):
+        here.thread.loop.default_exception_handler(context)
+    real(own_loop, context)
 
 
 def _running_loop(real: Any = asyncio.events._get_running_loop) -> object:
@@ -147,6 +186,9 @@ _PATCHES: list[Patch] = [
     (threading.Thread, "join", _join),
     (threading.Thread, "is_alive", _is_alive),
     (logging.Logger, "handle", _log),
+    (warnings, "_showwarnmsg", _show_warning),
+    (asyncio.BaseEventLoop, "create_task", _create_task),
+    (asyncio.BaseEventLoop, "default_exception_handler", _handle_exception),
     (asyncio.events, "_get_running_loop", _running_loop),
     *numbered(threading.Thread),
     *numbered(concurrent.futures.Future),
@@ -185,10 +227,3 @@ async def join_threads(loop: ThreadLoop, process: Process) -> None:
         if thread.handle is not None and not thread.handle.daemon
     ]:
         await loop.call(partial(join, handles[0]))
-
-
-def raise_unretrieved_calls(loop: ThreadLoop, process: Process) -> None:
-    """Raise the exception of a call in a pool, if nobody has asked for its result."""
-    for owner, future in loop.failed_calls:
-        if owner is process and "_is_retrieved" not in vars(future):
-            future.result()

@@ -302,6 +302,8 @@ class ThreadLoop(VirtualLoop):
         """Those that have not ended, as an ordered set."""
         self.running: SimThread | None = None
         self.switches = 0
+        self.is_between_steps = False
+        """Whether it waits for a caller in the real world, which may take any time."""
         self.abandoned: list[threading.Thread] = []
         self.failed_calls: list[tuple[Process, Future[Any]]] = []
         """The futures of thread pools that hold an exception."""
@@ -314,6 +316,11 @@ class ThreadLoop(VirtualLoop):
         """How often a clock has been read at the instant `clock_read_at`."""
         self._schedulers: dict[str, Random] = {}
         self._origin_depth = 0
+
+    @property
+    def has_guest(self) -> bool:
+        """Whether this is a consistency test, which collects the errors of its workers itself."""
+        return any(thread.is_guest for thread in self.threads)
 
     def scheduler(self, process: Process) -> Random:
         """Return the RNG that interleaves a process's threads. It draws nothing else."""
@@ -409,6 +416,8 @@ class ThreadLoop(VirtualLoop):
         if thread.error is not None:
             raise thread.error
         if not inspect.isawaitable(thread.result):
+            if inspect.isgenerator(thread.result) or inspect.isasyncgen(thread.result):
+                raise TypeError(f"{thread.result.__name__}() has a `yield`, so it would never run")
             return thread.result
         for variable, value in context.items():
             variable.set(value)

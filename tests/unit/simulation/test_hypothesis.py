@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+import time
 
 import pytest
 from hypothesis import Phase, assume, example, given, settings
@@ -18,6 +19,7 @@ from hypothesis.stateful import (
 
 from kvstore.client import RpcError
 from kvstore.simulation import Fault, SimulationFailed, coverage, simulated
+from kvstore.simulation.watchdog import STUCK_VARIABLE
 
 pytestmark = pytest.mark.slow
 REPEATABLE = {
@@ -156,3 +158,18 @@ def test_a_correct_machine_passes_and_says_what_it_covered(capsys):
     run_state_machine_as_test(machine, settings=few)
     coverage.flush()
     assert re.search(r"Ledger passed: 8 runs.*\n    faults: [1-9]", capsys.readouterr().err)
+
+
+def test_the_time_between_two_rules_is_not_taken_for_a_stuck_run(monkeypatch):
+    monkeypatch.setenv(STUCK_VARIABLE, "1")
+
+    @in_a_world
+    class Idle(RuleBasedStateMachine):
+        @rule()
+        async def rest(self):
+            await asyncio.sleep(1)
+
+    machine = Idle()
+    time.sleep(2)  # as in a debugger, or while Hypothesis generates much data
+    machine.rest()
+    machine.teardown()

@@ -1,0 +1,113 @@
+"""Pools, nested loops and generators hide no failure, and a dead worker causes none."""
+
+import asyncio
+import contextlib
+import time
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from kvstore.client import Client, Unavailable
+from kvstore.simulation import simulate
+
+
+def error_of(job, plan=0):
+    return simulate(lambda world: world.run(job), plan, members=1).error
+
+
+def fail(error, after_s=0):
+    time.sleep(after_s)
+    raise error
+
+
+@pytest.mark.parametrize("error", [AssertionError(), KeyError()])
+def test_a_task_under_asyncio_run_fails_the_run(error):
+    async def background():
+        raise error
+
+    async def main():
+        task = asyncio.create_task(background())
+        await asyncio.sleep(1)
+        return task.done()
+
+    assert error_of(lambda: asyncio.run(main())) is error
+
+
+def test_an_exception_that_is_handled_under_asyncio_run_does_not():
+    async def request():
+        raise KeyError
+
+    async def main():
+        with contextlib.suppress(KeyError):
+            await asyncio.gather(request(), request())
+        await asyncio.create_task(request())
+
+    def job():
+        with contextlib.suppress(KeyError):
+            asyncio.run(main())
+
+    assert error_of(job) is None
+
+
+def test_a_callback_under_asyncio_run_fails_the_run():
+    async def main():
+        asyncio.get_running_loop().call_soon(fail, KeyError())
+        await asyncio.sleep(1)
+
+    assert isinstance(error_of(lambda: asyncio.run(main())), KeyError)
+
+
+def test_a_callback_of_a_pools_future_fails_the_run():
+    def job():
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(time.sleep, 1).add_done_callback(lambda _: fail(KeyError()))
+
+    assert isinstance(error_of(job), KeyError)
+
+
+@pytest.mark.parametrize(("error", "fails"), [(KeyError(), True), (Unavailable(), False)])
+def test_a_call_whose_result_timed_out_is_excused_only_for_a_failed_request(error, fails):
+    def job():
+        with ThreadPoolExecutor(1) as pool, contextlib.suppress(TimeoutError):
+            pool.submit(fail, error, after_s=5).result(timeout=1)
+
+    assert error_of(job) is (error if fails else None)
+
+
+def test_a_generator_is_no_test_and_no_job():
+    def test(world):
+        yield
+
+    async def job():
+        yield
+
+    for error in simulate(test, members=1).error, error_of(job):
+        assert isinstance(error, TypeError)
+        assert "has a `yield`" in str(error)
+
+
+def test_the_pool_of_a_killed_worker_starts_no_call_and_shows_no_warning():
+    begun_at = []
+
+    def test(world):
+        def call(client):
+            begun_at.append(world.now)
+            try:
+                client.put("k", "begun")
+                time.sleep(5)
+            finally:
+                client.put("k", "ended")
+
+        def job():
+            with ThreadPoolExecutor(2) as pool, Client(world.endpoints) as client:
+                for future in [pool.submit(call, client) for _ in range(4)]:
+                    future.result()
+
+        world.run(job)
+
+    with warnings.catch_warnings(record=True) as shown:
+        warnings.simplefilter("always")
+        assert simulate(test, "0 kill_worker@1.2+1/100", members=1).error is None
+    assert shown == []
+    assert sum(at_s < 100 for at_s in begun_at) == 2
