@@ -31,7 +31,9 @@ SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
 # The tests of the code that calls the runtime dependencies.
 LOWER_BOUND_TESTS := tests/e2e/test_examples.py \
-  $(addprefix tests/unit/,auth backend cli client ctl local raft rpc server transport wire)
+  $(addprefix tests/unit/,auth backend cli client ctl local raft rpc server simulation transport wire)
+# These are slow, but no quick test drives Hypothesis' state machines.
+LOWER_BOUND_SLOW_TESTS := $(addprefix tests/unit/simulation/test_,hypothesis.py simulated_members.py)
 
 # If there is a C compiler, the hot modules are compiled with mypyc, as in an installed package.
 # PLAIN=1 runs them uncompiled.
@@ -100,6 +102,7 @@ compiled: $(COMPILER) ### Compile the hot modules with mypyc; `make cluster` the
 lower-bounds: $(RUNS) ## Run the store's quick tests with the oldest dependencies that we declare (Python 3.11)
 	@$(BIN)/python -m tools.make_environment $(VENV)-lowest lowest
 	@$(QUICK) $(VENV)-lowest/bin/$(QUICK_PYTEST) $(LOWER_BOUND_TESTS)
+	@$(VENV)-lowest/bin/$(QUICK_PYTEST) -m slow $(LOWER_BOUND_SLOW_TESTS)
 
 etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
 	@tools/build_etcd.sh

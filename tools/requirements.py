@@ -6,6 +6,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PYPROJECT = ROOT / "pyproject.toml"
+_PINNED_EXTRAS = ("hypothesis", "time-machine")
+"""The simulation and the test kit rely on their internals."""
 
 
 def dependency_group(name: str) -> list[str]:
@@ -25,10 +27,11 @@ def extras() -> dict[str, list[str]]:
 
 
 def lower_bounds() -> list[str]:
-    """Pin each runtime dependency to its lower bound, or to the higher one of an extra."""
+    """Pin the runtime dependencies and `_PINNED_EXTRAS` to their highest lower bounds."""
     runtime = _bounds(tomllib.loads(PYPROJECT.read_text())["project"]["dependencies"])
     of_extras = _bounds([line for lines in extras().values() for line in lines])
-    return [f"{name}=={of_extras.get(name, bound)}" for name, bound in runtime.items()]
+    bounds = runtime | of_extras
+    return [f"{name}=={bounds[name]}" for name in (*runtime, *_PINNED_EXTRAS)]
 
 
 def _bounds(requirements: list[str]) -> dict[str, str]:

@@ -79,6 +79,7 @@ def test_all_recipes_work_and_replay(plan):
     assert str(run.plan) == plan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Fault.PAUSE_WORKER, Fault.DISCONNECT_WORKER, Fault.KILL_WORKER])
 def test_a_lease_is_renewed_until_a_fault_hits_its_worker(fault):
     def test(world):

@@ -52,6 +52,7 @@ def test_a_plain_function_is_a_test_and_a_worker():
     passes(test)
 
 
+@pytest.mark.slow
 @simulated(members=1, seeds=1, faults=Fault.PAUSE_WORKER)
 def test_simulated_takes_a_plain_function(world, tmp_path):
     client = world.blocking_client()
