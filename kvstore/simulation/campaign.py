@@ -82,7 +82,7 @@ class Campaign:
 
 def _gave_up(run: Run) -> bool:
     """Whether a timeout ended the run during a long fault, or just after it."""
-    if not _is_timeout(run.error):
+    if not _is_timeout(run.error) or run.virtual_s > run.healed_at_s + _AFTERMATH_S:
         return False
     return any(
         run.virtual_s <= trigger.at_s + fault.delay_s + fault.duration_s + _AFTERMATH_S

@@ -1,6 +1,7 @@
 """Observes the workers' requests, and begins the planned faults that they trigger."""
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
@@ -58,6 +59,8 @@ class Injector:
         """The same for lease renewals."""
         self.call_sites = CallSites(loop)
         self.fired: list[PlannedFault] = []
+        self.healed_at_s = math.inf
+        """When `heal` ended the faults, unless more have been possible since."""
         self.lease_ttls_s: set[int] = set()
         self.fate_of: Callable[[str, bytes], PlannedFault | None] = lambda method, request: None
         """Sees every unary request, and may choose a fault for it or raise `RequestRefused`."""
@@ -93,6 +96,7 @@ class Injector:
     def heal(self) -> None:
         """End the faults in progress. No more are triggered until another worker starts."""
         self._heals += 1
+        self.healed_at_s = min(self.healed_at_s, self._loop.time() - START)
         self._is_armed = False
         while self._clock_steps:
             self._clock_steps.pop()()
@@ -138,6 +142,7 @@ class Injector:
     def arm(self) -> None:
         """Let the requests of all workers trigger faults."""
         self._is_armed = True
+        self.healed_at_s = math.inf
 
     def add_worker(self, worker: Worker[Any]) -> None:
         """Number a new worker, and `arm`."""

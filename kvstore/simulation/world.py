@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import itertools
+import math
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -223,6 +224,8 @@ class Run:
     """How many leases expired."""
     reads_wall_clock: bool = True
     """Whether a worker did, other than for a log."""
+    healed_at_s: float = math.inf
+    """When the test last ended all faults, if it has started no worker since."""
 
     @property
     def digest(self) -> str:
@@ -325,6 +328,7 @@ def _result(plan: Plan, errors: list[BaseException], injector: Injector, loop: N
         loop.sim.events_run + _EVENTS_PER_SWITCH * loop.switches,
         sum(entry.kind is timeline.Kind.EXPIRY for entry in entries),
         any(process.reads_wall_clock for process in processes),
+        injector.healed_at_s,
     )
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from kvstore.client import LeaseNotFound, RpcError
 from kvstore.simulation import Fault, Plan, SimulationFailed, TimeLimitExceeded, simulate, simulated
+from kvstore.simulation.campaign import Campaign
 
 
 async def fail(error):
@@ -148,3 +149,24 @@ def test_a_test_in_which_every_request_is_refused_fails():
 def test_a_test_in_which_every_write_is_refused_warns():
     with pytest.warns(UserWarning, match=r"(?s)every write.*lease not found"):
         mistyped(reads=True)()
+
+
+def test_a_timeout_after_the_world_has_healed_is_judged():
+    async def test(world):
+        client = world.client()
+
+        async def register_once():
+            async with client.lease(20) as lease:
+                await client.put("service", "", lease=lease)
+                await asyncio.Event().wait()
+
+        world.start(register_once)
+        await asyncio.sleep(30)
+        await world.heal()
+        async with asyncio.timeout(30):
+            while not world.contents("service"):  # noqa: ASYNC110
+                await asyncio.sleep(1)
+
+    plan = Plan.parse("0 pause_worker@1.2+1/100")
+    result = Campaign(Fault.ALL, 5, None).judged(lambda each: simulate(test, each, members=1), plan)
+    assert isinstance(result.error, TimeoutError)
