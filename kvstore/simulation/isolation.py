@@ -20,6 +20,7 @@ import zlib
 from collections.abc import Iterator
 from functools import cache
 from multiprocessing.process import BaseProcess
+from pathlib import Path
 from typing import Any
 
 from kvstore.client import sync_connection
@@ -57,6 +58,7 @@ _REFUSED_EVENTS = {
 }
 _ORIGIN_FRAMES = 3
 """Enough to see a call through the plain functions that return the client's coroutines."""
+_PACKAGE = f"{Path(__file__).parents[1]}{os.sep}"
 _WRITING = os.O_WRONLY | os.O_RDWR
 _STATE = "would carry state from one run to the next. Keep the data in memory or in the store"
 
@@ -160,8 +162,12 @@ def _report_forgotten_awaits(loop: VirtualLoop, undo: contextlib.ExitStack) -> N
     def dropped(coroutine: Any) -> None:
         frame = sys._getframe().f_back  # noqa: SLF001  # documented
         if frame is not None and here.loop is not None and loop.current_process.is_alive:
-            path, line = frame.f_code.co_filename, frame.f_lineno
-            if (path, line, frame.f_code.co_name) in (coroutine.cr_origin or ()):
+            origin = coroutine.cr_origin or ()
+            dropped_at = frame.f_code.co_filename, frame.f_lineno, frame.f_code.co_name
+            if dropped_at in origin:
+                # A local variable is dropped by the caller of its function, which may be ours.
+                users = (each for each in origin if not each[0].startswith(_PACKAGE))
+                path, line, _ = next(users, dropped_at)
                 what = f"{coroutine.__qualname__}() was never awaited, at {path}:{line}"
                 loop.failed(RuntimeError(f"{what}. Add `await`"))
                 return

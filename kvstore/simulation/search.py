@@ -4,7 +4,7 @@ import copy
 import functools
 import inspect
 import os
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from random import Random
 from typing import Any, Protocol, TypeVar, overload
@@ -85,6 +85,15 @@ def simulated(  # noqa: PLR0913  # keyword-only options
     """
     if not isinstance(faults, Fault):
         raise TypeError("faults is a set such as Fault.REQUESTS | Fault.PAUSE_WORKER")
+    numbers = {"members": members, "seeds": seeds, "max_faults": max_faults}
+    for name, number in numbers.items():
+        if not isinstance(number, int):
+            raise TypeError(f"{name} is a whole number, not {number!r}")
+    for name, seconds in {"time_limit": time_limit, "max_duration": max_duration or 0}.items():
+        if not isinstance(seconds, int | float):
+            raise TypeError(f"{name} is a number of virtual seconds, not {seconds!r}")
+    if not isinstance(replay, Iterable):
+        raise TypeError(f"replay is the text of a plan, such as '7 lose_response@1.3': {replay!r}")
     if seeds < 0 or max_faults < 1:
         raise ValueError("seeds must not be negative, and max_faults must be at least 1")
     if max_duration is not None and not max_duration > 0:
@@ -189,6 +198,8 @@ def _function(test: Test, options: _Options) -> Callable[..., None]:
 
 def _without_world(test: Test) -> inspect.Signature:
     signature = inspect.signature(test)
+    if inspect.isgeneratorfunction(test) or inspect.isasyncgenfunction(test):
+        raise TypeError(f"{test.__name__} must not `yield`: its body would not run")
     if "world" not in signature.parameters:
         raise TypeError(f"@simulated needs `def {test.__name__}(world, ...)` or `async def`")
     others = [each for each in signature.parameters.values() if each.name != "world"]

@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvstore.client import AsyncClient, Client, Event, Text, decoding
-from kvstore.client.keys import encoded
+from kvstore.client.keys import KeyRange, encoded
 from kvstore.simulation import timeline
 from kvstore.simulation.blocking_methods import for_caller
 from kvstore.simulation.errors import TimeLimitExceeded
@@ -100,8 +100,7 @@ class World:
                 `Fault.KILL_WORKER`, a function is called again.
             name: its name in the timeline; by default w1, w2, ...
         """
-        if not (inspect.iscoroutine(job) or callable(job)):
-            raise TypeError(f"a job is a coroutine or a function, not {type(job).__name__}")
+        _check_job(job)
         if inspect.iscoroutine(job) and any(job is each.job for each in self.injector.workers):
             raise ValueError(
                 f"the coroutine {job.__qualname__}() is already a worker's job, and can run only"
@@ -180,6 +179,8 @@ class World:
 
     def history(self, prefix: Text = "", *, after: int = 0) -> Iterator[Event]:
         """Yield every change under `prefix` after a revision, in order, compacted or not."""
+        if isinstance(prefix, KeyRange):
+            raise TypeError("pass the prefix itself, such as 'jobs/', not a range of keys")
         start = encoded(prefix)
         for revision in range(max(after, 1) + 1, self.revision + 1):
             for event in self.injector.cluster.oracle.history[revision].events:
@@ -198,7 +199,37 @@ class World:
                 del values[event.kv.key]
             else:
                 values[event.kv.key] = event.kv.value
-        return dict(sorted(values.items()))
+        return _Contents(sorted(values.items()))
+
+
+class _Contents(dict[bytes, bytes]):
+    """Takes a `str` as a key, as the client does. Or else `"k" not in contents` would be true."""
+
+    def __contains__(self, key: object) -> bool:
+        return super().__contains__(_as_key(key))
+
+    def __getitem__(self, key: Text) -> bytes:
+        return super().__getitem__(_as_key(key))
+
+    def get(self, key: Text, default: Any = None) -> Any:
+        return super().get(_as_key(key), default)
+
+
+def _as_key(key: Any) -> Any:
+    return encoded(key) if isinstance(key, str) else key
+
+
+def _check_job(job: object) -> None:
+    if inspect.isgeneratorfunction(job) or inspect.isasyncgenfunction(job):
+        raise TypeError("a job must not `yield`: nothing would iterate over it, so it would not run")
+    if inspect.iscoroutine(job) or callable(job):
+        return
+    advice = (
+        "Pass each job as an argument: world.run(*jobs)"
+        if isinstance(job, list | tuple | Iterator)
+        else "Pass the function, not its result: functools.partial(function, argument)"
+    )
+    raise TypeError(f"a job is a coroutine or a function, not {type(job).__name__}. {advice}")
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from unittest import mock
 
 import pytest
 
+from kvstore.client import prefix
 from kvstore.simulation import Fault, simulate, simulated
 
 once = simulated(members=1, seeds=0, faults=Fault.NONE)
@@ -32,7 +33,14 @@ async def forget_to_await_the_workers(world):
     world.run(crash)
 
 
-@pytest.mark.parametrize("test", [forget_to_await_a_request, forget_to_await_the_workers])
+async def forget_to_await_a_result(world):
+    succeeded = world.client().txn()
+    assert succeeded
+
+
+@pytest.mark.parametrize(
+    "test", [forget_to_await_a_request, forget_to_await_the_workers, forget_to_await_a_result]
+)
 def test_a_forgotten_await_fails_the_run(test):
     line = test.__code__.co_firstlineno + 1
     assert f"never awaited, at {__file__}:{line}" in str(error_of(test))
@@ -57,6 +65,50 @@ def test_a_value_and_a_repeated_coroutine_are_explained():
 
     assert "or a function, not int" in str(error_of(lambda world: world.run(3)))
     assert "can run only once" in str(error_of(repeat))
+
+
+def generate(world=None):
+    yield
+
+
+@pytest.mark.parametrize(
+    ("mistake", "advice"),
+    [
+        (lambda world: world.start([crash, crash]), "world.run(*jobs)"),
+        (lambda world: world.start(None), "Pass the function, not its result"),
+        (lambda world: world.start(generate), "must not `yield`"),
+        (lambda world: world.contents(prefix("jobs/")), "pass the prefix itself"),
+    ],
+)
+def test_a_wrong_argument_comes_with_advice(mistake, advice):
+    assert advice in str(error_of(mistake))
+
+
+def test_a_generator_is_no_test():
+    with pytest.raises(TypeError, match="must not `yield`"):
+        once(generate)
+
+
+@pytest.mark.parametrize(
+    "option",
+    [{"seeds": "3"}, {"members": "3"}, {"time_limit": None}, {"max_duration": "5s"}, {"replay": 3}],
+)
+def test_an_option_of_the_wrong_type_is_named(option):
+    with pytest.raises(TypeError, match=f"^{next(iter(option))} is "):
+        simulated(**option)
+
+
+def test_contents_finds_a_key_that_is_given_as_a_string():
+    async def test(world):
+        await world.client().put("lock", "ann")
+        contents = world.contents()
+        assert contents == {b"lock": b"ann"}
+        assert "lock" in contents
+        assert contents["lock"] == contents.get("lock") == contents[b"lock"] == b"ann"
+        assert "other" not in contents
+        assert contents.get("other", 0) == 0
+
+    assert error_of(test) is None
 
 
 def test_a_worker_that_exits_fails_the_run_and_not_the_test_runner():
