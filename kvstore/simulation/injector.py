@@ -21,7 +21,7 @@ from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
 from kvstore.simulation.machine import Machine
 from kvstore.simulation.observer import Observer
-from kvstore.simulation.timeline import Entry
+from kvstore.simulation.timeline import Entry, Kind
 from kvstore.simulation.triggers import RENEWAL, Trigger
 from kvstore.simulation.workers import Worker
 from kvstore.wire.pb import rpc_pb2
@@ -78,6 +78,8 @@ class Injector:
         self._clock_steps: list[Undo] = []
         self._leases: dict[Worker[Any], dict[int, None]] = {}
         self._in_progress: dict[object, Undo] = {}
+        self._lasting: list[Entry] = []
+        """The faults with a duration, since the last `heal`."""
         self._member_faults: dict[tuple[Fault, Machine | None], list[float]] = {}
         """When each fault in progress ends."""
         self._outages = 0
@@ -98,6 +100,9 @@ class Injector:
         self._heals += 1
         self.healed_at_s = min(self.healed_at_s, self._loop.time() - START)
         self._is_armed = False
+        if any(fault.until_s is None for fault in self._lasting):
+            self.log("test", "heals, which ends the faults early")
+        self._lasting.clear()
         while self._clock_steps:
             self._clock_steps.pop()()
         while self._in_progress:
@@ -259,9 +264,10 @@ class Injector:
             actor, text, undo = "cluster", "compacts its history", self._compact_repeatedly()
         if undo is not None:
             self.after(duration_s, self._outage(undo) if kind in _OUTAGES else undo)
-            text += f" for {duration_s:g} s" if duration_s else ""
+            text += f" for {duration_s:g} s" if duration_s else " for an instant"
         fault = self.log(actor, text, is_fault=True)
         if undo is not None:
+            self._lasting.append(fault)
             self.after(duration_s, self._observer.fault_began(fault))
 
     def after(self, delay_s: float, undo: Undo) -> None:
@@ -388,12 +394,16 @@ class Injector:
         def time_out_after(delay_s: float) -> None:
             self.after(delay_s, partial(member.post, 0.0, call.fail, *_TIMED_OUT))
 
+        def arrive() -> None:
+            self.log("cluster", f"gets the delayed request {entry.actor}").kind = Kind.ARRIVAL
+            self.cluster.send(path, request, observed)
+
         observed = DetachedCall(done, dict(call.metadata))
         if fate is None or fate.kind is Fault.LOSE_RESPONSE:
             method.handle(observed if fate else _Following(call, done), request)
         elif fate.kind is Fault.DELAY_REQUEST:
             call.fail(*_TIMED_OUT)
-            self.after(fate.duration_s, partial(self.cluster.send, path, request, observed))
+            self.after(fate.duration_s, arrive)
         else:
             time_out_after(fate.duration_s)
 

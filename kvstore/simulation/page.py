@@ -9,14 +9,21 @@ from kvstore.simulation.timeline import Entry, Kind
 
 _REQUEST = re.compile(r"(.+)\.\d+")
 _ELECTION = "becomes the leader of "
-_ROWS = {Kind.RENEWAL: "renewals", Kind.EXPIRY: "expiries", Kind.WATCH: "watches", None: "notes"}
+_ROWS = {
+    Kind.RENEWAL: "renewals",
+    Kind.EXPIRY: "expiries",
+    Kind.WATCH: "watches",
+    Kind.ARRIVAL: "arrivals",
+    Kind.LOG: "log",
+    None: "notes",
+}
 
 
 def page(entries: list[Entry], summary: str) -> str:
     """Return the page. It begins with `summary`, which is plain text."""
     shown = [entry for entry in entries if not entry.is_background]
     requests = [entry for entry in shown if _is_request(entry)]
-    elections = [entry for entry in shown if entry.text.startswith(_ELECTION)]
+    elections = [entry for entry in shown if entry.kind is None and entry.text.startswith(_ELECTION)]
     faults = [entry for entry in shown if entry.is_fault]
     drawn = {id(entry) for entry in (*requests, *elections, *faults)}
     failed = {entry.actor for entry in faults}

@@ -20,6 +20,8 @@ _ITEMS_MAX = 4
 _CONTEXT = 8
 """The entries shown before and after each fault in an excerpt."""
 _TAIL = 20
+_LOGS_MAX = 3
+"""The log records shown after each entry in an excerpt."""
 _HELD_MAX = 8
 """The most keys, and holders of each, that a summary lists."""
 _OPERATORS = ("==", ">", "<", "!=")
@@ -33,6 +35,8 @@ class Kind(Enum):
     EXPIRY = auto()
     WATCH = auto()
     HOLD = auto()
+    ARRIVAL = auto()
+    LOG = auto()
 
 
 @dataclass(slots=True)
@@ -84,21 +88,26 @@ def digest(entries: list[Entry]) -> str:
 def excerpt(entries: list[Entry]) -> str:
     """Return the lines around each fault, each expiry and who took over, and the last ones."""
     entries = [entry for entry in entries if not entry.is_background]
-    shown = set(range(len(entries) - _TAIL, len(entries)))
-    for index, entry in enumerate(entries):
+    # Log records are not counted, so that they do not crowd out the requests.
+    counted = [entry for entry in entries if entry.kind is not Kind.LOG]
+    shown = set(range(len(counted) - _TAIL, len(counted)))
+    for index, entry in enumerate(counted):
         if entry.is_fault:
             shown.update(range(index - _CONTEXT, index + _CONTEXT + 1))
-        elif entry.kind is Kind.EXPIRY:
+        elif entry.kind in {Kind.EXPIRY, Kind.ARRIVAL}:
             shown.update((index, index + 1))
-    lines, skipped = [], 0
-    for index, entry in enumerate(entries):
-        if index not in shown:
+    lines, skipped, index, logs = [], 0, -1, 0
+    for entry in entries:
+        index, logs = (index, logs + 1) if entry.kind is Kind.LOG else (index + 1, 0)
+        if index not in shown or logs > _LOGS_MAX:
             skipped += 1
             continue
         if skipped:
             lines.append(f"{'...':>9}   ({skipped} omitted)")
         lines.append(str(entry))
         skipped = 0
+    if skipped:
+        lines.append(f"{'...':>9}   ({skipped} omitted)")
     return "\n".join(lines)
 
 

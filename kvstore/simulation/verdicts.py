@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Callable
 from itertools import zip_longest
 
-from kvstore.simulation import hypothesis_hooks
+from kvstore.simulation import hypothesis_hooks, log_records
 from kvstore.simulation.divergence import likely_cause
 from kvstore.simulation.errors import NotSimulated, SimulationFailed
 from kvstore.simulation.explanation import explained
@@ -135,7 +135,7 @@ def _report(result: Run, replay: list[str]) -> str:
     count = {0: "no fault", 1: "1 fault"}.get(len(faults), f"{len(faults)} faults")
     steps_clocks = any(fault.kind in Fault.CLOCKS for fault in result.plan.faults)
     return explained(
-        result.timeline,
+        log_records.merged(result.timeline, result.logs),
         [
             "".join(traceback.format_exception_only(result.error)).rstrip(),
             "",

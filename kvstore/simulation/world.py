@@ -5,14 +5,14 @@ import inspect
 import itertools
 import math
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvstore.client import AsyncClient, Client, Event, Text, decoding
 from kvstore.client.keys import KeyRange, encoded
-from kvstore.simulation import timeline
+from kvstore.simulation import log_records, timeline
 from kvstore.simulation.blocking_methods import for_caller
 from kvstore.simulation.errors import TimeLimitExceeded
 from kvstore.simulation.fakes.clock import clock_detector
@@ -257,6 +257,7 @@ class Run:
     """Whether a worker did, other than for a log."""
     healed_at_s: float = math.inf
     """When the test last ended all faults, if it has started no worker since."""
+    logs: list[log_records.Placed] = field(default_factory=list)
 
     @property
     def digest(self) -> str:
@@ -311,6 +312,7 @@ def simulate(
 
     with isolated(loop, plan.seed), injector.cleanup:
         injector.call_sites.install(injector.cleanup)
+        logs = log_records.collect(lambda: len(injector.timeline), injector.cleanup)
         task = loop.create_task(run_test(), name="test", context=main.context.copy())
         sim.after(time_limit, injector.after_excused_time, time_is_up)
         try:
@@ -322,7 +324,7 @@ def simulate(
         except BaseException as error:  # the result of the run; pytest.fail raises no Exception
             errors.append(error)
         finally:
-            run = _result(plan, errors, injector, loop)
+            run = replace(_result(plan, errors, injector, loop), logs=list(logs))
             _tear_down(loop, injector, [*processes(), loop.kernel])
     _raise_runner_timeout(errors)
     return run

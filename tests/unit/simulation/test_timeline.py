@@ -1,14 +1,17 @@
 """A timeline shows the cause of a failure, as text and as a page."""
 
 import asyncio
+import itertools
+import logging
 import re
 import tempfile
+from contextlib import suppress
 from html import escape
 from pathlib import Path
 
 import pytest
 
-from kvstore.client import Compacted, Get, Put, Txn, Version
+from kvstore.client import Compacted, Get, OutcomeUnknown, Put, Txn, Version
 from kvstore.simulation import Fault, SimulationFailed, simulate, simulated
 from kvstore.simulation.holders import Holders
 from kvstore.simulation.page import page
@@ -214,3 +217,59 @@ def test_a_failure_says_who_held_the_lock_and_how_to_replay_it(tmp_path, monkeyp
         "w2 (deleted)",
     ]
     assert re.search(r"<rect class=x [^>]*><title>fault w1 .*: 15\.\d+ s to 75\.\d+ s<", html)
+
+
+def test_a_delayed_request_has_a_line_when_it_arrives():
+    async def test(world):
+        async def job():
+            with suppress(OutcomeUnknown):
+                await world.client().put("k", "v")
+            await asyncio.sleep(9)
+
+        await world.run(job)
+
+    entries = timeline_of(test, "0 delay_request@1.1/4")
+    [fault] = [entry for entry in entries if entry.is_fault]
+    [arrival] = [entry for entry in entries if entry.kind is Kind.ARRIVAL]
+    assert arrival.text == "gets the delayed request w1.1"
+    assert arrival.at_s == pytest.approx(fault.at_s + 4)
+    assert arrival.text in page(entries, "")
+
+
+@pytest.mark.parametrize(("duration_s", "is_early"), [(0, False), (1, False), (30, True)])
+def test_a_heal_has_a_line_if_it_cuts_a_fault_short(duration_s, is_early):
+    async def test(world):
+        world.inject(Fault.PAUSE_WORKER, worker=world.start(asyncio.sleep(9)), duration=duration_s)
+        await asyncio.sleep(2)
+        await world.heal()
+
+    said = lines(timeline_of(test), None)
+    assert ("test heals, which ends the faults early" in said) == is_early
+    assert f"w1 is paused for {f'{duration_s} s' if duration_s else 'an instant'}" in said
+
+
+def test_a_report_has_the_log_of_its_own_run(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    log, runs = logging.getLogger("shop"), itertools.count()
+
+    @simulated(members=1, seeds=0)
+    def test(world):
+        def job():
+            log.warning("run %d", next(runs))  # which is no reason for runs to differ
+            world.blocking_client().put("k", "v")
+            for number in range(50):
+                log.error("sold %d", number, exc_info=KeyError())
+
+        world.run(job)
+        raise AssertionError
+
+    with pytest.raises(SimulationFailed) as failure:
+        test()
+    shown = [" ".join(line.split()[1:]) for line in str(failure.value).splitlines()]
+    assert shown[-7:] == [
+        "w1 logs WARNING shop: run 0",
+        "w1.1 put 'k' = 'v' -> ok (revision 2)",
+        *(f"w1 logs ERROR shop: sold {number} (KeyError)" for number in range(3)),
+        "(47 omitted)",
+        "w1 returns",
+    ]
