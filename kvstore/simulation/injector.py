@@ -12,9 +12,11 @@ from typing import Any
 from kvstore.base.errors import Code, RequestRefused
 from kvstore.base.ids import LeaseId
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
+from kvstore.simulation.busy_polling import BusyPolling
 from kvstore.simulation.call_sites import CallSite, CallSites
 from kvstore.simulation.cluster import Cluster, DetachedCall, Undo
 from kvstore.simulation.dozing import DOZING_SEED_MIN, Dozing
+from kvstore.simulation.errors import NotSimulated
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.sockets import NetworkLoop
@@ -69,6 +71,8 @@ class Injector:
         if plan.seed >= DOZING_SEED_MIN:
             Dozing(loop.sim, self.cluster, is_disturbed=lambda: self._outages > 0)
         self._loop = loop
+        self._seed = plan.seed
+        self._polling = BusyPolling()
         self._planned: dict[tuple[int, bool, int], list[PlannedFault]] = {}
         for fault in plan.faults:
             self.plan(fault)
@@ -181,7 +185,20 @@ class Injector:
         entry = self.log(f"{sender.name}.{count}", text)
         entry.site = site
         self.triggers.append(Trigger(number, count, is_write, entry.at_s, site, entry))
+        if request is not None:
+            self._end_if_polling(sender, self.triggers[-1], request)
         return entry, self._trigger(self.triggers[-1], entry.actor, member, subject)
+
+    def _end_if_polling(self, sender: Process, trigger: Trigger, request: bytes) -> None:
+        if self.has_faults:
+            self._polling.reset()
+        # It may be waiting for a lease to expire, or for another worker to wake up.
+        timeouts_s = (max(worker.process.timeouts_s, default=0) for worker in self.workers)
+        wait_s = max(*timeouts_s, *self.lease_ttls_s, 0)
+        revision = self.cluster.oracle.last_revision
+        if complaint := self._polling.complaint(trigger, request, revision, wait_s):
+            plan = Plan(self._seed, tuple(self.fired))
+            self._loop.failed(NotSimulated(f"with the plan '{plan}', {sender.name} {complaint}"))
 
     def requests_of(self, worker: int) -> int:
         """Return the number of a worker's latest request."""

@@ -23,7 +23,9 @@ def page(entries: list[Entry], summary: str) -> str:
     """Return the page. It begins with `summary`, which is plain text."""
     shown = [entry for entry in entries if not entry.is_background]
     requests = [entry for entry in shown if _is_request(entry)]
-    elections = [entry for entry in shown if entry.kind is None and entry.text.startswith(_ELECTION)]
+    elections = [
+        entry for entry in shown if entry.kind is None and entry.text.startswith(_ELECTION)
+    ]
     faults = [entry for entry in shown if entry.is_fault]
     drawn = {id(entry) for entry in (*requests, *elections, *faults)}
     failed = {entry.actor for entry in faults}

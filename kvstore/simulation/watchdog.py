@@ -33,7 +33,8 @@ def thread_stacks(loop: ThreadLoop, *, but: SimThread | None = None) -> str:
     )
 
 
-def _limit_s() -> float:
+def stuck_limit_s() -> float:
+    """Return for how long a run may make no progress."""
     text = os.environ.get(STUCK_VARIABLE) or str(_STUCK_S)
     try:
         limit_s = float(text)
@@ -49,7 +50,7 @@ class _Watchdog:
         self.stopping = threading.Event()
         self._loop = loop
         self._loop_ident = threading.get_ident()
-        self._limit_s = _limit_s()
+        self._limit_s = stuck_limit_s()
 
     def run(self) -> None:
         interval_s = self._limit_s / _CHECKS

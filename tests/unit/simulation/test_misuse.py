@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-from kvstore.client import prefix
-from kvstore.simulation import Fault, simulate, simulated
+from kvstore.client import Timing, prefix
+from kvstore.simulation import Fault, NotSimulated, busy_polling, simulate, simulated
 
 once = simulated(members=1, seeds=0, faults=Fault.NONE)
 
@@ -156,3 +156,39 @@ def test_a_log_file_may_be_opened_during_a_run(tmp_path):
 
     assert error_of(test) is None
     assert (tmp_path / "log").read_text() == "hello\n"
+
+
+async def poll(client, pause_s=0):
+    while not await client.get("ready"):  # noqa: ASYNC110
+        await asyncio.sleep(pause_s)
+
+
+@pytest.mark.slow
+def test_polling_without_a_pause_ends_long_before_the_time_limit(monkeypatch):
+    monkeypatch.setattr(busy_polling, "_REQUESTS_PER_CPU_S", 5)
+
+    async def test(world):
+        await world.run(poll(world.client(timing=Timing(timeout_s=1))))
+
+    run = simulate(test, members=1)
+    assert isinstance(run.error, NotSimulated)
+    assert "with the plan '0', w1 has sent the same request" in str(run.error)
+    assert f"Range at test_misuse.py:{poll.__code__.co_firstlineno + 1}" in str(run.error)
+    assert run.virtual_s < 30
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("pause_s", "is_worker"), [(0, True), (0.1, False)])
+def test_polling_may_pause_or_wait_for_a_worker_that_sleeps(monkeypatch, pause_s, is_worker):
+    monkeypatch.setattr(busy_polling, "_REQUESTS_PER_CPU_S", 2)
+
+    async def test(world):
+        async def prepare():
+            await asyncio.sleep(4)
+            await world.client().put("ready", "")
+
+        poller = world.start(poll(world.client(timing=Timing(timeout_s=1)), pause_s))
+        await (world.start(prepare) if is_worker else prepare())
+        await poller
+
+    assert error_of(test) is None
