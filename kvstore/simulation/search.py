@@ -6,6 +6,7 @@ import inspect
 import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
+from numbers import Real
 from random import Random
 from typing import Any, Protocol, TypeVar, overload
 
@@ -85,15 +86,9 @@ def simulated(  # noqa: PLR0913  # keyword-only options
     """
     if not isinstance(faults, Fault):
         raise TypeError("faults is a set such as Fault.REQUESTS | Fault.PAUSE_WORKER")
-    numbers = {"members": members, "seeds": seeds, "max_faults": max_faults}
-    for name, number in numbers.items():
-        if not isinstance(number, int):
-            raise TypeError(f"{name} is a whole number, not {number!r}")
-    for name, seconds in {"time_limit": time_limit, "max_duration": max_duration or 0}.items():
-        if not isinstance(seconds, int | float):
-            raise TypeError(f"{name} is a number of virtual seconds, not {seconds!r}")
-    if not isinstance(replay, Iterable):
-        raise TypeError(f"replay is the text of a plan, such as '7 lose_response@1.3': {replay!r}")
+    _check_types(int, "a whole number", members=members, seeds=seeds, max_faults=max_faults)
+    _check_types(Real, "a number of seconds", time_limit=time_limit, max_duration=max_duration or 0)
+    _check_types(Iterable, "the text of a plan, such as '7 lose_response@1.3'", replay=replay)
     if seeds < 0 or max_faults < 1:
         raise ValueError("seeds must not be negative, and max_faults must be at least 1")
     if max_duration is not None and not max_duration > 0:
@@ -110,6 +105,12 @@ def simulated(  # noqa: PLR0913  # keyword-only options
         return _function(test, options)
 
     return decorate if test is None else decorate(test)
+
+
+def _check_types(expected: type, meaning: str, **options: object) -> None:
+    for name, value in options.items():
+        if not isinstance(value, expected):
+            raise TypeError(f"{name} is {meaning}, not {value!r}")
 
 
 @dataclass(frozen=True, slots=True)
