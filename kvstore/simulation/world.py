@@ -10,8 +10,9 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from kvstore.base.key_range import KeyRange
 from kvstore.client import AsyncClient, Client, Event, Text, decoding
-from kvstore.client.keys import KeyRange, encoded
+from kvstore.client.keys import encoded
 from kvstore.simulation import log_records, timeline
 from kvstore.simulation.blocking_methods import for_caller
 from kvstore.simulation.errors import TimeLimitExceeded
