@@ -199,8 +199,6 @@ def _function(test: Test, options: _Options) -> Callable[..., None]:
 
 def _without_world(test: Test) -> inspect.Signature:
     signature = inspect.signature(test)
-    if inspect.isgeneratorfunction(test) or inspect.isasyncgenfunction(test):
-        raise TypeError(f"{test.__name__} must not `yield`: its body would not run")
     if "world" not in signature.parameters:
         raise TypeError(f"@simulated needs `def {test.__name__}(world, ...)` or `async def`")
     others = [each for each in signature.parameters.values() if each.name != "world"]

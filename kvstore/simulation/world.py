@@ -221,10 +221,6 @@ def _as_key(key: Any) -> Any:
 
 
 def _check_job(job: object) -> None:
-    if inspect.isgeneratorfunction(job) or inspect.isasyncgenfunction(job):
-        raise TypeError(
-            "a job must not `yield`: nothing would iterate over it, so it would not run"
-        )
     if inspect.iscoroutine(job) or callable(job):
         return
     advice = (

@@ -67,26 +67,16 @@ def test_a_value_and_a_repeated_coroutine_are_explained():
     assert "can run only once" in str(error_of(repeat))
 
 
-def generate(world=None):
-    yield
-
-
 @pytest.mark.parametrize(
     ("mistake", "advice"),
     [
         (lambda world: world.start([crash, crash]), "world.run(*jobs)"),
         (lambda world: world.start(None), "Pass the function, not its result"),
-        (lambda world: world.start(generate), "must not `yield`"),
         (lambda world: world.contents(prefix("jobs/")), "pass the prefix itself"),
     ],
 )
 def test_a_wrong_argument_comes_with_advice(mistake, advice):
     assert advice in str(error_of(mistake))
-
-
-def test_a_generator_is_no_test():
-    with pytest.raises(TypeError, match="must not `yield`"):
-        once(generate)
 
 
 @pytest.mark.parametrize(
