@@ -35,8 +35,11 @@ class TaskFailures:
         self._is_worker = is_worker
         self._raised_at_s: dict[asyncio.Task[Any], float] = {}
         self._inner_tasks: list[asyncio.Task[Any]] = []
+        self.cut_short: BaseException | None = None
+        """The failed assertion that the process was handling when it was killed."""
         process.task_created = self._watch
         process.inner_task_created = self._watch_inner
+        process.interrupted = self._interrupted
 
     def report(self, *, is_interrupted: bool = False) -> None:
         """Fail the run with the first exception that nobody has retrieved, if there is one.
@@ -73,6 +76,15 @@ class TaskFailures:
             self._raised_at_s[task] = self._loop.time() - START
             if self._is_worker and _is_assertion(error):
                 self._fail(task, error)
+
+    def _interrupted(self, error: BaseException | None) -> None:
+        """Fail the run if a kill has cut short the cleanup after a failed assertion."""
+        while error is not None and not _is_assertion(error):
+            error = error.__context__
+        if error is not None and self._is_worker:
+            self._log(self._process.name, f"had raised {type(error).__name__}")
+            self.cut_short = error
+            self._loop.failed(error)
 
     def _fail(self, task: asyncio.Task[Any], error: BaseException) -> None:
         task.exception()  # marks it as retrieved

@@ -50,6 +50,8 @@ class Process:
         self.task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
         self.inner_task_created: Callable[[asyncio.Task[Any]], None] = lambda task: None
         """Gets the tasks of the loops that its threads run."""
+        self.interrupted: Callable[[BaseException | None], None] = lambda error: None
+        """Gets the exception that one of its tasks or threads was handling when it was killed."""
         self.timeouts_s: set[int] = set()
         """The delays of its timers, rounded."""
         self.held: list[asyncio.Handle] = []
@@ -167,8 +169,10 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def _unwind(self, process: Process, rounds: int) -> None:
         for task in process.tasks:
-            if task.done() and not task.cancelled():
-                task.exception()  # marks it as retrieved
+            if task.done():
+                handled = _handled_when_canceled(task)
+                if rounds < _UNWIND_ROUNDS_MAX:  # it has ended because of the kill
+                    process.interrupted(handled)
         process.tasks = [task for task in process.tasks if task.cancel()]
         if process.tasks and rounds:
             self.call_soon(self._unwind, process, rounds - 1, context=self.kernel.context)
@@ -319,3 +323,19 @@ def _refusal(method: str) -> Callable[..., NoReturn]:
 for _method in vars(asyncio.AbstractEventLoop):
     if not _method.startswith("_") and _method not in vars(VirtualLoop):
         setattr(VirtualLoop, _method, _refusal(_method))
+
+
+def _handled_when_canceled(task: asyncio.Task[Any]) -> BaseException | None:
+    """Retrieve a finished task's outcome; return the exception that a cancellation interrupted."""
+    error: BaseException | None = None
+    if not task.cancelled():
+        error = task.exception()
+    else:
+        try:
+            task.result()
+        except asyncio.CancelledError as cancellation:
+            error = cancellation
+    # What the unwinding itself has raised comes first in the chain.
+    while error is not None and not isinstance(error, asyncio.CancelledError):
+        error = error.__context__
+    return error and error.__context__

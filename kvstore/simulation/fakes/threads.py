@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import contextvars
 import ctypes
+import dis
 import inspect
 import itertools
 import logging
@@ -18,7 +19,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from random import Random
-from types import FrameType
+from types import FrameType, FunctionType
 from typing import Any, NoReturn, TypeVar
 
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
@@ -29,6 +30,7 @@ Result = TypeVar("Result")
 MAIN_THREAD = "MainThread"
 """The name of the thread that runs a plain job or test."""
 _EXECUTOR_S = (0.0001, 0.002)
+_ATTRIBUTE_LOADS = frozenset({"LOAD_ATTR", "LOAD_METHOD"})
 _PREEMPTION = 0.1
 """The probability that a thread gives way before it takes a lock."""
 _SWITCH_S_MAX = 0.001
@@ -256,6 +258,8 @@ class SimThread:
             self._die()
 
     def _die(self) -> NoReturn:
+        if not (self._unwinds or self._is_abandoned):
+            self.process.interrupted(sys.exception())
         self._unwinds += 1
         if self._unwinds > _UNWINDS_MAX:
             if not self._is_abandoned:
@@ -390,7 +394,7 @@ class ThreadLoop(VirtualLoop):
 
         A plain function may return an awaitable instead, as `lambda: work(client)` does.
         """
-        if inspect.iscoroutinefunction(function):
+        if inspect.iscoroutinefunction(function) or _only_calls_async_function(function):
             return await function()
 
         def main() -> object:
@@ -422,6 +426,24 @@ class ThreadLoop(VirtualLoop):
         for variable, value in context.items():
             variable.set(value)
         return await thread.result
+
+
+def _only_calls_async_function(function: Callable[[], Any]) -> bool:
+    """Whether this is like `lambda: work(...)` or `lambda: app.work(...)`, with an async `work`.
+
+    Its arguments must be created on the loop's thread: an SQLite connection works on no other.
+    """
+    if not isinstance(function, FunctionType) or function.__name__ != "<lambda>":
+        return False
+    loads = [step for step in dis.get_instructions(function) if step.opname.startswith("LOAD_")]
+    if not loads or loads[0].opname not in {"LOAD_GLOBAL", "LOAD_DEREF"}:
+        return False
+    cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
+    name = loads[0].argval
+    callee = cells[name].cell_contents if name in cells else function.__globals__.get(name)
+    for step in itertools.takewhile(lambda step: step.opname in _ATTRIBUTE_LOADS, loads[1:]):
+        callee = inspect.getattr_static(callee, step.argval, None)
+    return inspect.iscoroutinefunction(callee)
 
 
 def _settle(future: asyncio.Future[Any], thread: SimThread) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import sqlite3
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -111,3 +112,40 @@ def test_the_pool_of_a_killed_worker_starts_no_call_and_shows_no_warning():
         assert simulate(test, "0 kill_worker@1.2+1/100", members=1).error is None
     assert shown == []
     assert sum(at_s < 100 for at_s in begun_at) == 2
+
+
+async def fails_in_async_cleanup(error):
+    try:
+        raise error
+    finally:
+        await asyncio.sleep(10)
+
+
+def fails_in_blocking_cleanup(error):
+    try:
+        raise error
+    finally:
+        time.sleep(10)
+
+
+@pytest.mark.parametrize("job", [fails_in_async_cleanup, fails_in_blocking_cleanup])
+@pytest.mark.parametrize(("error", "counts"), [(AssertionError(), True), (OSError(), False)])
+def test_a_kill_during_the_cleanup_erases_no_assertion(job, error, counts):
+    async def test(world):
+        worker = world.start(lambda: job(error))
+        await asyncio.sleep(1)
+        worker.stop()
+
+    assert simulate(test, 0, members=1).error is (error if counts else None)
+
+
+def test_the_arguments_of_an_async_job_are_created_on_its_thread():
+    class Program:
+        async def run(self, database):
+            with contextlib.closing(database):
+                database.execute("select 1")
+
+    program = Program()
+    run = program.run
+    assert error_of(lambda: run(sqlite3.connect(":memory:"))) is None
+    assert error_of(lambda: program.run(sqlite3.connect(":memory:"))) is None
