@@ -83,7 +83,8 @@ _IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
 """For each method that can be served without a quorum, a test of whether a request can be."""
 
 
-def _needs_quorum(path: str, raw: bytes) -> bool:
+def needs_quorum(path: str, raw: bytes) -> bool:
+    """Whether a unary request cannot be served from this member's state alone."""
     is_local_read = _IS_LOCAL_READ.get(path)
     try:
         return is_local_read is None or not is_local_read(raw)
@@ -172,7 +173,7 @@ class Readiness:
             return True
         if path.startswith(_ABOUT_THIS_MEMBER):
             return False
-        return self._is_newer_data_available() or _needs_quorum(path, raw)
+        return self._is_newer_data_available() or needs_quorum(path, raw)
 
     def _decline_or_serve(
         self, path: str, method: UnaryMethod, call: UnaryCall, raw: bytes
@@ -187,7 +188,7 @@ class Readiness:
         """Local reads are served, unlike in `_refuses`: this client may know no other member."""
         if path.startswith(_ABOUT_THIS_MEMBER) or not self._declining.is_useful:
             return False
-        return self._member.is_recovering or _needs_quorum(path, raw)
+        return self._member.is_recovering or needs_quorum(path, raw)
 
     def _declines_stream(self, path: str) -> bool:
         if path == _SNAPSHOT or not self._declining.is_useful:

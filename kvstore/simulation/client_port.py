@@ -1,18 +1,22 @@
 """What a simulated member serves besides its gRPC methods: the JSON gateway, and its URL."""
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from kvstore.rpc.call import BufferedBody, Method, UnaryCall, UnaryMethod
 from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.http.endpoints import HttpRoutes
 from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.rpc.readiness import needs_quorum
 from kvstore.simulation.machine import Machine
 from kvstore.wire.grpc.tallies import Tallies
 from kvstore.wire.http import Body, BodyEvents, HttpHandler
 from kvstore.wire.pb import rpc_pb2
 
 PORT = 2379
+_READS = ("/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn")
+_REPLAY_POLL_S = 0.1
 _MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 
 
@@ -38,6 +42,32 @@ def with_client_urls(methods: Mapping[str, Method]) -> Mapping[str, Method]:
         member_list.handle(_Advertising(call), request)
 
     return {**methods, _MEMBER_LIST: UnaryMethod(handle)}
+
+
+def after_replay(
+    machine: Machine, index: int, methods: Mapping[str, Method]
+) -> Mapping[str, Method]:
+    """Hold serializable reads until a restarted member has applied `index` again.
+
+    A server opens its client port only then. Here all other requests come in at once, since to wait
+    would change what recorded plans do.
+    """
+    member = machine.node.member
+    if member.machine.applied.index >= index:
+        return methods
+
+    def handle(path: str, method: UnaryMethod, call: UnaryCall, request: bytes) -> None:
+        if member.machine.applied.index >= index or needs_quorum(path, request):
+            method.handle(call, request)
+        elif call.is_open:
+            machine.post(_REPLAY_POLL_S, handle, path, method, call, request)
+
+    held = {
+        path: method._replace(handle=partial(handle, path, method), handle_each=None)
+        for path in _READS
+        if isinstance(method := methods[path], UnaryMethod)
+    }
+    return {**methods, **held}
 
 
 class _Advertising:

@@ -13,7 +13,7 @@ from kvstore.raft.consensus import Membership
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import BufferedBody, Method, UnaryMethod
 from kvstore.server.net.listener import Connection, Listener
-from kvstore.simulation.client_port import PORT, http_handler, with_client_urls
+from kvstore.simulation.client_port import PORT, after_replay, http_handler, with_client_urls
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.peer_network import SimNetwork
 from kvstore.simulation.fakes.simulator import DriftingClock, Simulator
@@ -88,6 +88,8 @@ class Cluster:
         self._isolated: list[Machine] = []
         self._processes: dict[Machine, Process] = {}
         """The client port of each running member."""
+        self._applied_before: dict[Machine, int] = {}
+        """For each member that has started, the highest index that an earlier process applied."""
         self._listeners: dict[tuple[Process, Process], Listener] = {}
         """One per port and client process, so that a request's sender is known."""
         ids = [MemberId(number + 1) for number in range(size)]
@@ -131,6 +133,10 @@ class Cluster:
     def start(self, machine: Machine) -> None:
         """Start a member, unless it is running."""
         if not machine.is_alive:
+            if machine in self._applied_before:
+                applied = machine.node.member.machine.applied.index
+                self._applied_before[machine] = max(applied, self._applied_before[machine])
+            self._applied_before.setdefault(machine, 0)
             machine.start()
             machine.publish_name()
             self._processes[machine] = Process(f"m{machine.id}", Random(0), is_user_code=False)
@@ -214,6 +220,7 @@ class Cluster:
         def connection() -> Connection:
             if (port, client) not in self._listeners:
                 methods = with_client_urls(self._intercept(client, machine))
+                methods = after_replay(machine, self._applied_before[machine], methods)
                 self._listeners[port, client] = Listener(
                     methods,
                     http_handler(machine, methods),

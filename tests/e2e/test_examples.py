@@ -81,7 +81,7 @@ def run_pytest(name: str, directory: Path, **variables: str) -> subprocess.Compl
     inherited = {
         key: value
         for key, value in os.environ.items()
-        if not key.startswith(("PYTEST_", "KVSTORE_REPLAY", "KVSTORE_SEEDS"))
+        if not key.startswith(("PYTEST_", "KVSTORE_REPLAY", "KVSTORE_SEEDS", "PYTHONHASHSEED"))
     }
     return subprocess.run(
         [sys.executable, "-m", "pytest", "--color=no", "--hypothesis-seed=0", name],

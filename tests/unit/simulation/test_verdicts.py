@@ -170,3 +170,24 @@ def test_a_timeout_after_the_world_has_healed_is_judged():
     plan = Plan.parse("0 pause_worker@1.2+1/100")
     result = Campaign(Fault.ALL, 5, None).judged(lambda each: simulate(test, each, members=1), plan)
     assert isinstance(result.error, TimeoutError)
+
+
+@pytest.mark.parametrize("fault", ["power_cut", "kill_member"])
+@pytest.mark.parametrize("members", [1, 3])
+def test_a_restarted_member_serves_no_older_state_than_before(fault, members):
+    values = []
+
+    async def read(client):
+        for _ in range(40):
+            with contextlib.suppress(RpcError):
+                values.append(await client.get("a", serializable=True))
+            await asyncio.sleep(0.1)
+
+    async def test(world):
+        await world.client().put("a", "1")
+        await asyncio.sleep(1)
+        await world.run(lambda: read(world.client()))
+
+    assert simulate(test, f"0 {fault}@1.2/1", members=members).error is None
+    assert len(values) > 20
+    assert None not in values
