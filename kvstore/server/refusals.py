@@ -121,8 +121,9 @@ class Refusals:
             return True
         # --force-new-cluster removes a majority, which must not come back as a second cluster. So
         # a member that starts believes a peer that has run in its own history, or may have.
-        has_unapplied = member.consensus.last_index > member.machine.applied.index
-        if not member.leader_changes and (peer in member.machine.attributes or has_unapplied):
+        has_unapplied = member.consensus.last_index > member.keyspace.applied_index
+        is_known = peer in member.keyspace.tables.attributes
+        if not member.leader_changes and (is_known or has_unapplied):
             return True
         return self._leaves_no_quorum(Refusal.REMOVED)
 

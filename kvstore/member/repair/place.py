@@ -7,8 +7,8 @@ member may be down or behind NAT, so these rules decide from what else is known.
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from kvstore.apply import StateMachine
 from kvstore.base.ids import MemberId
+from kvstore.member.keyspace import Tables
 from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.member.repair.requester import PATIENCE_S
 from kvstore.raft.consensus import Membership
@@ -27,9 +27,9 @@ class Label(NamedTuple):
     peer_urls: Collection[str]
 
 
-def registered_label(member: MemberId, machine: StateMachine, membership: Membership) -> Label:
+def registered_label(member: MemberId, tables: Tables, membership: Membership) -> Label:
     """Return the name that `member` has published, and its peer URLs in `membership`."""
-    published = machine.attributes.get(member)
+    published = tables.attributes.get(member)
     return Label("" if published is None else published.name, membership.peer_urls.get(member, ()))
 
 

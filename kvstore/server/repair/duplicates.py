@@ -42,7 +42,8 @@ class DuplicateGuard:
         self._transport = transport
         self._worker = worker
         self._file = PlaceFile(config.data_dir)
-        self._registered = registered_label(member.id, member.machine, member.consensus.membership)
+        tables, membership = member.keyspace.tables, member.consensus.membership
+        self._registered = registered_label(member.id, tables, membership)
         flags = Label(config.name, peer_urls_by_flags(config))
         self._has_foreign_flags = is_foreign(flags, self._registered)
         transport.on_first_dialed = self._store_place
