@@ -13,6 +13,8 @@ from tests.simulation.outcome import Outcome
 
 _SEEDS_FOR_PROBES = 500
 """A run of at least this many seeds must hit every probe."""
+_SEEDS_PER_PROCESS = 10
+"""Whole servers leave objects behind, which would slow down every later garbage collection."""
 _PROGRESS_EVERY_S = 60.0
 _UNCOUNTED_SHARE_MAX = 0.001
 
@@ -72,7 +74,7 @@ def main(simulation: Simulation, arguments: list[str] | None = None) -> int:
     if chosen.minutes is not None:
         until = began + 60 * chosen.minutes
         seeds = _while(lambda: time.monotonic() < until, seeds)
-    with multiprocessing.Pool(chosen.jobs, _prepare) as pool:
+    with multiprocessing.Pool(chosen.jobs, _prepare, maxtasksperchild=_SEEDS_PER_PROCESS) as pool:
 
         def run(some: Iterable[int]) -> None:
             _add_all(totals, _run_all(pool, simulation, some, chosen.jobs), stop=chosen.stop)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from google.protobuf.message import Message
 
+from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.key_range import prefix_end
 from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import auth_pb2, rpc_pb2
@@ -87,6 +88,8 @@ class Site:
             host.configure(self.members)
             host.start()
         await self.expect(self._is_whole, "the cluster does not start")
+        # A cluster that is restored from an earlier snapshot could not detect damage.
+        await self.expect(self._has_checksums, "the keyspaces get no checksums")
         for rpc, request in _SETUP:
             result = await self.root.call(self.members[0], rpc, request)
             assert isinstance(result, bytes), f"{rpc}: {result}"
@@ -166,6 +169,9 @@ class Site:
             for host in self.members
             if host.is_alive and host.endpoint.history is self.history
         ]
+
+    async def _has_checksums(self) -> bool:
+        return all(host.process.node.versions.version >= CHECKSUMS for host in self.members)
 
     async def _is_whole(self) -> bool:
         listed = await self.listed(self.members)
