@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.simulation.everything.episodes import EPISODES
+from tests.simulation.everything.restores import restore_with_stale_member
 from tests.simulation.everything.seeds import run_seed
 
 pytestmark = pytest.mark.slow
@@ -25,6 +26,16 @@ def test_the_cluster_survives(episode) -> None:
     assert outcome.counts["converged"]
     assert outcome.counts["anonymous: refused"]
     assert outcome.counts["narrow: denied"]
+
+
+def test_a_cluster_from_a_snapshot_survives_a_stale_member() -> None:
+    async def wait_for_a_snapshot(site) -> None:
+        while not site.root.snapshots:
+            await site.linger(1.0)
+
+    outcome = run_seed(0, episodes=[wait_for_a_snapshot, restore_with_stale_member])
+    assert not outcome.guarantee, outcome.detail
+    assert outcome.counts["restore of a snapshot"]
 
 
 def test_a_member_that_stops_before_its_log_is_replayed_opens_no_client_port() -> None:
