@@ -139,7 +139,7 @@ class Durations:
         [timeouts_s] = rng.choices(
             [*choices, [_RARE_TIMEOUT_S]], [10 * bool(self.lease_ttls_s), 3, 7, 0.4]
         )
-        # An election renews all leases, and whoever takes over needs time to act.
+        # An election renews all leases, and a successor needs time to act.
         return self.rounded(rng.choice(timeouts_s) * rng.uniform(1.1, 1.6) + rng.uniform(2, 6))
 
     def rounded(self, duration_s: float) -> float:

@@ -63,7 +63,7 @@ class TaskFailures:
                     self._loop.failed(error)
 
     def _watch(self, task: asyncio.Task[Any]) -> None:
-        # The first task is the process's own, whose result is checked by whoever started it.
+        # The first task is the process's own, whose result is checked by its caller.
         if len(self._process.tasks) > 1:
             task.add_done_callback(self._ended, context=self._loop.kernel.context)
 

@@ -118,7 +118,9 @@ class _Deployment(Machines):
         )
 
     def _example(self, text: str) -> str:
-        return next(one.text for one in self._guide["Deploying three members"] if text in one.text)
+        return next(
+            block.text for block in self._guide["Deploying three members"] if text in block.text
+        )
 
 
 class _Upgrade:
@@ -184,7 +186,7 @@ class _Upgrade:
 
     def _lead(self, machine: int) -> None:
         with self._machines.client(*_MACHINES, user="root") as client:
-            (wanted,) = (one for one in client.member_list() if one.name == f"db{machine}")
+            (wanted,) = (peer for peer in client.member_list() if peer.name == f"db{machine}")
             client.move_leader(wanted.member_id)
 
     def _replace(self, machine: int, programs: Path) -> None:

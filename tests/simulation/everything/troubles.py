@@ -41,7 +41,7 @@ class Troubles:
         if kind == "partition":
             self.isolate(host, span_s)
         elif kind == "partial_partition":
-            self._cut(host, rng.choice([one for one in site.members if one is not host]), span_s)
+            self._cut(host, rng.choice([peer for peer in site.members if peer is not host]), span_s)
         elif kind == "pause":
             host.process.is_paused = host.process.is_alive
             self._end_after(span_s, self._loop.resume, host.process)
