@@ -16,7 +16,8 @@ Modules:
 - Formats: `revision`, `key_value`, `layout` (the trees), `long_values` and `meta` (single values).
 - Writing: `store` creates views and writers, and `write_txn` applies requests. `event` has the
   changes for watchers, and `counts` the counters for metrics. Fast paths are in `fast`.
-- Reading: `read_view`, which uses `range` and `history`; `hash` lets members compare their state.
+- Reading: `read_view`, which uses `range`, `history` and `changes`; `hash` lets members compare
+  their state.
 - Removing old versions: `compaction`.
 
 Reading order: `revision`, `layout`, `store`, `write_txn`, `read_view`, then the rest.

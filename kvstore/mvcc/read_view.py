@@ -6,6 +6,7 @@ from typing import Final
 from kvstore.backend.backend import ReadTxn
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
+from kvstore.mvcc.changes import changes
 from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Previous
 from kvstore.mvcc.fast.batch import WriteBatch
@@ -13,7 +14,7 @@ from kvstore.mvcc.fast.plan import Plan, PlanResult, execute
 from kvstore.mvcc.fast.range_counts import RangeCounts, counted_slices
 from kvstore.mvcc.fast.read_cache import ReadCache
 from kvstore.mvcc.hash import HashSlices, hash_all, hash_slices
-from kvstore.mvcc.history import changes, point_read
+from kvstore.mvcc.history import point_read
 from kvstore.mvcc.long_values import live_key_values
 from kvstore.mvcc.range import (
     RangeQuery,

@@ -21,7 +21,8 @@ from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB, Limits
 from kvstore.lease.standby import client_leases
 from kvstore.mvcc import Store
-from kvstore.mvcc.history import changes, find_record
+from kvstore.mvcc.changes import changes
+from kvstore.mvcc.history import find_record
 from kvstore.mvcc.key_value import key_field_of
 from kvstore.mvcc.revision import NEVER_COMPACTED
 from kvstore.server.restore.bolt_file import is_bolt_file

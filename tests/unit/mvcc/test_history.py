@@ -1,13 +1,13 @@
 import pytest
 
-from kvstore.mvcc import history
+from kvstore.mvcc import changes
 from tests.support.keyspace import EVERYTHING, Keyspace
 
 
 def test_changes_stop_before_the_revision_that_would_exceed_the_size_limit(
     keyspace: Keyspace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(history, "CHANGES_BYTES_MAX", 1000)
+    monkeypatch.setattr(changes, "CHANGES_BYTES_MAX", 1000)
     for size in (100, 100, 5000, 600, 600):
         keyspace.put(b"k", b"v" * size)
     view = keyspace.store.view()
