@@ -108,7 +108,7 @@ if TYPE_CHECKING:
     from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
     from kvstore.client.recipes.async_cache import AsyncCache, AsyncCacheChanges
     from kvstore.client.recipes.async_counter import AsyncCounter
-    from kvstore.client.recipes.async_election import AsyncElection
+    from kvstore.client.recipes.async_election import AsyncElection, AsyncTerm
     from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
     from kvstore.client.recipes.async_transaction import AsyncTransaction
     from kvstore.client.recipes.async_work_queue import AsyncJob, AsyncWorkQueue
@@ -123,7 +123,7 @@ if TYPE_CHECKING:
     from kvstore.client.recipes.sync_barrier import Barrier, Gate
     from kvstore.client.recipes.sync_cache import Cache, CacheChanges
     from kvstore.client.recipes.sync_counter import Counter
-    from kvstore.client.recipes.sync_election import Election
+    from kvstore.client.recipes.sync_election import Election, Term
     from kvstore.client.recipes.sync_lock import Lock, ReadWriteLock
     from kvstore.client.recipes.sync_transaction import Transaction
     from kvstore.client.recipes.sync_work_queue import Job, WorkQueue
@@ -164,6 +164,7 @@ __all__ = [
     "AsyncLock",
     "AsyncReadWriteLock",
     "AsyncScan",
+    "AsyncTerm",
     "AsyncTransaction",
     "AsyncWatch",
     "AsyncWorkQueue",
@@ -241,6 +242,7 @@ __all__ = [
     "RootUserMissing",
     "RpcError",
     "Scan",
+    "Term",
     "Text",
     "TimeNotInHistory",
     "TimesNotRecorded",
@@ -296,7 +298,7 @@ _LAZY_NAMES = {
     "recipes.async_barrier": ("AsyncBarrier", "AsyncGate"),
     "recipes.async_cache": ("AsyncCache", "AsyncCacheChanges"),
     "recipes.async_counter": ("AsyncCounter",),
-    "recipes.async_election": ("AsyncElection",),
+    "recipes.async_election": ("AsyncElection", "AsyncTerm"),
     "recipes.async_lock": ("AsyncLock", "AsyncReadWriteLock"),
     "recipes.async_transaction": ("AsyncTransaction",),
     "recipes.async_work_queue": ("AsyncJob", "AsyncWorkQueue"),
@@ -306,7 +308,7 @@ _LAZY_NAMES = {
     "recipes.sync_barrier": ("Barrier", "Gate"),
     "recipes.sync_cache": ("Cache", "CacheChanges"),
     "recipes.sync_counter": ("Counter",),
-    "recipes.sync_election": ("Election",),
+    "recipes.sync_election": ("Election", "Term"),
     "recipes.sync_lock": ("Lock", "ReadWriteLock"),
     "recipes.sync_transaction": ("Transaction",),
     "recipes.sync_work_queue": ("Job", "WorkQueue"),

@@ -1,18 +1,46 @@
 """Leader election, compatible with `etcdctl elect` and Go's `concurrency.Election`."""
 
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from itertools import groupby
 from typing import Self
 
 from kvstore.base.errors import Compacted
 from kvstore.client.async_keyspace import AsyncKeyspace
+from kvstore.client.async_runtime import AsyncSignal
 from kvstore.client.keys import Text, encoded
+from kvstore.client.operations import Comparison
 from kvstore.client.recipes.async_lock import AsyncHolder
-from kvstore.client.recipes.async_wait_queue import VIEW_GROWTH
+from kvstore.client.recipes.async_retries import TRANSIENT, AsyncRetries
+from kvstore.client.recipes.async_wait_queue import VIEW_GROWTH, AsyncQueueEntry
 from kvstore.client.recipes.lock_errors import LockLost, WaitCanceled
-from kvstore.client.recipes.queueing import Candidate, Deadline, Leaders
+from kvstore.client.recipes.queueing import Candidate, Deadline, Leaders, checked_timeout
 from kvstore.client.values import Header, KeyValue
+
+
+class AsyncTerm:
+    """One unbroken period of leadership. Its attributes never refer to a later one."""
+
+    def __init__(self, entry: AsyncQueueEntry, held: Comparison) -> None:
+        self._entry = entry
+        self.held = held
+        """A condition for `txn` that holds until the leader has resigned or lost its key."""
+        self.token = entry.own.create_revision
+        """The fencing token, which is greater than that of every earlier leader."""
+        self.lease_id = entry.lease.lease_id
+        """Keys attached to this lease go with the term."""
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the term is, or may be, over: by a loss, by `resign` or by `cancel`."""
+        return self._entry.is_inherited or self._entry.ended.is_set() or self._entry.is_lost
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until `is_lost`. Return False on a timeout."""
+        timeout = checked_timeout(timeout)
+        if not self.is_lost:
+            await self._entry.ended.wait(timeout)
+        return self.is_lost
 
 
 class AsyncElection(AsyncHolder):
@@ -25,6 +53,8 @@ class AsyncElection(AsyncHolder):
         self, client: AsyncKeyspace, name: Text, *, ttl: int, on_lost: Callable[[], object] | None
     ) -> None:
         super().__init__(client, Candidate(name), ttl=ttl, on_lost=on_lost)
+        self._stop_terms: AsyncSignal | None = None
+        """Exists while a loop over `terms` runs."""
 
     async def __aenter__(self) -> Self:
         """Return the election, without campaigning."""
@@ -38,6 +68,71 @@ class AsyncElection(AsyncHolder):
     async def campaign(self, value: Text, *, timeout: float | None = None) -> None:
         """Wait to become the leader, with `value` for observers. Raises as a lock's `acquire`."""
         await self._acquire(Candidate(self._role.name, value), timeout)
+
+    async def terms(self, value: Text) -> AsyncGenerator[AsyncTerm, None]:
+        """Campaign with `value`, yield the term once elected, and repeat until `cancel`.
+
+        Each step of the loop resigns first, and so does closing the generator. Outages and losses
+        are waited out, however long they take.
+
+        Raises:
+            RequestRefused: for example, the user may not write the election's keys.
+            ClientClosed: the client was closed.
+            RuntimeError: this object is a candidate already.
+        """
+        with self._state_lock:
+            if self._stop_terms is not None:
+                raise RuntimeError(f"this object already loops over the terms of {self._role}")
+            stop = self._stop_terms = AsyncSignal()
+        try:
+            while await self._campaign_until(stop, value):
+                entry = self._latest()
+                try:
+                    yield AsyncTerm(entry, self.held)
+                finally:
+                    if self._current is entry:
+                        with suppress(LockLost):  # the term reports it
+                            await self._release()
+        finally:
+            self._stop_terms = None
+
+    async def _campaign_until(self, stop: AsyncSignal, value: Text) -> bool:
+        """Return True once elected, or False if `stop` is set before."""
+        retries = AsyncRetries(self._client.clock, None)
+        while not stop.is_set():
+            try:
+                await self.campaign(value)
+            except WaitCanceled:
+                break
+            except (LockLost, *TRANSIENT) as error:
+                if retries.failures == 0:
+                    import logging  # noqa: PLC0415 - slow to load
+
+                    logger = logging.getLogger("kvstore.client")
+                    logger.warning("campaigning again in %s: %s", self._role, error)
+                await stop.wait(retries.next_pause_s())
+            else:
+                return True
+        return False
+
+    def cancel(self) -> None:
+        """Make a `campaign` in progress raise `WaitCanceled`, or end the loop over `terms`.
+
+        A current term then counts as lost, but nobody succeeds it until the loop's body returns.
+        """
+        with self._state_lock:
+            if self._stop_terms is None:
+                super().cancel()
+                return
+            self._stop_terms.set()
+            if self._current is not None and not self._current.is_inherited:
+                self._current.cancel()
+
+    def _occupy(self, entry: AsyncQueueEntry) -> None:
+        with self._state_lock:
+            super()._occupy(entry)
+            if self._stop_terms is not None and self._stop_terms.is_set():
+                entry.cancel()  # another thread's `cancel` came between two campaigns
 
     async def proclaim(self, value: Text) -> None:
         """Change the leader's value, without a new election.
