@@ -5,7 +5,8 @@ from pathlib import Path
 import click
 
 from bench import publishing
-from kvstore_bench.cli import PRODUCTION_RESULTS, RESULTS, bench, measured
+from kvstore_bench.cli import PRODUCTION_RESULTS, bench, measured
+from kvstore_bench.commands import RESULTS
 
 ROOT = Path(__file__).parent.parent
 

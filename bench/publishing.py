@@ -9,6 +9,7 @@ from pathlib import Path
 from kvstore_bench.cli import OBJECTS
 from kvstore_bench.production.rounds import MIX, SECONDS_MIN
 from kvstore_bench.production.rows import ROWS
+from kvstore_bench.report import markdown
 from kvstore_bench.results import OURS, REFERENCE, Cell, Results, result_text
 from kvstore_bench.workload import Driver, load_workloads
 
@@ -85,7 +86,7 @@ def _readme_table(results: Results) -> str:
     for name in README_ROWS:
         title, *figures, _goal, verdict = ROWS[name].texts(results)
         rows.append([f"{title} ({verdict})" if verdict == "overloaded" else title, *figures])
-    return _markdown(_COLUMNS, rows)
+    return markdown(_COLUMNS, rows)
 
 
 def _production_table(results: Results) -> str:
@@ -93,7 +94,7 @@ def _production_table(results: Results) -> str:
     return (
         f"Compared with {results.reference} on {results.machine}. "
         f"Rounds: {results.round_count(MIX)}.\n\n"
-        + _markdown([*_COLUMNS, "goal", "result", "name"], rows)
+        + markdown([*_COLUMNS, "goal", "result", "name"], rows)
     )
 
 
@@ -101,7 +102,7 @@ def _workloads_table(results: Results) -> str:
     columns = ["workload", "etcd", "kvstore", "ratio", "spread", "etcd p99", "kvstore p99"]
     columns += ["etcd CPU/op", "kvstore CPU/op", "etcd memory", "kvstore memory", "name"]
     rows = [_summary(results, cell) + _details(results, cell) for cell in results.cells]
-    return f"Compared with {results.reference} on {results.machine}.\n\n{_markdown(columns, rows)}"
+    return f"Compared with {results.reference} on {results.machine}.\n\n{markdown(columns, rows)}"
 
 
 def _summary(results: Results, cell: Cell) -> list[str]:
@@ -131,8 +132,3 @@ def _duration(microseconds: float) -> str:
     if microseconds < 1e3:
         return f"{microseconds:.0f} µs"
     return f"{microseconds / 1e3:.1f} ms" if microseconds < 1e6 else f"{microseconds / 1e6:.1f} s"
-
-
-def _markdown(columns: list[str], rows: list[list[str]]) -> str:
-    alignment = ["---", *["--:"] * (len(columns) - 1)]
-    return "".join(f"| {' | '.join(row)} |\n" for row in (columns, alignment, *rows))

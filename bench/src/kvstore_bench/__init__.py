@@ -17,5 +17,7 @@ arrival rate).
 * `report` writes JSON lines and the table; `results` reads and compares runs; `latencies` merges
   their histograms.
 * `production` measures each store alone, under a load that resembles production.
-* `cli` is the command, registered through the `kvstore.commands` entry point.
+* `shapes` measures the CPU time of single requests, most of which touch many keys.
+* `cli` is the command, registered through the `kvstore.commands` entry point; `commands` has what
+  its subcommands share.
 """

@@ -1,60 +1,39 @@
 """The `kvstore bench` command. Imports are deferred, because `kvstore --help` loads this module."""
 
-import os
 import signal
 import sys
 import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from kvstore_bench.commands import (
+    RESULTS,
+    announced,
+    check_goals_option,
+    conclude,
+    directory_option,
+    etcd_option,
+    failures_reported,
+    found_reference,
+    out_option,
+)
+from kvstore_bench.shapes.command import shapes
+
 if TYPE_CHECKING:
-    from kvstore.testing.program import Program
-    from kvstore_bench.machine import Machine
     from kvstore_bench.production.profiler import Profiler
     from kvstore_bench.production.rows import Row
     from kvstore_bench.results import Results
     from kvstore_bench.workload import Workload
 
-RESULTS = Path(".kvstore", "bench")
 PRODUCTION_RESULTS = RESULTS / "production"
 OBJECTS = 20_000
 _file = click.Path(exists=True, dir_okay=False, path_type=Path)
-_directory = click.option(
-    "--directory",
-    type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="Directory for the members' data (default: the temporary directory).",
-)
-
-
-def _usable_for_results(_context: click.Context, _option: click.Parameter, out: Path) -> Path:
-    """Refuse a directory that cannot be written, before looking for etcd or building anything."""
-    existing = next(path for path in (out, *out.parents) if os.path.lexists(path))
-    if not (existing.is_dir() and os.access(existing, os.W_OK)):
-        raise click.BadParameter(f"cannot create {out}: {existing} is not a writable directory")
-    return out
-
-
-_out = partial(
-    click.option,
-    "--out",
-    callback=_usable_for_results,
-    type=click.Path(file_okay=False, path_type=Path),
-    show_default=True,
-    help="Directory for result files.",
-)
-_etcd = click.option(
-    "--etcd", "etcd_path", envvar="KVSTORE_REFERENCE_ETCD", help="Path of the etcd binary."
-)
 _etcd_twice = click.option(
     "--etcd-twice", is_flag=True, help="Compare etcd with itself, to measure noise."
 )
-_check_goals = click.option("--check-goals", is_flag=True, help="Fail if a goal is missed.")
 _objects = click.option(
     "--objects",
     type=click.IntRange(1000, 500_000),
@@ -94,6 +73,9 @@ def bench() -> None:
             signal.signal(ending, lambda number, _: sys.exit(128 + number))
 
 
+bench.add_command(shapes)
+
+
 @bench.command(
     epilog="Exit codes: 0 success, 1 failure or a missed goal (--check-goals), 2 usage error. "
     "Examples: `kvstore bench`, `kvstore bench --quick put range --in-flight 256`"
@@ -111,11 +93,11 @@ def bench() -> None:
     help="Concurrent requests (repeatable).",
 )
 @click.option("--members", type=click.IntRange(min=1), help="Override the cluster size.")
-@_directory
-@_out(default=RESULTS)
-@_etcd
+@directory_option
+@out_option(default=RESULTS)
+@etcd_option
 @_etcd_twice
-@_check_goals
+@check_goals_option
 def run(  # noqa: PLR0913, PLR0917  # one per option
     names: tuple[str, ...],
     profile: str | None,
@@ -147,17 +129,17 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
     if members:
         workloads = [replace(one, members=members) for one in workloads]
     directory = directory or Path(tempfile.gettempdir())
-    peer = _reference(etcd_path)
-    host = _announced(directory, peer)
+    peer = found_reference(etcd_path)
+    host = announced(directory, peer)
     if not h2load.is_available() and any(one.takes_h2load for one in workloads):
         click.echo("h2load not found (Debian: nghttp2-client); using the Python load generator")
     report = Report(host, version(peer), profile or "default", out)
     programs = {REFERENCE: peer, OURS: peer if etcd_twice else KVSTORED}
-    with _failures_reported():
+    with failures_reported():
         runner.run(report, runner.PROFILES[profile or "default"], workloads, programs, directory)
     results = load_results(report.file)
     click.echo(table(results))
-    _conclude(report.file, results.missed_goals(), check_goals=check_goals)
+    conclude(report.file, results.missed_goals(), check_goals=check_goals)
 
 
 @bench.command(
@@ -182,11 +164,11 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
 @_objects
 @click.option("--only", type=_STORES, help="Measure one store, and compare nothing.")
 @_profiler
-@_directory
-@_out(default=PRODUCTION_RESULTS)
-@_etcd
+@directory_option
+@out_option(default=PRODUCTION_RESULTS)
+@etcd_option
 @_etcd_twice
-@_check_goals
+@check_goals_option
 def production(  # noqa: PLR0913  # one per option
     *,
     names: tuple[str, ...],
@@ -217,16 +199,16 @@ def production(  # noqa: PLR0913  # one per option
     if only and (check_goals or etcd_twice):
         raise click.UsageError("--check-goals and --etcd-twice need two stores: omit --only")
     chosen, profiler = _chosen_rows(names), _parsed_profiler(profiler_command)
-    peer = None if only == OURS else _reference(etcd_path)
+    peer = None if only == OURS else found_reference(etcd_path)
     stores = [etcd_store(peer)] if peer else []
     if only in (None, OURS):
         stores.append(replace(stores[0], name=OURS) if etcd_twice else KVSTORE)
     if not all(store.control for store in stores):
         chosen = _without_etcdctl(chosen)
     directory = directory or Path(tempfile.gettempdir())
-    host = _announced(directory, peer)
+    host = announced(directory, peer)
     report = Report(host, version(peer) if peer else "nothing", "production", out)
-    with _failures_reported(), go_client.built() as driver:
+    with failures_reported(), go_client.built() as driver:
         setup = Setup(driver=driver, directory=directory, objects=objects, profiler=profiler)
         cells = {cell for row in chosen for cell in row.cells}
         rounds_of.run(report, setup, stores, cells, rounds=rounds, seconds=seconds)
@@ -237,7 +219,7 @@ def production(  # noqa: PLR0913  # one per option
         missed = rows.missed_goals(results, chosen) if check_goals else []
     if seconds < rounds_of.SECONDS_MIN or profiler:
         click.echo(f"not for publication: that needs {rounds_of.SECONDS_MIN} s and no profiler")
-    _conclude(report.file, missed, check_goals=check_goals)
+    conclude(report.file, missed, check_goals=check_goals)
 
 
 @bench.command()
@@ -258,10 +240,10 @@ def production(  # noqa: PLR0913  # one per option
 @_objects
 @click.option("--store", type=_STORES, default="kvstore", show_default=True, help="What to run.")
 @_profiler
-@_directory
-@_out(default=RESULTS / "soak")
-@_etcd
-@_check_goals
+@directory_option
+@out_option(default=RESULTS / "soak")
+@etcd_option
+@check_goals_option
 def soak(  # noqa: PLR0913  # one per option
     *,
     minutes: float,
@@ -284,15 +266,15 @@ def soak(  # noqa: PLR0913  # one per option
     from kvstore_bench.report import Report
 
     profiler = _parsed_profiler(profiler_command)
-    peer = None if store == KVSTORE.name else _reference(etcd_path)
+    peer = None if store == KVSTORE.name else found_reference(etcd_path)
     directory = directory or Path(tempfile.gettempdir())
-    report = Report(_announced(directory, peer), "nothing", "soak", out)
-    with _failures_reported(), go_client.built() as driver:
+    report = Report(announced(directory, peer), "nothing", "soak", out)
+    with failures_reported(), go_client.built() as driver:
         setup = Setup(driver=driver, directory=directory, objects=objects, profiler=profiler)
         chosen = etcd_store(peer) if peer else KVSTORE
         trends = soaking.run(report, setup, chosen, seconds=round(60 * minutes), rate=rate)
     click.echo("\n".join(map(str, trends)))
-    _conclude(report.file, [str(one) for one in trends if not one.is_flat], check_goals=check_goals)
+    conclude(report.file, [str(one) for one in trends if not one.is_flat], check_goals=check_goals)
 
 
 @bench.command()
@@ -317,51 +299,6 @@ def measured(file: Path) -> "Results":
         return load_results(file)
     except (OSError, ValueError, KeyError) as error:
         raise click.ClickException(f"{file} contains no results: {error!r}") from error
-
-
-def _reference(path: str | None) -> "Program":
-    from kvstore_bench.reference import reference
-
-    try:
-        return reference(path)
-    except FileNotFoundError as error:
-        raise click.ClickException(f"nothing to compare with: {error}") from error
-
-
-def _announced(directory: Path, peer: "Program | None") -> "Machine":
-    """Describe the machine, and print the description."""
-    from kvstore_bench.machine import UnfitDirectory, machine, version
-
-    try:
-        host = machine(directory)
-    except UnfitDirectory as error:
-        raise click.ClickException(f"{error}; choose another with --directory") from error
-    click.echo(
-        f"{f'{version(peer)} and ' if peer else ''}kvstore {host.commit}, "
-        f"{host.cpus} x {host.cpu}, Linux {host.kernel}, Python {host.python}\n"
-        f"data in {directory} on {host.file_system}: fdatasync of 4 KiB takes "
-        f"{host.fdatasync_p50_us} µs (p99 {host.fdatasync_p99_us} µs)"
-    )
-    return host
-
-
-@contextmanager
-def _failures_reported() -> Iterator[None]:
-    from kvstore.base.errors import KvstoreError
-    from kvstore_bench.drivers import LoadFailed
-
-    try:
-        yield
-    except (LoadFailed, KvstoreError, TimeoutError) as error:
-        raise click.ClickException(str(error)) from error
-
-
-def _conclude(file: Path, missed: list[str], *, check_goals: bool) -> None:
-    click.echo(f"results: {file}")
-    for line in missed:
-        click.echo(f"goal missed: {line}")
-    if missed and check_goals:
-        raise click.exceptions.Exit(1)
 
 
 def _parsed_profiler(command: str | None) -> "Profiler | None":

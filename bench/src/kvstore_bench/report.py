@@ -11,13 +11,18 @@ from kvstore_bench.results import OURS, REFERENCE, Cell, Comparison, Results, re
 from kvstore_bench.workload import Workload
 
 
+def new_file(directory: Path) -> Path:
+    """Return the path for the results of a run that starts now, and create its directory."""
+    directory.mkdir(parents=True, exist_ok=True)
+    return directory / time.strftime("%Y%m%d-%H%M%S.jsonl", time.gmtime())
+
+
 class Report:
     """Writes the measurements of one run to a file in `directory`."""
 
     def __init__(self, machine: Machine, reference: str, profile: str, directory: Path) -> None:
         """`reference` is the name and version of the server compared with."""
-        directory.mkdir(parents=True, exist_ok=True)
-        self.file = directory / time.strftime("%Y%m%d-%H%M%S.jsonl", time.gmtime())
+        self.file = new_file(directory)
         self._machine = machine
         self._reference = reference
         self._profile = profile
@@ -84,6 +89,17 @@ def table(results: Results) -> str:
             f" |{clients} | {results.round_count(cell):6} | {ratios}{_beside(*sides)}"
         )
     return "\n".join(lines)
+
+
+def markdown(columns: list[str], rows: list[list[str]]) -> str:
+    """Format a table whose first column is aligned left, and the others right."""
+    alignment = ["---", *["--:"] * (len(columns) - 1)]
+    return "".join(f"| {' | '.join(row)} |\n" for row in (columns, alignment, *rows))
+
+
+def number_text(value: float) -> str:
+    """Format a figure with about three significant digits."""
+    return f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
 
 def _with_goal(one: Comparison) -> str:

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import time
 from pathlib import Path
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
@@ -27,6 +28,16 @@ def cpu_time_s(pids: list[int]) -> float:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         ticks += int(fields[11]) + int(fields[12])
     return ticks / _TICKS_PER_S
+
+
+def exact_cpu_time_s(pid: int) -> float:
+    """Return the CPU time of all threads, ended ones too, in the scheduler's resolution."""
+    return time.clock_gettime(~pid << 3 | 2)  # the clock that clock_getcpuclockid(3) names
+
+
+def mapped_mib(pid: int) -> float:
+    """Return the resident pages of the files that a process has mapped."""
+    return _proc_field(pid, "status", "RssFile") / 1024
 
 
 def anonymous_mib(pid: int) -> float:

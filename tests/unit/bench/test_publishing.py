@@ -10,7 +10,8 @@ from click.testing import CliRunner
 
 from bench import __main__ as command
 from bench.publishing import PERFORMANCE, PRODUCTION, README, WORKLOADS, publish
-from kvstore_bench.cli import PRODUCTION_RESULTS, RESULTS
+from kvstore_bench.cli import PRODUCTION_RESULTS
+from kvstore_bench.commands import RESULTS
 from kvstore_bench.latencies import counted
 from kvstore_bench.production.rows import ROWS
 from kvstore_bench.results import OURS, Cell, load_results

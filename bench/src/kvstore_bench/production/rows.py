@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from statistics import median
 
 from kvstore_bench.production import rounds
+from kvstore_bench.report import number_text
 from kvstore_bench.results import OURS, REFERENCE, Cell, Results
 
 RATE_SHARE_MIN = 0.95
@@ -66,7 +67,7 @@ class Row:
         sides = (median(self.figures(results, server)) for server in (REFERENCE, OURS))
         return [
             self.title,
-            *(_number(side) + self.unit for side in sides),
+            *(number_text(side) + self.unit for side in sides),
             f"{median(ratios):.2f}x",
             f"{min(ratios):.2f}x to {max(ratios):.2f}x" if len(ratios) > 1 else "one round",
             self.goal_text(),
@@ -117,7 +118,3 @@ def missed_goals(results: Results, rows: Sequence[Row]) -> list[str]:
     """Describe the rows whose goal is not clearly met."""
     verdicts = ((row, row.verdict(results)) for row in rows)
     return [f"{row.title}, {row.goal_text()}: {one}" for row, one in verdicts if one != "met"]
-
-
-def _number(value: float) -> str:
-    return f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
