@@ -28,7 +28,7 @@ MODULES = {
     "apply/fast": "operations planning replies runs short",
     "auth": "permissions store",
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
-    " lmdb_backend lmdb_page lmdb_txn replaced_pages",
+    " lmdb_backend lmdb_page lmdb_txn replaced_pages slices",
     "base": "histogram key_range",
     "lease": "expiry_queue lease_keys lessor",
     "member": "cluster failures keyspace lease_keeper member node",

@@ -1,6 +1,6 @@
 """The storage interface, implemented by `lmdb_backend` and by the fake `memory_backend`."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
 from kvstore.backend.schema import Tree
@@ -10,6 +10,15 @@ KEY_BYTES_MAX: Final = 511
 
 SLICE: Final = 256
 """The number of records in one slice of work, which takes a fraction of a millisecond."""
+FIRST_SLICE: Final = 16
+"""A scan begins with a short slice, because many callers want only a few records."""
+SLICE_BYTES: Final = 256 << 10
+"""A slice of records ends once it has this many bytes."""
+WHOLE: Final = 1 << 32
+"""As `value_bytes_max`: more than any value has."""
+
+Records = tuple[list[bytes], list[bytes]]
+"""Keys, and the value of each."""
 
 
 class Reader(Protocol):
@@ -27,6 +36,31 @@ class Reader(Protocol):
         self, tree: Tree, start: bytes = b"", end: bytes | None = None
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield (key, value) with key in [start, end), ascending; `end` None means no end."""
+        ...
+
+    def scan_slices(
+        self,
+        tree: Tree,
+        start: bytes = b"",
+        end: bytes | None = None,
+        *,
+        reverse: bool = False,
+        value_bytes_max: int = WHOLE,
+    ) -> Iterator[Records]:
+        """Yield the records with key in [start, end), ascending unless `reverse`.
+
+        This is the cheapest way to read many. A slice is not empty, and ends at `SLICE` records or
+        `SLICE_BYTES`. Values are cut to `value_bytes_max`, which spares reading long ones.
+        """
+        ...
+
+    def get_slices(
+        self, tree: Tree, keys: Sequence[bytes], *, value_bytes_max: int = WHOLE
+    ) -> Iterator[list[bytes | None]]:
+        """Yield the value at each of `keys`, or None, in slices like those of `scan_slices`.
+
+        Keys that are near each other in the tree share the work of reading their page.
+        """
         ...
 
     def scan_values(

@@ -6,20 +6,30 @@ changes here, and reads merge them with the last commit.
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
-from operator import countOf
+from operator import countOf, itemgetter
 from typing import Final
 
 import lmdb
 
-from kvstore.backend.backend import SLICE
+from kvstore.backend.backend import FIRST_SLICE, SLICE, WHOLE, Records
 from kvstore.backend.checked_file import CheckedFile
-from kvstore.backend.lmdb_page import Root, child_at, key_at, node_count, search, values_in
+from kvstore.backend.lmdb_page import (
+    HEADER_BYTES,
+    Root,
+    child_at,
+    is_long,
+    key_at,
+    long_value_at,
+    node_count,
+    search,
+    values_in,
+)
+from kvstore.backend.slices import lookup_slices, record_slices
 
 EMPTY: Final = Root(0, 0, 0, 0)
-_FIRST_SLICE: Final = 16
-_SLICE_BYTES_MAX: Final = 256 << 10
+_VALUES: Final = itemgetter(1)
 _INSERTIONS_PER_SORT: Final = 32
 """Sorting is cheaper than inserting once one key in this many is new."""
 
@@ -67,9 +77,18 @@ class CheckedTree:
         return root.entries - self._replaced + len(changes) - countOf(changes.values(), None)
 
     def scan(
-        self, pin: "lmdb.Transaction[bytes]", start: bytes, end: bytes | None, *, step: int
+        self,
+        pin: "lmdb.Transaction[bytes]",
+        start: bytes,
+        end: bytes | None,
+        *,
+        step: int,
+        value_bytes: int = WHOLE,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (key, value) with key in [start, end); ascending if `step` is 1, else -1."""
+        """Yield (key, value) with key in [start, end); ascending if `step` is 1, else -1.
+
+        A value may be cut after `value_bytes`.
+        """
         changed, low, high = self._changed_in(start, end)
         at, stop = (low, high) if step > 0 else (high - 1, low - 1)
         for leaf, first, last in self._leaves(pin, start, end, step):
@@ -82,18 +101,51 @@ class CheckedTree:
                     at += step
                 if not is_changed:
                     pin.id()
-                    yield key, self._file.value(leaf, index)
+                    yield key, _start_of_value(self._file, leaf, index, value_bytes)
         while at != stop:
             if (value := self.changes[changed[at]]) is not None:
                 yield changed[at], value
             at += step
+
+    def scan_slices(
+        self,
+        pin: "lmdb.Transaction[bytes]",
+        start: bytes,
+        end: bytes | None,
+        step: int,
+        value_bytes_max: int,
+    ) -> Iterator[Records]:
+        """Implement `Reader.scan_slices`; `step` is as for `scan`."""
+        records = self.scan(pin, start, end, step=step, value_bytes=value_bytes_max)
+        return record_slices(records, value_bytes_max)
+
+    def get_slices(
+        self, pin: "lmdb.Transaction[bytes]", keys: Sequence[bytes], value_bytes_max: int
+    ) -> Iterator[list[bytes | None]]:
+        """Implement `Reader.get_slices`."""
+        leaf = first = last = b""
+
+        def get(key: bytes) -> bytes | None:
+            nonlocal leaf, first, last
+            pin.id()
+            if key in self.changes or not self.root.depth:
+                return self.changes.get(key)
+            if not leaf or not first <= key <= last:
+                leaf = self._file.leaf_of(self.root, key)
+                first, last = key_at(leaf, 0), key_at(leaf, node_count(leaf) - 1)
+            index = search(leaf, key, 0)
+            if key > last or key_at(leaf, index) != key:
+                return None
+            return _start_of_value(self._file, leaf, index, value_bytes_max)
+
+        return lookup_slices(get, keys, value_bytes_max)
 
     def scan_values(
         self, pin: "lmdb.Transaction[bytes]", start: bytes, end: bytes | None
     ) -> Iterator[list[bytes]]:
         """Yield the values with key in [start, end), ascending, in lists of up to `SLICE`."""
         if self.root.overflow_pages:
-            return _in_slices(self.scan(pin, start, end, step=1))
+            return map(_VALUES, self.scan_slices(pin, start, end, 1, WHOLE))
         return self._short_values(pin, start, end)
 
     def _short_values(
@@ -102,7 +154,7 @@ class CheckedTree:
         """Take the values a leaf at a time, and then apply the changes that fall into that leaf."""
         changed, at, stop = self._changed_in(start, end)
         found: list[bytes] = []
-        size = _FIRST_SLICE
+        size = FIRST_SLICE
         for leaf, low, last in self._leaves(pin, start, end, 1):
             first = low
             while at < stop and changed[at] <= key_at(leaf, last - 1):
@@ -172,6 +224,14 @@ class CheckedTree:
                 levels.pop()
 
 
+def _start_of_value(file: CheckedFile, leaf: bytes, index: int, size: int) -> bytes:
+    """Return at least the first `size` bytes of a value, from one page if they fit."""
+    if size <= len(leaf) - HEADER_BYTES and is_long(leaf, index):
+        first, value_bytes = long_value_at(leaf, index)
+        return file.page(first)[HEADER_BYTES : HEADER_BYTES + min(size, value_bytes)]
+    return file.value(leaf, index)
+
+
 def _children(  # noqa: PLR0913, PLR0917
     page: bytes,
     low: int,
@@ -184,16 +244,3 @@ def _children(  # noqa: PLR0913, PLR0917
     while low <= index <= high:
         yield child_at(page, index), has_start and index == low, has_end and index == high
         index += step
-
-
-def _in_slices(records: Iterator[tuple[bytes, bytes]]) -> Iterator[list[bytes]]:
-    found: list[bytes] = []
-    size, found_bytes = _FIRST_SLICE, 0
-    for _, value in records:
-        found.append(value)
-        found_bytes += len(value)
-        if len(found) == size or found_bytes >= _SLICE_BYTES_MAX:
-            yield found
-            found, size, found_bytes = [], min(4 * size, SLICE), 0
-    if found:
-        yield found

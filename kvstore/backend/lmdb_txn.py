@@ -4,20 +4,17 @@ In a keyspace with checksums, reads bypass LMDB (see `checked_tree`).
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import islice
-from typing import Final
 
 import lmdb
 
-from kvstore.backend.backend import SLICE
+from kvstore.backend.backend import FIRST_SLICE, KEY_BYTES_MAX, SLICE, SLICE_BYTES, WHOLE, Records
 from kvstore.backend.checks import Checked
 from kvstore.backend.footprint import Tally
 from kvstore.backend.schema import Tree
-
-_FIRST_SLICE: Final = 16
-_SLICE_BYTES_MAX: Final = 256 << 10
-"""After a slice larger than this, the following slices have fewer values."""
+from kvstore.backend.slices import lookup_slices, record_slices
 
 Trees = dict[Tree, lmdb._Database]  # noqa: SLF001 - the binding has no public name for it
 
@@ -60,6 +57,30 @@ class _LmdbReader:
             return self._checked.trees[tree].scan(self._txn, start, end, step=1)
         return self._scan(tree, start, end)
 
+    def scan_slices(
+        self,
+        tree: Tree,
+        start: bytes = b"",
+        end: bytes | None = None,
+        *,
+        reverse: bool = False,
+        value_bytes_max: int = WHOLE,
+    ) -> Iterator[Records]:
+        """Yield the records with key in [start, end), in slices."""
+        if self._checked is not None:
+            checked = self._checked.trees[tree]
+            return checked.scan_slices(self._txn, start, end, -1 if reverse else 1, value_bytes_max)
+        records = self._scan_back(tree, end, start) if reverse else self._scan(tree, start, end)
+        return record_slices(records, value_bytes_max)
+
+    def get_slices(
+        self, tree: Tree, keys: Sequence[bytes], *, value_bytes_max: int = WHOLE
+    ) -> Iterator[list[bytes | None]]:
+        """Yield the value at each of `keys`, or None, in slices."""
+        if self._checked is not None:
+            return self._checked.trees[tree].get_slices(self._txn, keys, value_bytes_max)
+        return lookup_slices(partial(self.get, tree), keys, value_bytes_max)
+
     def scan_values(
         self, tree: Tree, start: bytes = b"", end: bytes | None = None
     ) -> Iterator[list[bytes]]:
@@ -95,7 +116,7 @@ class _LmdbReader:
         if not (cursor.set_range(start) if start else cursor.first()):
             return
         values = cursor.iternext(keys=False, values=True)
-        size = _FIRST_SLICE
+        size = FIRST_SLICE
         first_key = cursor.key()
         while found := list(islice(values, size)):
             if end is not None:
@@ -107,17 +128,19 @@ class _LmdbReader:
                 first_key = last_key + b"\x00"  # the smallest key after it
             yield found
             # 256 values of 64 KiB would take 16 MiB, for each of many concurrent readers.
-            is_large = sum(len(value) for value in found) > _SLICE_BYTES_MAX
-            size = max(size // 4, _FIRST_SLICE) if is_large else min(size * 4, SLICE)
+            is_large = sum(len(value) for value in found) > SLICE_BYTES
+            size = max(size // 4, FIRST_SLICE) if is_large else min(size * 4, SLICE)
 
     def _scan_back(
         self, tree: Tree, end: bytes | None, start: bytes
     ) -> Iterator[tuple[bytes, bytes]]:
+        if end == b"":
+            return
         cursor = self._txn.cursor(self._trees[tree])
-        if end is None:
+        if end is None or not cursor.set_range(end[:KEY_BYTES_MAX]):
             if not cursor.last():
                 return
-        elif not (cursor.prev() if cursor.set_range(end) else cursor.last()):
+        elif cursor.key() >= end and not cursor.prev():
             return
         for item in cursor.iterprev():
             if item[0] < start:

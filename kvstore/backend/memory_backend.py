@@ -7,10 +7,11 @@ commits since the last durable checkpoint.
 
 import sys
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from kvstore.backend.backend import KEY_BYTES_MAX, SLICE
+from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, WHOLE, Records
 from kvstore.backend.schema import INDEXES, Tree
+from kvstore.backend.slices import lookup_slices, record_slices
 from kvstore.base.errors import MemberFailed
 
 _LEAF_KEYS_MAX = 64
@@ -131,6 +132,25 @@ class _MemoryReader:
             yield from zip(leaf.keys[low:high], leaf.values[low:high], strict=True)
             if high < len(leaf.keys):
                 return
+
+    def scan_slices(
+        self,
+        tree: Tree,
+        start: bytes = b"",
+        end: bytes | None = None,
+        *,
+        reverse: bool = False,
+        value_bytes_max: int = WHOLE,
+    ) -> Iterator[Records]:
+        """Yield the records with key in [start, end), in slices."""
+        records = self.scan_back(tree, end, start) if reverse else self.scan(tree, start, end)
+        return record_slices(records, value_bytes_max)
+
+    def get_slices(
+        self, tree: Tree, keys: Sequence[bytes], *, value_bytes_max: int = WHOLE
+    ) -> Iterator[list[bytes | None]]:
+        """Yield the value at each of `keys`, or None, in slices."""
+        return lookup_slices(self._trees[tree].get, keys, value_bytes_max)
 
     def scan_values(
         self, tree: Tree, start: bytes = b"", end: bytes | None = None

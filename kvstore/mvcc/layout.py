@@ -24,6 +24,7 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
+from kvstore.backend import backend
 from kvstore.backend.backend import SLICE, Reader, WriteTxn
 from kvstore.backend.schema import KEYS, Tree
 
@@ -47,8 +48,7 @@ pack_history: Final[Callable[[int, int, int], bytes]] = HISTORY.pack
 CHUNK_BYTES: Final = 480
 """The length of a full chunk, which fits in a tree key after a lease ID and a directory number."""
 
-SLICE_BYTES: Final = 256 << 10
-"""A slice of records ends once it has this many bytes."""
+SLICE_BYTES: Final = backend.SLICE_BYTES
 
 _DIRECTORY_RECORD: Final = struct.Struct(">BQ")
 _DIRECTORY_BYTES: Final = 8

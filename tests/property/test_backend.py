@@ -15,7 +15,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from kvstore.backend.backend import KEY_BYTES_MAX, Backend, Reader, ReadTxn, WriteTxn
+from kvstore.backend.backend import KEY_BYTES_MAX, WHOLE, Backend, Reader, ReadTxn, WriteTxn
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
@@ -180,8 +180,16 @@ class BackendMachine(RuleBasedStateMachine):
             assert [v for vs in reader.scan_values(tree, start, end) for v in vs] == [
                 v for _k, v in inside
             ]
-            if end is None or len(end) <= KEY_BYTES_MAX:
-                assert list(reader.scan_back(tree, end, start)) == inside[::-1]
+            assert list(reader.scan_back(tree, end, start)) == inside[::-1]
+            for reverse, cut in ((False, WHOLE), (True, 13)):
+                slices = reader.scan_slices(tree, start, end, reverse=reverse, value_bytes_max=cut)
+                found = [record for some in slices for record in zip(*some, strict=True)]
+                assert found == [(k, v[:cut]) for k, v in inside][:: -1 if reverse else 1]
+                keys = [*list(contents)[:300], key]
+                values = reader.get_slices(tree, keys, value_bytes_max=cut)
+                assert [v for vs in values for v in vs] == [
+                    contents[k][:cut] if k in contents else None for k in keys
+                ]
             assert reader.get(tree, key) == contents.get(key)
             assert reader.count(tree) == len(contents)
 

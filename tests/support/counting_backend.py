@@ -58,6 +58,16 @@ class _CountingTxn:
             self._work.add(values)
             yield values
 
+    def scan_slices(self, *bounds: Any, **named: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
+        for keys, values in self._txn.scan_slices(*bounds, **named):
+            self._work.add(values)
+            yield keys, values
+
+    def get_slices(self, *place: Any, **named: Any) -> Iterator[list[bytes | None]]:
+        for values in self._txn.get_slices(*place, **named):
+            self._work.add(values)
+            yield values
+
     def put(self, *place_and_value: Any) -> None:
         self._work.add(place_and_value[-1:])
         self._txn.put(*place_and_value)
