@@ -5,6 +5,7 @@
 - `up` starts a cluster and supervises it, in the foreground or as a daemon.
 - `members` starts, probes and stops the members. `companion` does the same for add-ons from other
   packages. `supervision` restarts and stops processes for both.
+- `launch` starts one member's process. `kvstore.embed` uses it too, and `supervision`.
 - `removal` finds out whether a member exited because it was removed from the cluster.
 - `tls_directory` manages certificates, for local clusters and for `kvstore tls`.
 - `tls_index` records which certificates were issued and revoked.

@@ -13,11 +13,11 @@ from click.core import ParameterSource
 
 from kvstore.client.contexts import Contexts
 from kvstore.local import companion
+from kvstore.local.launch import STOP_TIMEOUT_S
 from kvstore.local.members import (
     LOCK_FILE,
     PROFILE_FILE,
     STATE_FILE,
-    STOP_TIMEOUT_S,
     is_healthy,
     read_state,
     running_members,

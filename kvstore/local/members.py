@@ -3,9 +3,7 @@
 import fcntl
 import http.client
 import json
-import os
 import subprocess
-import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -14,19 +12,17 @@ from pathlib import Path
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import client_context
+from kvstore.local.launch import MEMBER_COMMAND, STOP_TIMEOUT_S, start_member
 from kvstore.local.removal import Membership, move_aside, query_membership
 from kvstore.local.supervision import SupervisedProcess, command_line, stop_processes
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import HOST, LocalState, MemberPlan, Topology
 
-MEMBER_COMMAND = (sys.executable, "-P", "-m", "kvstore.cli.server")
 STATE_FILE = "cluster.json"
 PROFILE_FILE = "profile.json"
 """The connection profile through which kvstorectl finds the cluster."""
 LOCK_FILE = "up.lock"
 HEALTH_TIMEOUT_S = 1.0
-STOP_TIMEOUT_S = 15.0
-"""How long a member may take to stop before it is killed."""
 
 
 class LocalCluster:
@@ -131,18 +127,9 @@ class LocalCluster:
         stop_processes([child.process for child in self._supervised.values()], timeout_s=timeout_s)
 
     def _start(self, member: MemberPlan, *, joined_cluster: str = "") -> subprocess.Popen[bytes]:
-        # ETCD_* variables meant for another server must not configure these members.
-        environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD_")}
+        flags = self.topology.flags(member, joined_cluster=joined_cluster)
         with member.log_file.open("ab") as log:
-            return subprocess.Popen(
-                [*self._command, *self.topology.flags(member, joined_cluster=joined_cluster)],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                env=environment,
-                # Ctrl-C must reach only the launcher, which then stops the members.
-                start_new_session=True,
-            )
+            return start_member([*self._command, *flags], output=log)
 
 
 def is_healthy(member: MemberPlan) -> bool:

@@ -17,8 +17,8 @@ import click
 from kvstore.client.contexts import Contexts
 from kvstore.ctl.output.terminal import live_display
 from kvstore.local import companion
+from kvstore.local.launch import MEMBER_COMMAND
 from kvstore.local.members import (
-    MEMBER_COMMAND,
     PROFILE_FILE,
     LocalCluster,
     is_healthy,

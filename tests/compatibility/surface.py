@@ -56,6 +56,7 @@ MODULES: dict[str, tuple[str, ...]] = {
     "kvstore.check": (),
     "kvstore.client": (),
     "kvstore.client.calls": _CALLS,
+    "kvstore.embed": (),
     "kvstore.simulation": (),
     "kvstore.testing": (),
     "kvstore.testing.chaos": (),

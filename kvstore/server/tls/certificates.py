@@ -37,17 +37,26 @@ class KeyPair(NamedTuple):
     certificate: x509.Certificate
     key: Key
 
-    def write(self, certificate_file: Path, key_file: Path) -> None:
-        """Write both as PEM files; the key is readable only by its owner."""
-        certificate_file.write_bytes(self.certificate.public_bytes(serialization.Encoding.PEM))
-        key = self.key.private_bytes(
+    @property
+    def certificate_pem(self) -> bytes:
+        """The certificate in PEM format."""
+        return self.certificate.public_bytes(serialization.Encoding.PEM)
+
+    @property
+    def key_pem(self) -> bytes:
+        """The key in PEM format, unencrypted."""
+        return self.key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
             serialization.NoEncryption(),
         )
+
+    def write(self, certificate_file: Path, key_file: Path) -> None:
+        """Write both as PEM files; the key is readable only by its owner."""
+        certificate_file.write_bytes(self.certificate_pem)
         descriptor = os.open(key_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(descriptor, "wb") as file:
-            file.write(key)
+            file.write(self.key_pem)
 
     @classmethod
     def read(cls, certificate_file: Path, key_file: Path) -> "KeyPair":
@@ -63,10 +72,18 @@ class KeyPair(NamedTuple):
 
 
 def authority(
-    name: str | x509.Name, *, now: datetime.datetime, days: int, path_length: int | None = 0
+    name: str | x509.Name,
+    *,
+    now: datetime.datetime,
+    days: int,
+    path_length: int | None = 0,
+    key: Key | None = None,
 ) -> KeyPair:
-    """Return a new root CA; `path_length` limits the depth of intermediate CAs below it."""
-    key = ec.generate_private_key(ec.SECP256R1())
+    """Return a root CA; `path_length` limits the depth of intermediate CAs below it.
+
+    A key is generated unless `key` is given.
+    """
+    key = key or ec.generate_private_key(ec.SECP256R1())
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=True, crl_sign=True,
         content_commitment=False, key_encipherment=False, data_encipherment=False,

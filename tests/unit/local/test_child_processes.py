@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.local.companion import Place
-from kvstore.local.members import MEMBER_COMMAND
+from kvstore.local.launch import MEMBER_COMMAND
 from kvstore.testing.program import KVSTORED
 from kvstore_kube.launcher import companion, nodes
 

@@ -1,0 +1,55 @@
+"""Runs a member inside an application, so that the application's replicas are the cluster.
+
+```python
+with Node("data") as node:
+    node.client.put("greeting", "hello")
+```
+
+In the application's processes:
+
+- `node` has the public classes, and `errors` their exceptions.
+- `options` validates the arguments, and turns them into the flags of `kvstored`.
+- `secret` generates and checks secrets; `certificates` derives the certificates from them.
+- `attachment` is one process's use of the member: it starts, queries and releases the supervisor.
+
+In a process of its own, one per directory:
+
+- `supervisor` runs the member for as long as any process uses it.
+- `status` reads the member's state from its log.
+
+`runtime_directory` has the files and sockets through which they find each other.
+"""
+
+from kvstore.embed.errors import (
+    AddressInUse,
+    DiskFull,
+    InvalidOptions,
+    NodeClosed,
+    OptionsConflict,
+    PeersDiffer,
+    StartFailed,
+    StartTimeout,
+    UntrustedPeers,
+    WrongDirectory,
+)
+from kvstore.embed.node import AsyncNode, Node
+from kvstore.embed.options import Certificates
+from kvstore.embed.secret import client_tls, generate_secret
+
+__all__ = [
+    "AddressInUse",
+    "AsyncNode",
+    "Certificates",
+    "DiskFull",
+    "InvalidOptions",
+    "Node",
+    "NodeClosed",
+    "OptionsConflict",
+    "PeersDiffer",
+    "StartFailed",
+    "StartTimeout",
+    "UntrustedPeers",
+    "WrongDirectory",
+    "client_tls",
+    "generate_secret",
+]

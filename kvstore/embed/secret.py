@@ -1,0 +1,68 @@
+"""Generates and checks the secret that the nodes of one cluster share."""
+
+import base64
+import os
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from kvstore.embed.errors import InvalidOptions
+
+if TYPE_CHECKING:
+    from kvstore.client import Tls
+
+_BYTES = 32
+_DISTINCT_BYTES_MIN = 18
+"""32 random bytes have fewer with a probability below 1e-12."""
+_HEXADECIMAL = re.compile(r"(?:[0-9a-fA-F]{2})+")
+_BASE64 = re.compile(r"(?=.*[a-z])(?=.*[A-Z])([A-Za-z0-9+/_-]+)={0,2}")
+"""With both cases, which random bytes practically always have, and most passphrases lack."""
+
+
+def generate_secret() -> str:
+    """Return a new value for `secret=`: 32 random bytes, in hexadecimal."""
+    return os.urandom(_BYTES).hex()
+
+
+def client_tls(secret: str | Sequence[str]) -> "Tls":
+    """Return the `tls=` of a client that connects to the `client_address` of nodes with `secret`.
+
+    Raises:
+        InvalidOptions: the secret is weak.
+    """
+    from kvstore.client import Tls
+    from kvstore.embed.certificates import Port, issue
+
+    issued = issue(checked_secrets(secret), Port.CLIENT, hosts=())
+    return Tls(ca=issued.ca, certificate=issued.certificate, key=issued.key)
+
+
+def checked_secrets(secret: str | Sequence[str]) -> tuple[str, ...]:
+    """Return the secrets without the whitespace that files add.
+
+    Anyone who can connect to a member can test guesses offline, so a password will not do.
+
+    Raises:
+        InvalidOptions: one does not look like random bytes. The message does not contain it.
+    """
+    given = [secret] if isinstance(secret, str | bytes) else list(secret)
+    if not given or not all(isinstance(text, str) for text in given):
+        raise InvalidOptions("secret must be a string, or a list of one or more strings")
+    secrets = tuple(str(text).strip() for text in given)
+    for decoded in map(_decoded, secrets):
+        if len(decoded) < _BYTES or len(set(decoded)) < _DISTINCT_BYTES_MIN:
+            raise InvalidOptions(
+                f"the secret is too weak: it must be {_BYTES} or more random bytes, in hexadecimal "
+                "or base64. Make one with kvstore.embed.generate_secret() or "
+                "`openssl rand -hex 32`, and give the same one to all nodes"
+            )
+    return secrets
+
+
+def _decoded(text: str) -> bytes:
+    if _HEXADECIMAL.fullmatch(text):
+        return bytes.fromhex(text)
+    found = _BASE64.fullmatch(text)
+    if found is None or len(found[1]) % 4 == 1:
+        return b""
+    return base64.urlsafe_b64decode(found[1] + "==")

@@ -1,0 +1,101 @@
+"""Derives the state of a member from the lines of its JSON log, without I/O."""
+
+import json
+from collections import deque
+from typing import NamedTuple
+
+Record = dict[str, object]
+"""A line of the log: `level`, `msg`, and any other fields."""
+
+_STARTING = "starting a member"
+_READY = "ready to serve client requests"
+_WAITING = "waiting for peers"
+_DISK_FULL = "disk full: the member starts once there is space"
+_INVALID_FLAGS = "failed to verify flags"
+_REMOVED = "the member has been permanently removed from the cluster"
+_EXIT_USAGE = 2
+_OTHER_LINES_KEPT = 10
+
+
+class Failure(NamedTuple):
+    """Why the member does not run."""
+
+    error: str
+    """The name of a class in `errors`."""
+    message: str
+
+
+class Status:
+    """The state of one process of the member."""
+
+    def __init__(self) -> None:
+        self.is_ready = False
+        self.is_removed = False
+        self.waiting = ""
+        """What the member last said it is waiting for."""
+        self.failure: Failure | None = None
+        self._fatal: list[Failure] = []
+        self._other_lines: deque[str] = deque(maxlen=_OTHER_LINES_KEPT)
+
+    def read(self, line: str) -> Record:
+        """Take note of a line of output, and return it as a record."""
+        try:
+            record = json.loads(line)
+        except ValueError:
+            record = None
+        if not isinstance(record, dict):  # a usage error, or the interpreter's own output
+            self._other_lines.append(line)
+            return {"level": "error", "msg": line}
+        message = str(record.get("msg"))
+        if message == _STARTING:  # also after a repair, in the same process
+            self.is_ready, self.waiting, self.failure = False, "", None
+        elif message == _READY:
+            self.is_ready, self.waiting = True, ""
+        elif message == _WAITING:
+            self.waiting = _awaited(record)
+        elif message == _DISK_FULL:
+            self.is_ready = False
+            self.failure = Failure("DiskFull", f"the disk is full: {record.get('why')}")
+        elif message.startswith(_REMOVED):
+            self.is_removed = True
+            self._fatal.append(Failure("WrongDirectory", f"{message}. Move the directory away"))
+        elif record.get("level") == "fatal":
+            self._fatal.append(_failure(record))
+        return record
+
+    def exited(self, code: int) -> None:
+        """Take note of the process's end. After a successful start, that is no failure to start."""
+        was_ready, self.is_ready = self.is_ready, False
+        if was_ready and not self.is_removed:
+            return
+        if self._fatal:
+            messages = dict.fromkeys(failure.message for failure in self._fatal)
+            self.failure = Failure(self._fatal[-1].error, "; ".join(messages))
+        elif code == _EXIT_USAGE:
+            self.failure = Failure("InvalidOptions", "; ".join(self._other_lines))
+        else:
+            lines = (f"the member {ending(code)} before it was ready", *self._other_lines)
+            self.failure = Failure("StartFailed", "\n".join(lines))
+
+
+def ending(code: int) -> str:
+    """Describe the return code of a process."""
+    return f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
+
+
+def _awaited(record: Record) -> str:
+    def listed(name: str, separator: str) -> str:
+        found = record.get(name)
+        return separator.join(map(str, found)) if isinstance(found, list) else ""
+
+    reasons = filter(None, (str(record.get("why", "")), listed("unreachable", "; ")))
+    return f"{listed('peers', ', ') or 'its peers'} ({'; '.join(reasons)})"
+
+
+def _failure(record: Record) -> Failure:
+    text = str(record.get("error") or record.get("msg"))
+    if "address already in use" in text:
+        return Failure("AddressInUse", f"{text}. Stop what listens there, or use another port")
+    if record.get("msg") == _INVALID_FLAGS:
+        return Failure("InvalidOptions", text)
+    return Failure("StartFailed", text)

@@ -1,0 +1,294 @@
+"""The process that runs the member of one directory, for as long as any process uses it.
+
+No process of the application can do this: each may exit, be killed or block before the others.
+
+It reads a `Launch` from its input. It writes whether it could start to its output, and from then
+on answers each connection with one `Report`. It imports little, because its memory counts
+toward that of every application.
+"""
+
+import fcntl
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections import deque
+from contextlib import suppress
+from pathlib import Path
+from typing import TypedDict
+
+from kvstore.base.atomic_file import write_atomically
+from kvstore.embed import runtime_directory as files
+from kvstore.embed.runtime_directory import RuntimeDirectory, try_lock
+from kvstore.embed.status import Record, Status, ending
+from kvstore.local.launch import MEMBER_COMMAND, STOP_TIMEOUT_S, start_member
+from kvstore.local.supervision import SupervisedProcess, stop_processes
+
+_TICK_S = 0.2
+_REQUEST_TIMEOUT_S = 1.0
+_REQUEST_BYTES_MAX = 1024
+_RECORDS_MAX = 2000
+"""The lines that wait for a process to fetch them; older ones are counted and dropped."""
+_RECORDS_PER_REPORT = 200
+_READER_SILENCE_S = 2.0
+"""The log goes to one process, until that has not asked for this long."""
+
+
+class Launch(TypedDict):
+    """What to run."""
+
+    directory: str
+    working_directory: str
+    """What paths in the flags are relative to."""
+    flags: list[str]
+    files: dict[str, str]
+    """The contents of files to keep in the runtime directory while the member runs, by name."""
+    options: dict[str, object]
+    """The options that all users must agree on."""
+
+
+class Request(TypedDict):
+    """A user's query."""
+
+    user: str
+    is_closing: bool
+    """The user has released its lock. If it was the last, the report comes after the stop."""
+
+
+class Report(TypedDict):
+    """The state of the member, and the lines of its log that nobody has been given yet."""
+
+    options: dict[str, object]
+    pid: int | None
+    is_ready: bool
+    waiting: str
+    failure: tuple[str, str] | None
+    records: list[Record]
+
+
+class Supervisor:
+    """Restarts the member, keeps its log, and stops it when the last user is gone."""
+
+    def __init__(self, launch: Launch, directory: RuntimeDirectory, lock: int) -> None:
+        self._launch = launch
+        self._directory = directory
+        self._lock = lock
+        self._users = directory.open_lock(files.USERS_LOCK)
+        self._status = Status()
+        self._records: deque[Record] = deque()
+        self._dropped = 0
+        self._state_lock = threading.Lock()
+        """Guards the status and the records, which the thread that follows the member updates."""
+        self._follower: threading.Thread | None = None
+        self._lifeline: int | None = None
+        self._reader, self._reader_seen = "", 0.0
+        for name, content in launch["files"].items():
+            write_atomically(directory.path / name, content.encode(), is_secret=True)
+        (directory.path / files.SUPERVISOR_SOCKET).unlink(missing_ok=True)
+        self._listener = socket.socket(socket.AF_UNIX)
+        self._listener.bind(directory.member_socket_path(files.SUPERVISOR_SOCKET))
+        self._listener.listen()
+        self._member = SupervisedProcess(self._start)
+
+    def run(self) -> socket.socket | None:
+        """Serve until the member is unused and has stopped; return the last user's connection."""
+        self._listener.settimeout(_TICK_S)
+        while True:
+            connection, request = self._accept()
+            if self._is_unused():
+                break
+            if connection is not None:
+                with connection:
+                    self._respond(connection, request)
+            self._restart_if_due()
+        self._stop()
+        if connection is None:  # a user may have closed just now, and be waiting
+            self._listener.settimeout(0)
+            connection, request = self._accept()
+        if connection is not None:
+            self._reader = ""
+            self._respond(connection, request, records_max=_RECORDS_MAX)
+        return connection
+
+    def _is_unused(self) -> bool:
+        """Whether to stop. The lock then keeps new users waiting until this process has ended."""
+        is_deleted = os.fstat(self._users).st_nlink == 0
+        return is_deleted or try_lock(self._users, fcntl.LOCK_EX)
+
+    # --- the member
+
+    def _start(self) -> subprocess.Popen[bytes]:
+        if self._lifeline is not None:
+            os.close(self._lifeline)
+        stdin, self._lifeline = os.pipe()
+        try:
+            process = start_member(
+                [*MEMBER_COMMAND, *self._launch["flags"]],
+                output=subprocess.PIPE,
+                stdin=stdin,
+                pass_fds=(files.MEMBER_DESCRIPTOR, self._lock),
+            )
+            _terminate_on_hangup(stdin, process.pid)
+        finally:
+            os.close(stdin)
+        self._status = Status()
+        self._follower = threading.Thread(target=self._follow, args=(process, self._status))
+        self._follower.start()
+        return process
+
+    def _follow(self, process: subprocess.Popen[bytes], status: Status) -> None:
+        assert process.stdout is not None
+        with process.stdout as output:
+            for line in output:
+                with self._state_lock:
+                    self._keep(status.read(line.decode(errors="replace").rstrip()))
+        code = process.wait()
+        with self._state_lock:
+            status.exited(code)
+
+    def _restart_if_due(self) -> None:
+        code = self._member.process.returncode
+        if code is None or self._status.is_removed:
+            return
+        try:
+            if not self._member.restart_if_due():
+                return
+            record: Record = {"level": "warn", "msg": f"the member {ending(code)}: restarted it"}
+        except OSError as problem:  # such as a lack of memory, which may pass
+            record = {"level": "error", "msg": f"cannot restart the member: {problem}"}
+        with self._state_lock:
+            self._keep(record)
+
+    def _stop(self) -> None:
+        stop_processes([self._member.process], timeout_s=STOP_TIMEOUT_S)
+        assert self._follower is not None
+        self._follower.join()
+        sockets = (files.SUPERVISOR_SOCKET, files.CLIENT_SOCKET, files.PEER_SOCKET)
+        for name in (*self._launch["files"], *sockets):
+            # By descriptor, because the path may lead to a new directory by now.
+            with suppress(FileNotFoundError):
+                os.unlink(name, dir_fd=files.MEMBER_DESCRIPTOR)
+
+    def _keep(self, record: Record) -> None:
+        if len(self._records) == _RECORDS_MAX:
+            self._records.popleft()
+            self._dropped += 1
+        self._records.append(record)
+
+    # --- the users
+
+    def _accept(self) -> tuple[socket.socket | None, Request]:
+        nobody = Request(user="", is_closing=False)
+        try:
+            connection, _ = self._listener.accept()
+        except (TimeoutError, BlockingIOError):
+            return None, nobody
+        connection.settimeout(_REQUEST_TIMEOUT_S)
+        try:
+            found = json.loads(connection.recv(_REQUEST_BYTES_MAX))
+            return connection, Request(user=found["user"], is_closing=found["is_closing"])
+        except (OSError, ValueError, LookupError, TypeError):  # a user that is alive asks again
+            connection.close()
+            return None, nobody
+
+    def _respond(
+        self, connection: socket.socket, request: Request, records_max: int = _RECORDS_PER_REPORT
+    ) -> None:
+        process, status = self._member.process, self._status
+        with self._state_lock:
+            records = self._take_records(records_max) if self._is_reader(request) else []
+            report = Report(
+                options=self._launch["options"],
+                pid=process.pid if process.returncode is None else None,
+                is_ready=status.is_ready,
+                waiting=status.waiting,
+                failure=status.failure,
+                records=records,
+            )
+        try:
+            connection.sendall(json.dumps(report).encode())
+        except OSError:  # the user is gone, so the next one gets its lines
+            with self._state_lock:
+                self._records.extendleft(reversed(records))
+                while len(self._records) > _RECORDS_MAX:
+                    self._records.popleft()
+                    self._dropped += 1
+
+    def _is_reader(self, request: Request) -> bool:
+        now = time.monotonic()
+        is_taken = self._reader not in ("", request["user"])
+        if is_taken and now - self._reader_seen < _READER_SILENCE_S:
+            return False
+        self._reader, self._reader_seen = "" if request["is_closing"] else request["user"], now
+        return True
+
+    def _take_records(self, count: int) -> list[Record]:
+        taken = [self._records.popleft() for _ in range(min(count, len(self._records)))]
+        if self._dropped:
+            message = f"dropped {self._dropped} log lines, which no process fetched in time"
+            taken.insert(0, {"level": "warn", "msg": message})
+            self._dropped = 0
+        return taken
+
+
+def _terminate_on_hangup(pipe: int, pid: int) -> None:
+    """Have the kernel signal `pid` when the pipe's writer, this process, ends or is killed."""
+    fcntl.fcntl(pipe, fcntl.F_SETOWN, pid)
+    if (set_signal := getattr(fcntl, "F_SETSIG", None)) is not None:  # only on Linux
+        fcntl.fcntl(pipe, set_signal, signal.SIGTERM)
+    fcntl.fcntl(pipe, fcntl.F_SETFL, os.O_ASYNC)
+
+
+def _detach() -> None:
+    """Keep nothing of the application: its sockets, its terminal, its place as a parent."""
+    os.closerange(files.MEMBER_DESCRIPTOR, os.sysconf("SC_OPEN_MAX"))
+    if os.fork():
+        os._exit(0)  # so the application has no child to reap later, whenever this one ends
+    os.setsid()
+    # A service manager signals all processes at once, and the application still needs the member.
+    # These are handlers because the member would inherit SIG_IGN.
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, lambda *_: None)
+
+
+def _prepare(launch: Launch) -> Supervisor | None:
+    """Return the supervisor, with its member started; None if the directory already has one."""
+    directory = RuntimeDirectory(Path(launch["directory"]))
+    descriptor = os.open(directory.path, os.O_RDONLY | os.O_DIRECTORY)
+    assert descriptor == files.MEMBER_DESCRIPTOR
+    lock = directory.open_lock(files.SUPERVISOR_LOCK)
+    if not try_lock(lock, fcntl.LOCK_EX):
+        return None
+    with suppress(FileNotFoundError):  # a deployment may have replaced it since
+        os.chdir(launch["working_directory"])
+    return Supervisor(launch, directory, lock)
+
+
+def main() -> None:
+    """Run the supervisor. Its argument, the directory, is only there for `ps` to show."""
+    _detach()
+    supervisor, result = None, dict[str, object](errno=0, message="")
+    try:
+        supervisor = _prepare(json.loads(sys.stdin.buffer.readline()))
+    except OSError as problem:
+        result = {"errno": problem.errno, "message": str(problem).partition("] ")[2]}
+    with suppress(BrokenPipeError):  # that user is gone, but there may be others
+        os.write(1, f"{json.dumps(result)}\n".encode())
+    if supervisor is None:
+        return
+    with Path(os.devnull).open("r+b") as nothing:
+        for descriptor in range(3):
+            os.dup2(nothing.fileno(), descriptor)
+    try:
+        _connection = supervisor.run()
+    finally:
+        # The last user waits for its connection to close, and so for the end of this process.
+        os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

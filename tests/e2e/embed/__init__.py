@@ -1,0 +1,1 @@
+"""`kvstore.embed`, with real processes."""
