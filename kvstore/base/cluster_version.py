@@ -14,5 +14,7 @@ CHECKSUMS: Final = 3
 """Each member stores its keyspace with checksums."""
 STANDBY: Final = CHECKSUMS
 """Every member knows the marks of a standby, so none accepts clients' writes or expires leases."""
+READ_REPLICAS: Final = 4
+"""A membership may have read replicas."""
 
-NEWEST_VERSION: Final = CHECKSUMS
+NEWEST_VERSION: Final = READ_REPLICAS

@@ -415,6 +415,24 @@ class TooManyLearners(RequestRefused):
     message = "etcdserver: too many learner members in cluster"
 
 
+class TooManyReadReplicas(RequestRefused):
+    code = Code.FAILED_PRECONDITION
+    message = "kvstore: too many read replicas in the cluster: remove those that are gone"
+
+
+class MemberNotVoter(RequestRefused):
+    code = Code.FAILED_PRECONDITION
+    message = "kvstore: can only demote a voting member"
+
+
+class ClusterVersionTooLow(RequestRefused):
+    code = Code.FAILED_PRECONDITION
+    message = (
+        "kvstore: read replicas need cluster version 4: upgrade and start every member, then run "
+        "`kvstorectl cluster-version raise`"
+    )
+
+
 class BadLeaderTransferee(RequestRefused):
     code = Code.FAILED_PRECONDITION
     message = "etcdserver: bad leader transferee"

@@ -7,6 +7,9 @@ KIB: Final = 1024
 MIB: Final = 1024 * KIB
 GIB: Final = 1024 * MIB
 
+READ_REPLICAS_MAX: Final = 128
+"""The leader sends every entry to each read replica, and every voter keeps a link to each."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:

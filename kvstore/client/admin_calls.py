@@ -12,7 +12,7 @@ from kvstore.client.calls import Call, Effect
 from kvstore.client.endpoints import split_endpoints
 from kvstore.client.keys import Keys, encoded
 from kvstore.client.values import Header
-from kvstore.wire.pb import auth_pb2, rpc_pb2, versions_pb2
+from kvstore.wire.pb import auth_pb2, replicas_pb2, rpc_pb2, versions_pb2
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -57,6 +57,18 @@ def member_add(
     return _write("Cluster/MemberAdd", request, rpc_pb2.MemberAddResponse, _with_added)
 
 
+def read_replica_add(peer_urls: str | Sequence[str]) -> Call[rpc_pb2.MemberAddResponse, Membership]:
+    request = replicas_pb2.ReadReplicaAddRequest(peerURLs=split_endpoints(peer_urls))
+    path = "/kvstorepb.ReadReplicas/Add"
+    return Call(path, request, rpc_pb2.MemberAddResponse, _with_added, Effect.ONCE)
+
+
+def member_demote(member_id: int) -> Call[rpc_pb2.MemberListResponse, Membership]:
+    request = replicas_pb2.DemoteRequest(ID=member_id)
+    path = "/kvstorepb.ReadReplicas/Demote"
+    return Call(path, request, rpc_pb2.MemberListResponse, _membership, Effect.ONCE)
+
+
 def member_remove(member_id: int) -> Call[rpc_pb2.MemberRemoveResponse, Membership]:
     request = rpc_pb2.MemberRemoveRequest(ID=member_id)
     return _write("Cluster/MemberRemove", request, rpc_pb2.MemberRemoveResponse, _membership)
@@ -80,7 +92,8 @@ def _with_added(reply: rpc_pb2.MemberAddResponse) -> Membership:
 
 
 def _membership(
-    reply: rpc_pb2.MemberRemoveResponse
+    reply: rpc_pb2.MemberListResponse
+    | rpc_pb2.MemberRemoveResponse
     | rpc_pb2.MemberUpdateResponse
     | rpc_pb2.MemberPromoteResponse,
 ) -> Membership:

@@ -80,19 +80,25 @@ class AsyncAdmin(AsyncKeyspace):
         return await self._run(calls.member_list(linearizable=linearizable))
 
     async def member_add(
-        self, peer_urls: str | Sequence[str], *, learner: bool = False
+        self, peer_urls: str | Sequence[str], *, learner: bool = False, read_replica: bool = False
     ) -> Membership:
         """Add a member, which can then be started. It is the result's `added`.
 
         Args:
             peer_urls: where the other members reach it, as a sequence or separated by commas.
             learner: add it without a vote, so that the quorum is unchanged until `member_promote`.
+            read_replica: add it without a vote, to serve clients like a voter. Not in etcd.
 
         Raises:
             BadMemberUrls, PeerUrlExists: a URL is malformed, or belongs to another member.
-            TooManyLearners: the cluster has as many learners as it allows.
+            TooManyLearners, TooManyReadReplicas: the cluster has as many as it allows.
+            ClusterVersionTooLow: the cluster version has no read replicas yet.
             NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
         """
+        if learner and read_replica:
+            raise ValueError("a member is either a learner or a read replica")
+        if read_replica:
+            return await self._run(admin_calls.read_replica_add(peer_urls))
         return await self._run(admin_calls.member_add(peer_urls, is_learner=learner))
 
     async def member_remove(self, member_id: int) -> Membership:
@@ -114,13 +120,23 @@ class AsyncAdmin(AsyncKeyspace):
         return await self._run(admin_calls.member_update(member_id, peer_urls))
 
     async def member_promote(self, member_id: int) -> Membership:
-        """Make a learner a voting member.
+        """Make a learner or a read replica a voting member.
 
         Raises:
-            MemberNotFound, MemberNotLearner: there is no such learner.
+            MemberNotFound, MemberNotLearner: there is no such learner or read replica.
             LearnerNotReady: it has not caught up yet; retry later.
         """
         return await self._run(admin_calls.member_promote(member_id))
+
+    async def member_demote(self, member_id: int) -> Membership:
+        """Make a voting member a read replica. A leader transfers the leadership first.
+
+        Raises:
+            MemberNotFound, MemberNotVoter: there is no such voter.
+            TooManyReadReplicas, ClusterVersionTooLow: as for `member_add`.
+            NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
+        """
+        return await self._run(admin_calls.member_demote(member_id))
 
     async def move_leader(self, member_id: int) -> None:
         """Transfer the leadership to a member, and wait until it leads.

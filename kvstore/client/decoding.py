@@ -118,6 +118,7 @@ def member(message: rpc_pb2.Member) -> values.ClusterMember:
         tuple(message.peerURLs),
         tuple(message.clientURLs),
         message.isLearner,
+        message.isReadReplica,
     )
 
 
@@ -132,6 +133,7 @@ def status(message: rpc_pb2.StatusResponse) -> values.MemberStatus:
         storage_version=message.storageVersion,
         leader=message.leader,
         is_learner=message.isLearner,
+        is_read_replica=message.isReadReplica,
         raft_term=message.raftTerm,
         raft_index=message.raftIndex,
         raft_applied_index=message.raftAppliedIndex,

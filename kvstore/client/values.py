@@ -183,7 +183,7 @@ class LeaseState:
 
 @dataclass(frozen=True, slots=True)
 class ClusterMember:
-    """A member of the cluster. A learner replicates the log but does not vote."""
+    """A member of the cluster. Learners and read replicas do not vote; read replicas serve."""
 
     member_id: int
     name: str
@@ -191,6 +191,7 @@ class ClusterMember:
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...]
     is_learner: bool
+    is_read_replica: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +211,7 @@ class MemberStatus:
     db_size_in_use: int
     db_size_quota: int
     errors: tuple[str, ...]
+    is_read_replica: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,8 @@
 A member that is added as a voter starts as a *joining* learner. It counts toward no quorum until it
 has caught up and the leader promotes it (Raft thesis §4.2.1), although clients see it as a voter
 from the start. So adding a member that never starts does not reduce availability.
+
+A *read replica* is a learner to Raft. Clients do not see it as one, and no check counts it.
 """
 
 from collections.abc import Mapping
@@ -13,12 +15,15 @@ from kvstore.base.errors import (
     MemberExists,
     MemberNotFound,
     MemberNotLearner,
+    MemberNotVoter,
     NotEnoughStartedMembers,
     PeerUrlExists,
     TooManyLearners,
+    TooManyReadReplicas,
     Unhealthy,
 )
 from kvstore.base.ids import MemberId
+from kvstore.base.limits import READ_REPLICAS_MAX
 from kvstore.raft.consensus import Membership
 
 HEALTH_INTERVAL_S = 5.0
@@ -32,6 +37,10 @@ class ChangeKind(IntEnum):
     REMOVE = 2
     UPDATE = 3
     PROMOTE = 4
+    """Makes a learner or a read replica a voter."""
+    ADD_READ_REPLICA = 5
+    DEMOTE = 6
+    """Makes a voter a read replica."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +54,11 @@ class Change:
     successor: MemberId | None = None
     """For a repair: the new member that takes the removed one's place. Never forwarded."""
 
+    @property
+    def makes_read_replica(self) -> bool:
+        """Whether the change needs a cluster version that has read replicas."""
+        return self.kind in {ChangeKind.ADD_READ_REPLICA, ChangeKind.DEMOTE}
+
 
 def shown_voters(membership: Membership) -> frozenset[MemberId]:
     """Return the voters as clients see them, which includes joining members."""
@@ -53,7 +67,7 @@ def shown_voters(membership: Membership) -> frozenset[MemberId]:
 
 def shown_learners(membership: Membership) -> frozenset[MemberId]:
     """Return the learners as clients see them."""
-    return membership.learners - membership.joining
+    return membership.learners - membership.joining - membership.read_replicas
 
 
 def changed(now: Membership, change: Change, *, learners_max: int) -> Membership:
@@ -65,32 +79,21 @@ def changed(now: Membership, change: Change, *, learners_max: int) -> Membership
     member = change.member
     if member in now.removed:
         raise MemberNotFound
-    if change.kind is ChangeKind.ADD:
+    if change.kind in {ChangeKind.ADD, ChangeKind.ADD_READ_REPLICA}:
         return _with_added(now, change, learners_max)
     if member not in now.members:
         raise MemberNotFound
     if change.kind is ChangeKind.REMOVE:
-        rest = Membership(
-            voters=now.voters - {member},
-            learners=now.learners - {member},
-            joining=now.joining - {member},
-            removed=now.removed | {member},
-            peer_urls={other: urls for other, urls in now.peer_urls.items() if other != member},
-        )
-        if change.successor is None:
-            return rest
-        addition = Change(
-            kind=ChangeKind.ADD,
-            member=change.successor,
-            peer_urls=now.peer_urls.get(member, ()),
-            is_learner=member in shown_learners(now),
-        )
-        return changed(rest, addition, learners_max=len(now.members))
+        return _with_removed(now, member, change.successor)
     if change.kind is ChangeKind.UPDATE:
         others = {other: urls for other, urls in now.peer_urls.items() if other != member}
         _check_urls(others, change)
         return replace(now, peer_urls={**others, member: change.peer_urls})
-    if member not in shown_learners(now):
+    if change.kind is ChangeKind.DEMOTE:
+        if member not in shown_voters(now):
+            raise MemberNotVoter
+        return _with_read_replica(now, member)
+    if member in shown_voters(now):
         raise MemberNotLearner
     return with_voter(now, member)
 
@@ -102,6 +105,7 @@ def with_voter(now: Membership, learner: MemberId) -> Membership:
         voters=now.voters | {learner},
         learners=now.learners - {learner},
         joining=now.joining - {learner},
+        read_replicas=now.read_replicas - {learner},
     )
 
 
@@ -110,8 +114,10 @@ def applied_changes(before: Membership, after: Membership) -> list[tuple[str, Me
     known = before.members
     changes = [("added member", member) for member in sorted(after.members - known)]
     changes += [("removed member", member) for member in sorted(known - after.members)]
-    promoted = shown_learners(before) & after.voters
+    promoted = (before.learners - before.joining) & after.voters
     changes += [("promote member", member) for member in sorted(promoted)]
+    demoted = shown_voters(before) & after.read_replicas
+    changes += [("demote member", member) for member in sorted(demoted)]
     changes += [
         ("updated member", member)
         for member in sorted(known & after.members)
@@ -131,14 +137,50 @@ def _with_added(now: Membership, change: Change, learners_max: int) -> Membershi
     if change.member in now.members:
         raise MemberExists
     _check_urls(now.peer_urls, change)
+    peer_urls = {**now.peer_urls, change.member: change.peer_urls}
+    if change.kind is ChangeKind.ADD_READ_REPLICA:
+        return _with_read_replica(replace(now, peer_urls=peer_urls), change.member)
     if change.is_learner and len(shown_learners(now)) >= learners_max:
         raise TooManyLearners
     return replace(
         now,
         learners=now.learners | {change.member},
         joining=now.joining if change.is_learner else now.joining | {change.member},
-        peer_urls={**now.peer_urls, change.member: change.peer_urls},
+        peer_urls=peer_urls,
     )
+
+
+def _with_read_replica(now: Membership, member: MemberId) -> Membership:
+    if len(now.read_replicas) >= READ_REPLICAS_MAX:
+        raise TooManyReadReplicas
+    return replace(
+        now,
+        voters=now.voters - {member},
+        learners=now.learners | {member},
+        joining=now.joining - {member},
+        read_replicas=now.read_replicas | {member},
+    )
+
+
+def _with_removed(now: Membership, member: MemberId, successor: MemberId | None) -> Membership:
+    """Return `now` without `member`. A successor gets its role and its peer URLs."""
+    rest = Membership(
+        voters=now.voters - {member},
+        learners=now.learners - {member},
+        joining=now.joining - {member},
+        read_replicas=now.read_replicas - {member},
+        removed=now.removed | {member},
+        peer_urls={other: urls for other, urls in now.peer_urls.items() if other != member},
+    )
+    if successor is None:
+        return rest
+    addition = Change(
+        kind=ChangeKind.ADD_READ_REPLICA if member in now.read_replicas else ChangeKind.ADD,
+        member=successor,
+        peer_urls=now.peer_urls.get(member, ()),
+        is_learner=member in shown_learners(now),
+    )
+    return changed(rest, addition, learners_max=len(now.members))
 
 
 def _check_urls(used: Mapping[MemberId, tuple[str, ...]], change: Change) -> None:
@@ -175,7 +217,7 @@ def check_quorum(change: Change, health: Health) -> None:
         # This is etcd's rule since 3.6.16, also for learners. Before, all voters had to be healthy.
         if not _can_grow(len(voters & health.healthy), len(voters)):
             raise Unhealthy
-    elif change.kind is ChangeKind.REMOVE and change.member not in shown_learners(membership):
+    elif _takes_vote(change, membership):
         rest = voters - {change.member}
         if not rest or len(rest & health.started) < len(rest) // 2 + 1:
             raise NotEnoughStartedMembers
@@ -187,6 +229,14 @@ def check_quorum(change: Change, health: Health) -> None:
         len(voters & health.started) + 1, len(voters)
     ):
         raise NotEnoughStartedMembers
+
+
+def _takes_vote(change: Change, membership: Membership) -> bool:
+    if change.kind is ChangeKind.DEMOTE:
+        return change.member in shown_voters(membership)
+    # As in etcd, an unknown member is checked like a voter.
+    never_votes = membership.learners - membership.joining
+    return change.kind is ChangeKind.REMOVE and change.member not in never_votes
 
 
 def _can_grow(counted: int, voters: int) -> bool:

@@ -35,6 +35,7 @@ class ClusterState:
         """The other members of the active membership, with their peer URLs."""
         self.is_learner = False
         """Whether clients see this member as a learner, which serves few methods."""
+        self.is_read_replica = False
         self.linked_since: dict[MemberId, float] = {}
         """The connected peers, and when each link came up."""
         self.removal_listeners: list[Callable[[], None]] = []
@@ -53,6 +54,7 @@ class ClusterState:
         """Keep links to the active members, and briefly to those just removed."""
         me = self._config.member_id
         self.is_learner = me in shown_learners(membership)
+        self.is_read_replica = me in membership.read_replicas
         peers: Mapping[MemberId, tuple[str, ...]] = {
             member: membership.peer_urls.get(member, ())
             for member in membership.members

@@ -13,12 +13,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from struct import Struct, error
 
+from kvstore.base.cluster_version import READ_REPLICAS
 from kvstore.base.errors import (
     BadLeaderTransferee,
+    ClusterVersionTooLow,
     LearnerNotReady,
     MemberExists,
     MemberNotFound,
     MemberNotLearner,
+    MemberNotVoter,
     NoLeader,
     NotEnoughStartedMembers,
     NotLeader,
@@ -31,6 +34,7 @@ from kvstore.base.errors import (
     RpcError,
     Stopped,
     TooManyLearners,
+    TooManyReadReplicas,
     TooManyRequests,
     Unhealthy,
 )
@@ -76,6 +80,8 @@ _ERRORS: tuple[type[RpcError], ...] = (
     LearnerNotReady,
     TooManyLearners,
     Unhealthy,
+    TooManyReadReplicas,
+    MemberNotVoter,
 )
 """The error codes of the peer protocol, numbered from 1. Only append to this list."""
 
@@ -143,6 +149,8 @@ class Reconfiguration:
         member, config = self._member, self._member.config
         if member.failure is not None:
             raise Stopped
+        if self._lacks_version(change) and not self._is_version_rising():
+            raise ClusterVersionTooLow
         if config.strict_reconfiguration and change.kind is not ChangeKind.PROMOTE:
             check_quorum(change, self._health())
         if len(self._requests) >= _QUEUED_MAX:
@@ -162,7 +170,7 @@ class Reconfiguration:
         now = self._member.clock.monotonic()
         for number, request in list(self._requests.items()):
             if request.deadline <= now:
-                self._finish(number, NoLeader() if request.sent_to is None else ProposalTimedOut())
+                self._finish(number, self._timeout_of(request))
             elif request.sent_to is None:
                 self._dispatch(number)
             elif request.index is None and not self._reaches(request.sent_to):
@@ -189,13 +197,33 @@ class Reconfiguration:
             healthy=frozenset(healthy) | {member.id},
         )
 
+    def _lacks_version(self, change: Change) -> bool:
+        return change.makes_read_replica and self._member.machine.cluster_version < READ_REPLICAS
+
+    def _is_version_rising(self) -> bool:
+        """Whether this may be a new cluster, whose version rises once all members have started."""
+        published = self._member.machine.attributes
+        return all(
+            min(published[one].founding_version, published[one].version_max) >= READ_REPLICAS
+            for one in self._member.cluster.applied.members
+            if one in published
+        )
+
+    def _timeout_of(self, request: _ChangeRequest) -> RpcError:
+        if request.sent_to is not None:
+            return ProposalTimedOut()
+        has_leader = self._member.consensus.leader is not None
+        if has_leader and self._lacks_version(request.change):
+            return ClusterVersionTooLow()
+        return NoLeader()
+
     def _reaches(self, other: MemberId) -> bool:
         return other == self._member.id or self._member.links.is_linked(other)
 
     def _dispatch(self, number: int) -> None:
         member, request = self._member, self._requests[number]
         leader = member.consensus.leader
-        if leader is None or not self._reaches(leader):
+        if leader is None or not self._reaches(leader) or self._lacks_version(request.change):
             return
         request.sent_to = leader
         if leader == member.id:
@@ -291,14 +319,34 @@ class Reconfiguration:
     def _target_membership(self, change: Change) -> Membership:
         member = self._member
         membership = member.consensus.membership
+        if self._lacks_version(change):
+            raise TooManyRequests  # the sender has applied the rise, and this leader soon will
         wanted = changed(membership, change, learners_max=member.config.learners_max)
         if change.kind is ChangeKind.PROMOTE:
             match = member.consensus.match_index(change.member)
             if match < _READY * member.consensus.match_index(member.id):
                 raise LearnerNotReady
+            if change.member in membership.read_replicas and not self._is_current(change.member):
+                raise LearnerNotReady
             if member.config.strict_reconfiguration:
                 check_quorum(change, self._health())
         return wanted
+
+    def _is_current(self, replica: MemberId) -> bool:
+        """Whether a read replica responds, and lacks no more than the entries in flight.
+
+        etcd's rule is not enough: in a long log, it admits a member that died hours ago.
+        """
+        member, journal = self._member, self._member.consensus.journal
+        match = member.consensus.match_index(replica)
+        silent_s = member.clock.monotonic() - member.consensus.last_contact_at[replica]
+        return (
+            member.links.is_linked(replica)
+            and silent_s < member.config.election_timeout_s
+            and match >= journal.first_index
+            and journal.bytes_between(match, journal.last_index)
+            <= member.config.limits.peer_window_bytes
+        )
 
     def _promote_joined(self, now: float) -> None:
         """Promote a joining member once it completes a catch-up round quickly enough."""

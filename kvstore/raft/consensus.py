@@ -48,6 +48,8 @@ class Membership:
     """IDs of removed members, which may never rejoin."""
     joining: frozenset[MemberId] = frozenset()
     """Learners that the leader promotes to voters as soon as they have caught up."""
+    read_replicas: frozenset[MemberId] = frozenset()
+    """Learners that serve clients like voters, and are promoted only on request."""
 
     @property
     def members(self) -> frozenset[MemberId]:

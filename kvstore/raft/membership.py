@@ -12,6 +12,8 @@ from kvstore.base.ids import MemberId
 from kvstore.raft.consensus import Membership
 
 _FORMAT = 2
+_FORMAT_WITH_REPLICAS = 3
+"""Format 2, followed by the read replicas. It is written only if there are any."""
 _HEADER = Struct("<BIIIII")
 _HEADER_1 = Struct("<BIIII")
 """The header of format 1, which has no joining members."""
@@ -25,7 +27,7 @@ def encode_membership(membership: Membership) -> bytes:
     """Encode `membership` deterministically."""
     parts = [
         _HEADER.pack(
-            _FORMAT,
+            _FORMAT_WITH_REPLICAS if membership.read_replicas else _FORMAT,
             len(membership.voters),
             len(membership.learners),
             len(membership.removed),
@@ -41,6 +43,9 @@ def encode_membership(membership: Membership) -> bytes:
         for url in urls:
             encoded = url.encode()
             parts.append(_LENGTH.pack(len(encoded)) + encoded)
+    if membership.read_replicas:
+        parts.append(_LENGTH.pack(len(membership.read_replicas)))
+        parts.extend(_ID.pack(member) for member in sorted(membership.read_replicas))
     return b"".join(parts)
 
 
@@ -60,8 +65,9 @@ def problem_with_change(old: Membership, new: Membership) -> str | None:
     """Return why changing from `old` to `new` in one step is unsafe, or None if it is safe."""
     if not new.voters:
         return "no voter would be left"
-    if new.voters & (new.learners | new.joining) or new.joining - new.learners:
-        return "a member is both voter and learner, or joins without being a learner"
+    misplaced = (new.joining - new.learners) | (new.read_replicas - (new.learners - new.joining))
+    if new.voters & new.learners or misplaced:
+        return "a member is both voter and learner, or has another role without being a learner"
     if len(new.voters ^ old.voters) > _VOTERS_CHANGED_MAX:
         return "more than one voter would change"
     if new.members & (old.removed | new.removed):
@@ -80,18 +86,20 @@ class _Reader:
 
     def membership(self) -> Membership:
         if self._data[:1] == b"\x01":
-            _, voters, learners, removed, with_urls = self._take(_HEADER_1)
+            file_format, voters, learners, removed, with_urls = self._take(_HEADER_1)
             joining = 0
         else:
             file_format, voters, learners, removed, with_urls, joining = self._take(_HEADER)
-            if file_format != _FORMAT:
+            if file_format not in {_FORMAT, _FORMAT_WITH_REPLICAS}:
                 raise ProtocolError(f"membership of unknown format {file_format}")
+        has_replicas = file_format == _FORMAT_WITH_REPLICAS
         result = Membership(
             voters=self._ids(voters),
             learners=self._ids(learners),
             removed=self._ids(removed),
             joining=self._ids(joining),
             peer_urls=dict(self._member_urls() for _ in range(with_urls)),
+            read_replicas=self._ids(self._take(_LENGTH)[0] if has_replicas else 0),
         )
         if self._at != len(self._data):
             raise ProtocolError("malformed membership: bytes left over")

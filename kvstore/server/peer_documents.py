@@ -33,6 +33,7 @@ def _members(member: Member) -> object:
     for one in members(member):
         optional = {
             "isLearner": one.isLearner,
+            "isReadReplica": one.isReadReplica,
             "name": one.name,
             "clientURLs": list(one.clientURLs),
         }

@@ -26,6 +26,7 @@ SERVICES = {path.split("/")[1] for path in METHODS} | {
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
     "kvstorepb.ClusterVersion",
+    "kvstorepb.ReadReplicas",
     "kvstorepb.Revisions",
 }
 LIST = reflection_pb2.ServerReflectionRequest(list_services="")

@@ -15,7 +15,7 @@ from kvstore.ctl.framework import GoCommand, GoGroup, get_session, integer_optio
 from kvstore.ctl.go_text import quoted, size
 from kvstore.ctl.output.fields_format import header_lines
 from kvstore.ctl.output.json_format import Json, as_struct, dumped
-from kvstore.ctl.output.simple_format import member_row
+from kvstore.ctl.output.simple_format import member_rows
 from kvstore.ctl.output.table_format import table_lines
 from kvstore.ctl.session import Session, write
 from kvstore.wire.pb import rpc_pb2
@@ -55,7 +55,8 @@ def list_members(context: click.Context, words: tuple[str, ...], consistency: st
         session.show(reply)
         return
     titles = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
-    _print_table(titles, [member_row(member) for member in reply.members])
+    has_replicas = any(member.isReadReplica for member in reply.members)
+    _print_table((*titles, "Role") if has_replicas else titles, member_rows(reply))
 
 
 _CLUSTER_HELP = "Use the endpoints of all members"

@@ -1,4 +1,4 @@
-"""The `member` commands that change the membership: add, remove, update and promote."""
+"""The `member` commands that change the membership: add, remove, update, promote and demote."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -24,8 +24,18 @@ _peer_urls = click.option("--peer-urls", default="", help="The member's peer URL
 @click.argument("words", nargs=-1, metavar="NAME")
 @_peer_urls
 @click.option("--learner", is_flag=True, help="Add it as a non-voting learner")
+@click.option(
+    "--read-replica", is_flag=True, help="Add it as a non-voting member that serves all requests"
+)
 @click.pass_context
-def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learner: bool) -> None:
+def add(
+    context: click.Context,
+    words: tuple[str, ...],
+    peer_urls: str,
+    *,
+    learner: bool,
+    read_replica: bool,
+) -> None:
     if not words:
         raise Stop(Exit.BAD_ARGS, "member name not provided")
     if len(words) > 1:
@@ -33,9 +43,12 @@ def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learn
         raise Stop(Exit.BAD_ARGS, "too many arguments" + "".join(suggestions))
     if not peer_urls:
         raise Stop(Exit.BAD_ARGS, "member peer urls not provided")
+    if learner and read_replica:
+        raise Stop(Exit.BAD_ARGS, "--learner and --read-replica exclude each other")
     session = get_session(context)
     with session.admin() as client:
-        membership = client.member_add(peer_urls.split(","), learner=learner)
+        urls = peer_urls.split(",")
+        membership = client.member_add(urls, learner=learner, read_replica=read_replica)
     session.show_lines(client.response, _added_lines(words[0], membership))
 
 
@@ -44,9 +57,12 @@ def _added_lines(name: str, membership: "Membership") -> list[str]:
     added = membership.added
     assert added is not None
     how = " as learner " if added.is_learner else " "
+    if added.is_read_replica:
+        how = " as read replica "
     cluster = [
         f"{name if each.member_id == added.member_id else each.name}={url}"
         for each in membership.members
+        if not each.is_read_replica or each.member_id == added.member_id
         for url in each.peer_urls
     ]
     return [
@@ -90,7 +106,8 @@ def update(context: click.Context, words: tuple[str, ...], peer_urls: str) -> No
 
 
 @member.command(
-    help="Promote a learner to a voting member", epilog="member promote 8211f1d0f64f3269"
+    help="Promote a learner or a read replica to a voting member",
+    epilog="member promote 8211f1d0f64f3269",
 )
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
 @click.pass_context
@@ -100,6 +117,18 @@ def promote(context: click.Context, words: tuple[str, ...]) -> None:
         context,
         f"Member {member_id:16x} promoted in",
         lambda client: client.member_promote(member_id),
+    )
+
+
+@member.command(help="Make a voting member a read replica", epilog="member demote 8211f1d0f64f3269")
+@click.argument("words", nargs=-1, metavar="MEMBER_ID")
+@click.pass_context
+def demote(context: click.Context, words: tuple[str, ...]) -> None:
+    member_id = _member_id(words)
+    _change(
+        context,
+        f"Member {member_id:16x} demoted in",
+        lambda client: client.member_demote(member_id),
     )
 
 

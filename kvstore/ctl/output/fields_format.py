@@ -120,6 +120,8 @@ def _member(member: rpc_pb2.Member, *, is_hex: bool) -> Iterator[str]:
     for url in member.clientURLs:
         yield f'"ClientURL" : {quoted(url)}'
     yield f'"IsLearner" : {_boolean(on=member.isLearner)}'
+    if member.isReadReplica:
+        yield '"IsReadReplica" : true'
     yield ""
 
 

@@ -53,8 +53,8 @@ def _lines(  # noqa: C901, PLR0912  # one case per response type
                 kind = rpc_pb2.AlarmType.Name(alarm.alarm)
                 yield f"memberID:{alarm.memberID} alarm:{kind}".encode()
         case rpc_pb2.MemberListResponse():
-            for member in message.members:
-                yield ", ".join(member_row(member)).encode()
+            for row in member_rows(message):
+                yield ", ".join(row).encode()
         case _:
             yield from (line.encode() for line in _lease_lines(message))
 
@@ -89,6 +89,19 @@ def _key_and_value(kv: kv_pb2.KeyValue, shown: Callable[[bytes], bytes]) -> Iter
 def lease(lease_id: int) -> str:
     """Format a lease ID as Go's `%016x` does."""
     return f"{lease_id:016x}"
+
+
+def member_rows(message: rpc_pb2.MemberListResponse) -> list[list[str]]:
+    """Return etcdctl's columns, and one more if the cluster has read replicas."""
+    if not any(member.isReadReplica for member in message.members):
+        return [member_row(member) for member in message.members]
+    return [[*member_row(member), _role(member)] for member in message.members]
+
+
+def _role(member: rpc_pb2.Member) -> str:
+    if member.isReadReplica:
+        return "read replica"
+    return "learner" if member.isLearner else "voter"
 
 
 def member_row(member: rpc_pb2.Member) -> list[str]:

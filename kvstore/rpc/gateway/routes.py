@@ -6,7 +6,14 @@ from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from kvstore.wire.pb import revisions_pb2, rpc_pb2, v3election_pb2, v3lock_pb2, versions_pb2
+from kvstore.wire.pb import (
+    replicas_pb2,
+    revisions_pb2,
+    rpc_pb2,
+    v3election_pb2,
+    v3lock_pb2,
+    versions_pb2,
+)
 
 _PATHS = {
     "etcdserverpb.KV": {
@@ -64,6 +71,7 @@ _PATHS = {
         "Status": "kvstore/version/status",
         "Raise": "kvstore/version/raise",
     },
+    "kvstorepb.ReadReplicas": {"Add": "kvstore/replica/add", "Demote": "kvstore/replica/demote"},
     "kvstorepb.Revisions": {"Times": "kvstore/times"},
     "v3lockpb.Lock": {"Lock": "lock/lock", "Unlock": "lock/unlock"},
     "v3electionpb.Election": {
@@ -95,7 +103,14 @@ class GatewayRoute(NamedTuple):
 def _routes() -> dict[str, GatewayRoute]:
     services = {
         service.full_name: service
-        for module in (rpc_pb2, revisions_pb2, versions_pb2, v3lock_pb2, v3election_pb2)
+        for module in (
+            rpc_pb2,
+            replicas_pb2,
+            revisions_pb2,
+            versions_pb2,
+            v3lock_pb2,
+            v3election_pb2,
+        )
         for service in module.DESCRIPTOR.services_by_name.values()
     }
     found = {}

@@ -1,4 +1,4 @@
-"""The Cluster service (rpc.proto Cluster): lists, adds, changes and removes members."""
+"""The Cluster and ReadReplicas services: they list, add, change and remove members."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -14,13 +14,13 @@ from kvstore.rpc.access import Need
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline, decoded
-from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.pb import replicas_pb2, rpc_pb2
 
 _Body = Callable[[list[rpc_pb2.Member]], bytes]
 
 
 class ClusterService:
-    """The handlers of `/etcdserverpb.Cluster/*`."""
+    """The handlers of `/etcdserverpb.Cluster/*` and `/kvstorepb.ReadReplicas/*`."""
 
     def __init__(
         self,
@@ -43,6 +43,8 @@ class ClusterService:
             "/etcdserverpb.Cluster/MemberRemove": unary(self._remove, needs=Need.ROOT),
             "/etcdserverpb.Cluster/MemberUpdate": unary(self._update, needs=Need.ROOT),
             "/etcdserverpb.Cluster/MemberPromote": unary(self._promote, needs=Need.ROOT),
+            "/kvstorepb.ReadReplicas/Add": unary(self._add_read_replica, needs=Need.ROOT),
+            "/kvstorepb.ReadReplicas/Demote": unary(self._demote, needs=Need.ROOT),
         }
 
     def _list(self, call: UnaryCall, raw: bytes) -> None:
@@ -57,11 +59,23 @@ class ClusterService:
         request = decoded(rpc_pb2.MemberAddRequest, raw)
         peer_urls = _peer_urls(request.peerURLs)
         self._pipeline.require(call, Need.ROOT)  # after the URLs: etcd's order
+        self._add_as(call, ChangeKind.ADD, peer_urls, is_learner=request.isLearner)
+
+    def _add_read_replica(self, call: UnaryCall, raw: bytes) -> None:
+        request = decoded(replicas_pb2.ReadReplicaAddRequest, raw)
+        self._add_as(call, ChangeKind.ADD_READ_REPLICA, _peer_urls(request.peerURLs))
+
+    def _add_as(
+        self,
+        call: UnaryCall,
+        kind: ChangeKind,
+        peer_urls: tuple[str, ...],
+        *,
+        is_learner: bool = False,
+    ) -> None:
         # etcd derives a new member's id from its URLs and the time, without the cluster token.
         new = member_id(peer_urls, token="", added_unix_s=int(self._member.clock.unix()))
-        change = Change(
-            kind=ChangeKind.ADD, member=new, peer_urls=peer_urls, is_learner=request.isLearner
-        )
+        change = Change(kind=kind, member=new, peer_urls=peer_urls, is_learner=is_learner)
 
         def body(found: list[rpc_pb2.Member]) -> bytes:
             added = next((one for one in found if new == one.ID), None)
@@ -90,6 +104,11 @@ class ClusterService:
         request = decoded(rpc_pb2.MemberPromoteRequest, raw)
         change = Change(kind=ChangeKind.PROMOTE, member=MemberId(request.ID))
         self._reconfiguration.change(change, partial(self._promoted, call))
+
+    def _demote(self, call: UnaryCall, raw: bytes) -> None:
+        request = decoded(replicas_pb2.DemoteRequest, raw)
+        change = Change(kind=ChangeKind.DEMOTE, member=MemberId(request.ID))
+        self._reconfiguration.change(change, partial(self._reply, call, _list_body))
 
     def _promoted(self, call: UnaryCall, error: RpcError | None) -> None:
         metrics = self._member.metrics
@@ -132,6 +151,7 @@ def members(member: Member) -> list[rpc_pb2.Member]:
             ID=member_id_,
             peerURLs=membership.peer_urls.get(member_id_, ()),
             isLearner=member_id_ in learners,
+            isReadReplica=member_id_ in membership.read_replicas,
         )
         published = attributes.get(member_id_)
         if published is not None:

@@ -271,6 +271,7 @@ def status(member: Member) -> rpc_pb2.StatusResponse:
         raftAppliedIndex=keyspace.applied_index,
         raftTerm=consensus.term,
         isLearner=member.is_learner,
+        isReadReplica=member.cluster.is_read_replica,
         storageVersion=STORAGE_VERSION,
         dbSizeQuota=member.config.limits.quota_bytes,
     )

@@ -38,10 +38,31 @@ async def join_cluster(
             ]
         ) from problem
     known = {urls: member for member, urls in found.membership.peer_urls.items()}
-    ids, problems = await run_in_thread(lambda: match_members(listed, known))
+    replicas = found.membership.read_replicas
+    ids, problems = await run_in_thread(
+        lambda: match_members(*_without_other_replicas(config.name, listed, known, replicas))
+    )
     if problems:
         raise ConfigurationRefused(problems)
     return ids[config.name], found.cluster_id, found.membership
+
+
+def _without_other_replicas(
+    name: str,
+    listed: Mapping[str, tuple[str, ...]],
+    known: Mapping[tuple[str, ...], MemberId],
+    replicas: frozenset[MemberId],
+) -> tuple[dict[str, tuple[str, ...]], dict[tuple[str, ...], MemberId]]:
+    """Leave out the read replicas other than `name`: they come and go, so flags need not list them.
+
+    The URLs are compared one by one, because etcdctl prints all unstarted members under one name.
+    """
+    comparer, own = UrlComparer(), listed[name]
+    candidates = [own] if own in known else [urls for urls in known if comparer.are_same(own, urls)]
+    kept = {urls: one for urls, one in known.items() if one not in replicas or urls in candidates}
+    ignored = {url for urls in known.keys() - kept.keys() for url in urls}
+    rest = {one: tuple(url for url in urls if url not in ignored) for one, urls in listed.items()}
+    return {one: urls for one, urls in rest.items() if urls}, kept
 
 
 def match_members(

@@ -1141,11 +1141,14 @@ class Member(_message.Message):
     PEERURLS_FIELD_NUMBER: _builtins.int
     CLIENTURLS_FIELD_NUMBER: _builtins.int
     ISLEARNER_FIELD_NUMBER: _builtins.int
+    ISREADREPLICA_FIELD_NUMBER: _builtins.int
     ID: _builtins.int
     name: _builtins.str
     """Empty: the member has never started."""
     isLearner: _builtins.bool
     """3.4"""
+    isReadReplica: _builtins.bool
+    """Not in etcd. A read replica is not shown as a learner, because clients avoid those."""
     @_builtins.property
     def peerURLs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -1158,10 +1161,11 @@ class Member(_message.Message):
         peerURLs: _abc.Iterable[_builtins.str] | None = ...,
         clientURLs: _abc.Iterable[_builtins.str] | None = ...,
         isLearner: _builtins.bool = ...,
+        isReadReplica: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "clientURLs", b"clientURLs", "isLearner", b"isLearner", "name", b"name", "peerURLs", b"peerURLs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "clientURLs", b"clientURLs", "isLearner", b"isLearner", "isReadReplica", b"isReadReplica", "name", b"name", "peerURLs", b"peerURLs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1521,6 +1525,7 @@ class StatusResponse(_message.Message):
     STORAGEVERSION_FIELD_NUMBER: _builtins.int
     DBSIZEQUOTA_FIELD_NUMBER: _builtins.int
     DOWNGRADEINFO_FIELD_NUMBER: _builtins.int
+    ISREADREPLICA_FIELD_NUMBER: _builtins.int
     version: _builtins.str
     dbSize: _builtins.int
     leader: _builtins.int
@@ -1537,6 +1542,8 @@ class StatusResponse(_message.Message):
     """3.6"""
     dbSizeQuota: _builtins.int
     """3.6"""
+    isReadReplica: _builtins.bool
+    """not in etcd"""
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
@@ -1563,10 +1570,11 @@ class StatusResponse(_message.Message):
         storageVersion: _builtins.str = ...,
         dbSizeQuota: _builtins.int = ...,
         downgradeInfo: Global___DowngradeInfo | None = ...,
+        isReadReplica: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["downgradeInfo", b"downgradeInfo", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "dbSizeQuota", b"dbSizeQuota", "downgradeInfo", b"downgradeInfo", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "storageVersion", b"storageVersion", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "dbSizeQuota", b"dbSizeQuota", "downgradeInfo", b"downgradeInfo", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "isReadReplica", b"isReadReplica", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "storageVersion", b"storageVersion", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -82,7 +82,7 @@ LeaseLeasesRequest:
 LeaseStatus: ID=1 int64
 LeaseLeasesResponse: header=1 ResponseHeader; leases=2 repeated LeaseStatus
 Member: ID=1 uint64; name=2 string; peerURLs=3 repeated string; clientURLs=4 repeated string;
-  isLearner=5 bool
+  isLearner=5 bool; isReadReplica=1000 bool
 MemberAddRequest: peerURLs=1 repeated string; isLearner=2 bool
 MemberAddResponse: header=1 ResponseHeader; member=2 Member; members=3 repeated Member
 MemberRemoveRequest: ID=1 uint64
@@ -110,7 +110,7 @@ StatusRequest:
 StatusResponse: header=1 ResponseHeader; version=2 string; dbSize=3 int64; leader=4 uint64;
   raftIndex=5 uint64; raftTerm=6 uint64; raftAppliedIndex=7 uint64; errors=8 repeated string;
   dbSizeInUse=9 int64; isLearner=10 bool; storageVersion=11 string; dbSizeQuota=12 int64;
-  downgradeInfo=13 DowngradeInfo
+  downgradeInfo=13 DowngradeInfo; isReadReplica=1000 bool
 DowngradeInfo: enabled=1 bool; targetVersion=2 string
 AuthEnableRequest:
 AuthDisableRequest:
