@@ -2,7 +2,7 @@
 
 `DIRECTORY` becomes a second root of `kvstore`. It has symlinks to the sources and, next to some of
 them, the extensions that mypyc compiled, which Python prefers. With this directory first on
-`PYTHONPATH`, kvstore behaves the same but is 10 to 40% faster.
+`PYTHONPATH`, kvstore behaves the same but is 10 to 40% faster. It also has the C kernel.
 
 `--check DIRECTORY` only verifies that mypyc accepts the sources. `--usable DIRECTORY` needs no
 mypyc: it exits with 0 if the tree is up to date, and otherwise says how to get it.
@@ -18,6 +18,7 @@ import tempfile
 from importlib import metadata
 from pathlib import Path
 
+from tools import build_kernel
 from tools.requirements import ROOT
 from tools.waiting import exclusively, say
 
@@ -28,7 +29,7 @@ MODULES = {
     "apply/fast": "operations planning replies runs short",
     "auth": "permissions store",
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
-    " lmdb_backend lmdb_page lmdb_txn replaced_pages slices",
+    " kernel_tree lmdb_backend lmdb_page lmdb_txn replaced_pages slices",
     "base": "histogram key_range",
     "lease": "expiry_queue lease_keys lessor",
     "member": "cluster failures keyspace lease_keeper member node",
@@ -77,13 +78,15 @@ def state_of_sources() -> str:
     for path in sorted(path.relative_to(package) for path in package.rglob("*.py")):
         if path.parts[0] not in ABOVE:
             digest.update((package / path).read_bytes())
+    for path in [*sorted(build_kernel.SOURCES.glob("*.[ch]")), Path(build_kernel.__file__)]:
+        digest.update(path.read_bytes())
     digest.update(Path(__file__).read_bytes() + BUILDER.read_bytes() + SETTINGS.read_bytes())
     return digest.hexdigest()
 
 
 def missing_toolchain() -> str | None:
     """Return what this machine lacks to compile, if anything."""
-    compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
+    compiler = build_kernel.compiler()[0]
     if shutil.which(compiler) is None:
         return f"no C compiler ({compiler}; Debian: gcc)"
     if not Path(sysconfig.get_path("include"), "Python.h").exists():
@@ -146,6 +149,10 @@ def rebuild(directory: Path) -> None:
         say(f"{missing}: kvstore runs as pure Python")
         return
     link_sources(directory)
+    try:
+        build_kernel.build(directory)
+    except subprocess.CalledProcessError:
+        say("the C kernel could not be compiled, for the reason above: scans run in Python")
     _run_builder("build", Path(c_folder()), directory.absolute())
     (directory / STAMP).write_text(state)
 

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
+from kvstore.backend.kernel_tree import KernelTree
 from kvstore.backend.schema import Tree
 
 KEY_BYTES_MAX: Final = 511
@@ -76,6 +77,10 @@ class Reader(Protocol):
         self, tree: Tree, end: bytes | None = None, start: bytes = b""
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield (key, value) with key in [start, end), descending."""
+        ...
+
+    def kernel_tree(self, tree: Tree) -> KernelTree | None:
+        """Return what the C kernel needs to read `tree`; None if it cannot, for any tree."""
         ...
 
     def count(self, tree: Tree) -> int:

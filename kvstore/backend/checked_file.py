@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
+from kvstore import kernel
 from kvstore.backend import lmdb_page
 from kvstore.backend.damage import Damage
 from kvstore.backend.file_map import Mapped, map_file
@@ -22,7 +23,7 @@ from kvstore.backend.lmdb_page import HEADER_BYTES, NO_PAGE, Root, child_at, key
 from kvstore.backend.page_sums import PageSums, read_pages, sums_in_use, wrong_checksum
 from kvstore.backend.replaced_pages import Replacement
 from kvstore.backend.schema import REVISIONS
-from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged
+from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
 
 _extend: Final[Callable[[int, bytes], int]] = google_crc32c.extend
 _BRANCHES_MAX: Final = 2048
@@ -78,6 +79,8 @@ class CheckedFile:
         self._size = page_bytes
         self._damage = damage
         self._sums = array("I", [0] * FIRST_PAGE if sums is None else sums.table)
+        self.native = kernel.native
+        self.for_kernel: kernel.File = (self._map, self._sums, page_bytes)
         self._branches: dict[int, Branch] = {}
         self._metas = [self._meta_in(0), self._meta_in(1)]
         meta = parse_meta(self._metas[0], number=0)  # both slots describe the same state
@@ -88,11 +91,31 @@ class CheckedFile:
 
     def page(self, number: int) -> bytes:
         """Return a verified copy of a page."""
+        if (native := self.native) is not None:
+            try:
+                return native.page(self.for_kernel, number)
+            except native.PageError as error:
+                raise self.blame(error) from error
         start = number * self._size
         page = self._map[start : start + self._size]
         if _extend(0, page) != self._sums[number]:
             raise self._damage.found(wrong_checksum(number, self._size))
         return page
+
+    def blame(self, error: Exception) -> MemberFailed:
+        """Record the damage that a `PageError` of the kernel reports; return the error to raise."""
+        cause, number = error.args
+        if cause == kernel.Cause.WRONG_CHECKSUM:
+            return self._damage.found(wrong_checksum(number, self._size))
+        if cause == kernel.Cause.MISSING_VERSION:
+            return CorruptKeyspace("a version is missing, though a key refers to it")
+        if cause == kernel.Cause.MALFORMED:
+            return self._damage.found(f"page {number} is malformed")
+        try:  # SIGBUS does not tell a cut file from a failing disk
+            read_pages(self._descriptor, self._size, number, 1)
+        except CorruptKeyspace as problem:
+            return self._damage.failed(problem)
+        return self._damage.failed(KeyspaceUnreadable(f"page {number} could not be mapped"))
 
     def branch(self, number: int) -> Branch:
         """Return a branch page, from a cache."""
@@ -169,6 +192,7 @@ class CheckedFile:
     def close(self) -> None:
         """Unmap the file, so that removing it frees its blocks."""
         self._map = b""
+        self.for_kernel = (b"", self._sums, self._size)
         self._branches.clear()
 
     def _advance(self, meta: Meta) -> None:
@@ -215,7 +239,10 @@ class CheckedFile:
     def _enter(self, written: list[int], pages: int) -> None:
         """Take the checksums of the ascending pages `written`, in a file of `pages`."""
         sums, size = self._sums, self._size
-        sums.frombytes(bytes(sums.itemsize * (pages - len(sums))))
+        if pages > len(sums):
+            # A new table, because the kernel may be reading the old one on another thread.
+            sums = self._sums = sums + array("I", [0]) * (pages + pages // 8 - len(sums))
+            self.for_kernel = (self._map, sums, size)
         index = 0
         while index < len(written):
             first, count = written[index], 1

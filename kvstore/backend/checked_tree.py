@@ -15,6 +15,7 @@ import lmdb
 
 from kvstore.backend.backend import FIRST_SLICE, SLICE, WHOLE, Records
 from kvstore.backend.checked_file import CheckedFile
+from kvstore.backend.kernel_tree import KernelTree
 from kvstore.backend.lmdb_page import (
     HEADER_BYTES,
     Root,
@@ -107,6 +108,15 @@ class CheckedTree:
                 yield changed[at], value
             at += step
 
+    def for_kernel(self, pin: "lmdb.Transaction[bytes]") -> KernelTree | None:
+        """Implement `Reader.kernel_tree`."""
+        file = self._file
+        if file.native is None:
+            return None
+        pin.id()
+        state = (self.root.page, self.root.depth, self.changes, self._changed())
+        return KernelTree(file.native, file.for_kernel, state, file.blame)
+
     def scan_slices(
         self,
         pin: "lmdb.Transaction[bytes]",
@@ -116,13 +126,37 @@ class CheckedTree:
         value_bytes_max: int,
     ) -> Iterator[Records]:
         """Implement `Reader.scan_slices`; `step` is as for `scan`."""
+        size = FIRST_SLICE
+        while (tree := self.for_kernel(pin)) is not None:
+            keys, values, rest = tree.run(
+                tree.native.scan, tree.file, tree.state, start, end, step < 0, value_bytes_max, size
+            )
+            if keys:
+                yield keys, values
+            if rest is None:
+                return
+            start, end = (rest, end) if step > 0 else (start, rest)
+            size = min(4 * size, SLICE)
         records = self.scan(pin, start, end, step=step, value_bytes=value_bytes_max)
-        return record_slices(records, value_bytes_max)
+        yield from record_slices(records, value_bytes_max)
 
     def get_slices(
         self, pin: "lmdb.Transaction[bytes]", keys: Sequence[bytes], value_bytes_max: int
     ) -> Iterator[list[bytes | None]]:
         """Implement `Reader.get_slices`."""
+        done = 0
+        while done < len(keys):
+            if (tree := self.for_kernel(pin)) is None:
+                yield from self._get_slices(pin, keys, value_bytes_max)
+                return
+            some = tuple(keys[done : done + SLICE])
+            values = tree.run(tree.native.look_up, tree.file, tree.state, some, value_bytes_max)
+            done += len(values)
+            yield values
+
+    def _get_slices(
+        self, pin: "lmdb.Transaction[bytes]", keys: Sequence[bytes], value_bytes_max: int
+    ) -> Iterator[list[bytes | None]]:
         leaf = first = last = b""
 
         def get(key: bytes) -> bytes | None:
@@ -144,7 +178,7 @@ class CheckedTree:
         self, pin: "lmdb.Transaction[bytes]", start: bytes, end: bytes | None
     ) -> Iterator[list[bytes]]:
         """Yield the values with key in [start, end), ascending, in lists of up to `SLICE`."""
-        if self.root.overflow_pages:
+        if self.root.overflow_pages or self._file.native is not None:
             return map(_VALUES, self.scan_slices(pin, start, end, 1, WHOLE))
         return self._short_values(pin, start, end)
 
@@ -183,6 +217,11 @@ class CheckedTree:
 
     def _changed_in(self, start: bytes, end: bytes | None) -> tuple[list[bytes], int, int]:
         """Return the changed keys in order, and the bounds of those in [start, end)."""
+        keys = self._changed()
+        low = bisect_left(keys, start)
+        return keys, low, len(keys) if end is None else bisect_left(keys, end, low)
+
+    def _changed(self) -> list[bytes]:
         keys = self._sorted
         if added := len(self.changes) - len(keys):
             latest = list(islice(reversed(self.changes), added))
@@ -192,8 +231,7 @@ class CheckedTree:
             else:
                 keys += latest
                 keys.sort()
-        low = bisect_left(keys, start)
-        return keys, low, len(keys) if end is None else bisect_left(keys, end, low)
+        return keys
 
     def _leaves(
         self, pin: "lmdb.Transaction[bytes]", start: bytes, end: bytes | None, step: int

@@ -13,6 +13,7 @@ import lmdb
 from kvstore.backend.backend import FIRST_SLICE, KEY_BYTES_MAX, SLICE, SLICE_BYTES, WHOLE, Records
 from kvstore.backend.checks import Checked
 from kvstore.backend.footprint import Tally
+from kvstore.backend.kernel_tree import KernelTree
 from kvstore.backend.schema import Tree
 from kvstore.backend.slices import lookup_slices, record_slices
 
@@ -146,6 +147,11 @@ class _LmdbReader:
             if item[0] < start:
                 return
             yield item
+
+    def kernel_tree(self, tree: Tree) -> KernelTree | None:
+        """Return what the C kernel needs to read `tree`, if the keyspace has checksums."""
+        pin = self._txn  # raises once the view is closed
+        return None if self._checked is None else self._checked.trees[tree].for_kernel(pin)
 
     def count(self, tree: Tree) -> int:
         """Return the number of keys in `tree`."""

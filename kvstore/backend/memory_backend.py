@@ -10,6 +10,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, WHOLE, Records
+from kvstore.backend.kernel_tree import KernelTree
 from kvstore.backend.schema import INDEXES, Tree
 from kvstore.backend.slices import lookup_slices, record_slices
 from kvstore.base.errors import MemberFailed
@@ -178,6 +179,10 @@ class _MemoryReader:
                 yield leaf.keys[index], leaf.values[index]
             if low > 0:
                 return
+
+    def kernel_tree(self, tree: Tree) -> KernelTree | None:
+        """Return None: the C kernel reads only pages."""
+        return None
 
     def count(self, tree: Tree) -> int:
         """Return the number of keys in `tree`."""

@@ -68,6 +68,9 @@ class _CountingTxn:
             self._work.add(values)
             yield values
 
+    def kernel_tree(self, tree: Tree) -> None:
+        """Keep scans in Python, where their work can be counted."""
+
     def put(self, *place_and_value: Any) -> None:
         self._work.add(place_and_value[-1:])
         self._txn.put(*place_and_value)

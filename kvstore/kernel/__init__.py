@@ -1,0 +1,84 @@
+"""The kernel: C code that verifies and walks the pages of a keyspace, without the GIL.
+
+It is optional. Each function has a model in Python, which defines its result and runs in its
+absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file here.
+
+* `kernel.h` has the rules and the shared declarations, and `module.c` collects the functions.
+* `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
+* `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
+"""
+
+from array import array
+from enum import IntEnum
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Protocol, cast
+
+from kvstore.base import fast_paths
+
+File = tuple[object, "array[int]", int]
+"""The mapped data file, the checksum of each page, and the size of a page."""
+
+TreeState = tuple[int, int, dict[bytes, bytes | None], list[bytes]]
+"""The root page, the depth, any uncommitted changes, and their keys in order.
+
+A call keeps the GIL if there are changes.
+"""
+
+
+class Cause(IntEnum):
+    """Why a call failed."""
+
+    WRONG_CHECKSUM = 1
+    UNREADABLE = 2
+    """Reading the page raised SIGBUS."""
+    MALFORMED = 3
+    MISSING_VERSION = 4
+    """A key refers to a version that its history does not have."""
+
+
+class Native(Protocol):
+    """The extension module. A call does one bounded step, and keeps nothing for the next.
+
+    A step through a range returns the *rest*: the next start, or in reverse the next end, or None.
+    """
+
+    PageError: type[Exception]
+    """What every function raises on damage, with a `Cause` and a page number."""
+
+    def page(self, file: File, number: int, /) -> bytes:
+        """Return a verified copy of a page."""
+        ...
+
+    def checksums(self, crc: int, data: bytes, /) -> tuple[int, int]:
+        """Extend a CRC32C in both ways, for tests: as the kernel does here, and portably."""
+        ...
+
+    def scan(  # noqa: PLR0913, PLR0917
+        self,
+        file: File,
+        tree: TreeState,
+        start: bytes,
+        end: bytes | None,
+        reverse: bool,  # noqa: FBT001
+        value_bytes_max: int,
+        records_max: int,
+        /,
+    ) -> tuple[list[bytes], list[bytes], bytes | None]:
+        """Return the keys and values of one slice, and the rest."""
+        ...
+
+    def look_up(
+        self, file: File, tree: TreeState, keys: tuple[bytes, ...], value_bytes_max: int, /
+    ) -> list[bytes | None]:
+        """Return the values of as many of `keys` as make one slice, and at least of the first."""
+        ...
+
+
+def _load() -> Native | None:
+    name = f"{__name__}._native"
+    return cast("Native", import_module(name)) if fast_paths.ARE_ON and find_spec(name) else None
+
+
+native = _load()
+"""None if the kernel is not built, or fast paths are off. Read when a keyspace is opened."""
