@@ -54,6 +54,8 @@ def pytest_configure(config: pytest.Config) -> None:
         # for it. tests/unit/test_quick_tier.py notices if this stops working.
         none = getattr(providers, "_local_constants", None)
         patch.setattr(providers, "_get_local_constants", lambda: none, raising=False)
+    if TIER == "all" and "KVSTORE_SEARCH" not in os.environ and not FULL:
+        patch.setenv("KVSTORE_SEARCH", "1")  # so that CI's searches can be repeated
     # Make `kvstore.testing.etcd()` and the commands that tests start use the reference etcd, too.
     if (program := etcd_program()) is not None:
         patch.setenv("KVSTORE_ETCD", str(Path(program.command[0]).parent))

@@ -118,13 +118,21 @@ class Injector:
         return ~Fault.NONE if self.hits else ~Fault.KUBERNETES
 
     def after_excused_time(self, action: Callable[[], None], waited_s: float = 0.0) -> None:
-        """Call `action` after as long as the planned faults, and the leases they orphan, last."""
+        """Call `action` after the planned faults, their backoff, and the leases they orphan."""
         ttl_s = max(self.lease_ttls_s, default=0)
-        excused_s = sum(fault.duration_s + ttl_s for fault in self.fired)
+        excused_s = sum(fault.duration_s + ttl_s for fault in self.fired) + self.backoff_s
         if excused_s > waited_s:
             self._loop.sim.after(excused_s - waited_s, self.after_excused_time, action, excused_s)
         else:
             action()
+
+    @property
+    def backoff_s(self) -> float:
+        """How long a correct program may wait after the planned faults, before it retries.
+
+        A backoff that doubles is as long as the time for which the attempts have failed.
+        """
+        return sum(fault.duration_s for fault in self.fired)
 
     @property
     def has_faults(self) -> bool:

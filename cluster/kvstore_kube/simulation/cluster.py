@@ -200,7 +200,8 @@ class SimulatedCluster:
 
         Args:
             condition: a function, async or not. An AssertionError counts as false.
-            timeout: the virtual seconds to wait, counted from the end of the last fault.
+            timeout: the virtual seconds to wait, counted from the end of the last fault. The
+                duration of the planned faults is added, for the controller's backoff.
             stable_for: how long the condition must stay true while there is no fault.
 
         Raises:
@@ -224,8 +225,9 @@ class SimulatedCluster:
                 true_since = world.now
             elif world.now - true_since >= stable_for:
                 return value
-            if not value and world.now - calm_since >= timeout:
-                waited = f"after {timeout:g} virtual seconds without a fault"
+            limit_s = timeout + world.injector.backoff_s
+            if not value and world.now - calm_since >= limit_s:
+                waited = f"after {limit_s:g} virtual seconds without a fault"
                 if failure is None:
                     raise AssertionError(f"{_source(condition)} is still {value!r} {waited}")
                 failure.add_note(f"It still fails {waited}.")

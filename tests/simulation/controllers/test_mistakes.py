@@ -66,6 +66,13 @@ def test_the_correction_holds(name):
     search(name, seeds=1000 if FULL else 2)
 
 
+def test_the_backoff_after_a_long_outage_is_not_taken_for_a_mistake():
+    plan = "1765032 pause_worker@1.6/310 disconnect_worker@1.8/372"
+    run = simulate(mistakes.named_child, plan, members=1)
+    assert run.error is None
+    assert len(run.plan.faults) == 2
+
+
 def guide(*, is_fixed):
     page = blocks(ROOT / "docs/guides/simulating_controllers.md")
     program, fix = (block.text for block in page if block.language == "python")
