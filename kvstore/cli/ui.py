@@ -5,6 +5,7 @@ import contextlib
 import signal
 import socket
 import ssl
+from collections.abc import Callable
 from functools import partial
 
 import click
@@ -46,7 +47,7 @@ def ui(port: int, host_whitelist: str, **flags: str | None) -> None:
     given = {name: text for name, text in flags.items() if text}
     try:
         settings = settings_from(given)
-        tls = settings.tls_context()
+        tls = _current_context(settings)
     except Stop as stop:
         raise click.ClickException(stop.message) from stop
     except ssl.SSLError as problem:
@@ -60,6 +61,19 @@ def ui(port: int, host_whitelist: str, **flags: str | None) -> None:
     asyncio.run(_serve(settings, tls, listening, name=_cluster_name(Sources(given)), hosts=hosts))
 
 
+def _current_context(settings: Settings) -> Callable[[], ssl.SSLContext]:
+    """Load the TLS files, and return a function that follows their renewals."""
+    from kvstore.client.endpoints import Tls
+    from kvstore.client.tls_context import CurrentTls
+
+    certificate = settings.certificate_file
+    key = (settings.key_file or certificate) if certificate else None
+    files = Tls.from_files(ca=settings.ca_file, certificate=certificate, key=key)
+    current = CurrentTls(files, lambda _: settings.tls_context())
+    current.context()
+    return current.context
+
+
 def _cluster_name(sources: Sources) -> str:
     """Return the name of the context that chose the cluster; empty if none did."""
     return sources.profile.context if sources.profile and sources.address.is_from_profile else ""
@@ -67,7 +81,7 @@ def _cluster_name(sources: Sources) -> str:
 
 async def _serve(
     settings: Settings,
-    tls: ssl.SSLContext,
+    tls: Callable[[], ssl.SSLContext],
     listening: socket.socket,
     *,
     name: str,

@@ -27,7 +27,8 @@ The I/O is written for asyncio: `async_keyspace` is extended by `async_admin`, a
 adds the `recipes`. Below them are `async_watch`, `async_lease`, `async_scan` and
 `async_connection`. tools/generate_sync_client.py generates each `sync_` module from its `async_`
 counterpart, except for two pairs that are written by hand: `*_channel` (sockets) and `*_runtime`
-(tasks or threads). `sync_channel` chooses between `grpcio_channel` and `socket_channel`.
+(tasks or threads). `sync_channel` chooses between `grpcio_channel` and `socket_channel`, and
+`greenlets` adapts the latter to gevent and eventlet.
 
 `past` and `async_history` read the history. `settings` finds the cluster for `from_env` and for
 kvstorectl, in flags, variables, `profiles` and `contexts`. `compatibility` warns of calls that

@@ -12,7 +12,7 @@ from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import CANCELED, CLOSED, AttemptFailed, connect_failure
 from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls, request_fields
 from kvstore.client.liveness import Keepalive
-from kvstore.client.tls_context import tls_context
+from kvstore.client.tls_context import CurrentTls
 
 
 class AsyncChannel:
@@ -21,7 +21,9 @@ class AsyncChannel:
     def __init__(self, endpoint: Endpoint, tls: Tls, timing: Timing) -> None:
         self._endpoint = endpoint
         self._timing = timing
-        self._tls = tls_context(tls) if endpoint.is_tls else None
+        self._tls = CurrentTls(tls) if endpoint.is_tls else None
+        if self._tls is not None:
+            self._tls.context()  # invalid settings raise here, instead of being retried
         self._server_name = (tls.server_name or endpoint.host) if self._tls else None
         self._is_closed = False
         self._connecting = asyncio.Lock()
@@ -112,16 +114,17 @@ class AsyncChannel:
 
     async def _dial(self, connection: "_Connection") -> None:
         loop = asyncio.get_running_loop()
+        tls = self._tls.context() if self._tls else None
         if (path := self._endpoint.path) is not None:
             await loop.create_unix_connection(
-                lambda: connection, path, ssl=self._tls, server_hostname=self._server_name
+                lambda: connection, path, ssl=tls, server_hostname=self._server_name
             )
         else:
             await loop.create_connection(
                 lambda: connection,
                 self._endpoint.host,
                 self._endpoint.port,
-                ssl=self._tls,
+                ssl=tls,
                 server_hostname=self._server_name,
             )
 

@@ -9,9 +9,9 @@ no leader), or is declared idempotent.
 import contextlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Self, SupportsFloat
+from typing import TYPE_CHECKING, Any, Self, SupportsFloat
 
 from kvstore.base import errors
 from kvstore.base.clock import Clock
@@ -19,6 +19,7 @@ from kvstore.base.errors import Code, RequestRefused
 from kvstore.client.calls import REQUIRE_LEADER, Effect
 from kvstore.client.errors import (
     DEADLINE_EXCEEDED,
+    EndpointResults,
     WriteOutcomeUnknown,
     could_not_connect,
     error_of,
@@ -67,6 +68,8 @@ class Tls:
     """The name to verify in the server's certificate; by default, the endpoint's host."""
     verifies: bool = True
     """If false, accept any server certificate (insecure)."""
+    _files: tuple[tuple[str, Path, bytes], ...] = field(default=(), repr=False, compare=False)
+    """Each attribute that came from a file, with the file and what it held."""
 
     def __post_init__(self) -> None:
         """Reject a path in place of PEM, and half of a key pair, on which grpcio would abort."""
@@ -93,17 +96,36 @@ class Tls:
     ) -> Self:
         """Load the settings from PEM files. The arguments correspond to the attributes.
 
+        A client reads the files again for new connections, so that they can be renewed.
+
         Raises:
             OSError: a file cannot be read.
             ValueError: only one of `certificate` and `key` is given.
         """
+        given = {"ca": ca, "certificate": certificate, "key": key}
+        paths = {name: Path(file) for name, file in given.items() if file}
+        pem = {name: path.read_bytes() for name, path in paths.items()}
         return cls(
-            ca=Path(ca).read_bytes() if ca else None,
-            certificate=Path(certificate).read_bytes() if certificate else None,
-            key=Path(key).read_bytes() if key else None,
+            ca=pem.get("ca"),
+            certificate=pem.get("certificate"),
+            key=pem.get("key"),
             server_name=server_name,
             verifies=verifies,
+            _files=tuple((name, path.absolute(), pem[name]) for name, path in paths.items()),
         )
+
+    def reread(self) -> Self:
+        """Return the settings with what their files hold now. A missing file changes nothing."""
+        files = []
+        for name, path, content in self._files:
+            if getattr(self, name) == content:  # `dataclasses.replace` may have overridden it
+                current = content
+                with contextlib.suppress(OSError):  # such as a temporary file
+                    if path.is_file():  # a pipe can be read only once
+                        current = path.read_bytes() or content
+                files.append((name, path, current))
+        pem: dict[str, Any] = {name: content for name, _, content in files}
+        return replace(self, **pem, _files=tuple(files))
 
 
 def require_seconds(value: object, what: str) -> None:
@@ -300,6 +322,7 @@ class Attempts:
         self._failures = 0
         self._failure = ""
         """The error message of the previous attempt."""
+        self._results = EndpointResults()
         self._token_was_renewed = False
 
     def remaining_s(self, now: float) -> float:
@@ -317,6 +340,7 @@ class Attempts:
         if token_is_stale(text) and not self._token_was_renewed:
             self.needs_token = self._token_was_renewed = True
             return 0.0
+        self._results.add(self.endpoint.name, code, text)
         is_leaderless = has_no_leader(text) and REQUIRE_LEADER in self.extra_metadata
         error = error_of(code, text, is_write=False)
         is_unsent = self.is_logging_in or was_never_sent(code, text)
@@ -335,19 +359,25 @@ class Attempts:
         deadline = self._began + timeout_s if rounds and timeout_s is not None else self._deadline
         if now + pause_s < deadline:
             return pause_s
-        if is_leaderless:  # as if the call had waited at one member
+        if self._has_found_no_leader:  # as if the call had waited at that member
             raise self._error(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
         raise self._error(code, text)
 
+    @property
+    def _has_found_no_leader(self) -> bool:
+        return self._results.has_no_leader and REQUIRE_LEADER in self.extra_metadata
+
     def _error(self, code: Code, text: str) -> errors.RpcError:
+        code, text = self._results.headline(code, text)
         if code is Code.DEADLINE_EXCEEDED and self._failure:
             # The last attempt had little time left, so the earlier error is more informative.
-            text = f"{text}; before that: {self._failure}"
+            earlier = errors.NoLeader.message if self._has_found_no_leader else self._failure
+            text = f"{text}; before that: {earlier}"
         is_unknown = self._effect is not Effect.NONE and self.may_be_applied
         error = error_of(code, text, is_write=is_unknown)
         if is_unknown and isinstance(error, errors.Unavailable | errors.TooManyRequests):
-            return WriteOutcomeUnknown(code, text)
-        return error
+            error = WriteOutcomeUnknown(code, text)
+        return self._results.explained(error)
 
     def _may_retry(self, error: errors.RpcError, code: Code, text: str) -> bool:
         if was_never_sent(code, text):
@@ -375,6 +405,7 @@ class Reconnection:
         self._can_log_in = can_log_in
         self._failures = 0
         self._renewals = 0
+        self._results = EndpointResults()
 
     @property
     def may_renew_token(self) -> bool:
@@ -395,6 +426,12 @@ class Reconnection:
         """Record that the stream works, which resets the backoff."""
         self._failures = 0
         self._renewals = 0
+        self._results = EndpointResults()
+
+    def error(self, text: str) -> errors.RpcError:
+        """Return the error for giving up after the failure `text`."""
+        _, text = self._results.headline(Code.UNAVAILABLE, text)
+        return self._results.explained(error_of(Code.UNAVAILABLE, text, is_write=False))
 
     def failed(self, code: Code, text: str) -> float:
         """Record a stream failure and return the backoff before reopening it, in seconds.
@@ -411,6 +448,7 @@ class Reconnection:
             error, errors.LearnerRefused
         ):
             raise error
+        self._results.add(self.endpoint.name, code, text)
         self._rotation.leave(self.endpoint)
         self.endpoint = self._rotation.current
         self._failures += 1

@@ -63,7 +63,7 @@ class ConnectionFailed(Failed):
 
     def __str__(self) -> str:
         """Return the message, and what to do about it."""
-        return f"{self.message} (check that a member is running there, and the TLS settings)"
+        return f"{super().__str__()} (check that a member is running there, and the TLS settings)"
 
 
 class WriteOutcomeUnknown(OutcomeUnknown):
@@ -126,6 +126,13 @@ _NEVER_SENT = (
     "there is no connection available",
 )
 """Prefixes of the messages that grpc-core and grpc-go use for a call that was never sent."""
+_UNRESOLVED = (
+    "errors resolving ",
+    "DNS resolution failed",
+    "No results from DNS queries",
+    "empty address list",
+)
+"""Prefixes of the messages of grpc-core's resolvers."""
 
 _STALE_TOKEN = (
     "etcdserver: invalid auth token",
@@ -178,6 +185,11 @@ def connect_failure(target: str, error: Exception) -> AttemptFailed:
     return AttemptFailed(Code.UNAVAILABLE, text)
 
 
+def as_connect_failure(text: str) -> str | None:
+    """Reword grpcio's message for a host name that does not resolve; None for any other."""
+    return f"{_NOT_CONNECTED}; {LAST_ERROR}{text}" if text.startswith(_UNRESOLVED) else None
+
+
 def could_not_connect(text: str) -> bool:
     """Whether there was no connection to send the call on."""
     return text.startswith(_NOT_CONNECTED)
@@ -221,3 +233,35 @@ def error_of(code: Code, text: str, *, is_write: bool) -> RpcError:
         return WriteOutcomeUnknown(code, text)
     unavailable = _DEFINITE_UNAVAILABLE.get(text)
     return unavailable() if unavailable is not None else Failed(code, text)
+
+
+class EndpointResults:
+    """The last failure of each endpoint that a call or a stream has tried."""
+
+    def __init__(self) -> None:
+        self._results: dict[str, tuple[Code, str]] = {}
+
+    def add(self, endpoint: str, code: Code, text: str) -> None:
+        """Record a failure. The call's deadline says less than what the endpoint did before."""
+        if code is not Code.DEADLINE_EXCEEDED or endpoint not in self._results:
+            self._results[endpoint] = code, text
+
+    @property
+    def has_no_leader(self) -> bool:
+        """Whether a member has responded that it has no leader."""
+        return any(has_no_leader(text) for _, text in self._results.values())
+
+    def headline(self, code: Code, text: str) -> tuple[Code, str]:
+        """Return the last failure, unless it is that of a connection and another member was up."""
+        reached = [result for result in self._results.values() if not could_not_connect(result[1])]
+        return reached[-1] if reached and could_not_connect(text) else (code, text)
+
+    def explained(self, error: RpcError) -> RpcError:
+        """Add the failures of several endpoints to the text of `error`, but not to `message`."""
+        if len(self._results) > 1 and not isinstance(error, RequestRefused):
+            causes = [
+                f"{endpoint}: {text.partition(LAST_ERROR)[2] or text}"
+                for endpoint, (_, text) in self._results.items()
+            ]
+            error.args = (f"{error.message} [{'; '.join(causes)}]",)
+        return error

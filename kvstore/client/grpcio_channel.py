@@ -19,13 +19,15 @@ import grpc
 from kvstore.base.errors import Code
 from kvstore.client.channel_interface import Channel, Stream, notify
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
-from kvstore.client.errors import CANCELED, CLOSED, FORKED
+from kvstore.client.errors import CANCELED, CLOSED, FORKED, as_connect_failure
 from kvstore.client.http2_calls import Responses, Status
 from kvstore.client.socket_channel import SocketChannel
 from kvstore.client.sync_runtime import monotonic
+from kvstore.client.tls_context import CurrentTls
 from kvstore.wire.grpc.metadata import OWN_USER_AGENT
 
 _CALLS_MAX = 32
+_CHECK_INTERVAL_S = 1.0
 _CLOSING_S_MAX = 2.0
 _IDLE_S_MAX = 1.0
 _TIMEOUT_S_MAX = 1e9
@@ -38,12 +40,7 @@ class GrpcioChannel(Channel):
     """A channel to one endpoint."""
 
     def __init__(self, endpoint: Endpoint, tls: Tls, timing: Timing) -> None:
-        options = _channel_options(timing, tls)
-        if endpoint.is_tls:
-            credentials = grpc.ssl_channel_credentials(tls.ca, tls.key, tls.certificate)
-            self._channel = grpc.secure_channel(endpoint.target, credentials, options)
-        else:
-            self._channel = grpc.insecure_channel(endpoint.target, options)
+        self._target = _Target(endpoint, tls, timing)
         self._streams: set[_Stream] = set()
         """The calls in progress."""
         self._open_overflow = partial(SocketChannel, endpoint, tls, timing)
@@ -55,7 +52,7 @@ class GrpcioChannel(Channel):
     ) -> Stream:
         """See `Channel`."""
         if len(self._streams) < _CALLS_MAX:
-            return _Stream(self._channel, self._streams, path, timeout_s, metadata)
+            return _Stream(self._target, self._streams, path, timeout_s, metadata)
         overflow = self._overflow.get(None) or self._overflow.setdefault(
             None, self._open_overflow()
         )
@@ -63,7 +60,7 @@ class GrpcioChannel(Channel):
 
     def stream_nowait(self, path: str, metadata: Metadata) -> Stream:
         """See `Channel`. grpcio connects in the background."""
-        return _Stream(self._channel, self._streams, path, None, metadata)
+        return _Stream(self._target, self._streams, path, None, metadata)
 
     def fail_calls(self, path: str, text: str) -> None:
         """See `Channel`."""
@@ -85,23 +82,60 @@ class GrpcioChannel(Channel):
     def _close(self) -> None:
         for stream in self._streams.copy():
             stream.abort(Status(Code.CANCELLED, CLOSED))
-        self._channel.close()
+        self._target.close()
 
     def abandon(self) -> None:
         """See `Channel`."""
         streams = self._streams.copy()
         # Their finalizers would cancel the parent's calls, so they must not run even at exit.
-        ctypes.pythonapi.Py_IncRef(ctypes.py_object((self._channel, streams)))
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object((self._target, streams)))
         for stream in streams:
             stream.disown()
         if (overflow := self._overflow.get(None)) is not None:
             overflow.abandon()
 
 
+class _Target:
+    """Provides grpcio's channel for new calls, and replaces it when it is outdated.
+
+    A channel keeps its certificates for good, and waits up to two minutes before it looks up a
+    missing name again. One that was replaced closes when its last call is freed.
+    """
+
+    def __init__(self, endpoint: Endpoint, tls: Tls, timing: Timing) -> None:
+        self.is_unresolved = False
+        self._endpoint = endpoint
+        self._options = _channel_options(timing, tls)
+        self._files = CurrentTls(tls)
+        self._tls = tls
+        self._channel = self._open()
+        self._checked_at = -math.inf
+
+    def channel(self) -> grpc.Channel:
+        if (now := monotonic()) >= self._checked_at + _CHECK_INTERVAL_S:
+            self._checked_at = now
+            tls = self._files.settings() if self._endpoint.is_tls else self._tls
+            if tls != self._tls or self.is_unresolved:
+                self._tls, self.is_unresolved = tls, False
+                self._channel = self._open()
+        return self._channel
+
+    def close(self) -> None:
+        self._checked_at = math.inf
+        self._channel.close()
+
+    def _open(self) -> grpc.Channel:
+        if not self._endpoint.is_tls:
+            return grpc.insecure_channel(self._endpoint.target, self._options)
+        tls = self._tls
+        credentials = grpc.ssl_channel_credentials(tls.ca, tls.key, tls.certificate)
+        return grpc.secure_channel(self._endpoint.target, credentials, self._options)
+
+
 class _Stream(Stream):
     def __init__(
         self,
-        channel: grpc.Channel,
+        target: _Target,
         in_progress: "set[_Stream]",
         path: str,
         timeout_s: float | None,
@@ -109,7 +143,8 @@ class _Stream(Stream):
     ) -> None:
         super().__init__(Responses(), queue.SimpleQueue())
         self.path = path
-        self._channel = channel
+        self._target = target
+        self._channel = target.channel()
         self._in_progress = in_progress
         in_progress.add(self)
         self._deadline = None if timeout_s is None else monotonic() + timeout_s
@@ -190,7 +225,10 @@ class _Stream(Stream):
                         return
                     self._reads.get()
         except grpc.RpcError as failure:
-            self._end(_status_of(failure))
+            code, text = _status_of(failure)
+            if code is Code.UNAVAILABLE and (unresolved := as_connect_failure(text)):
+                self._target.is_unresolved, text = True, unresolved
+            self._end(Status(code, text))
         except ValueError as failure:  # the channel is closed, or the metadata is invalid
             self._end(Status(Code.CANCELLED, str(failure)))
         else:

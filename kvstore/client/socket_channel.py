@@ -6,8 +6,6 @@ signal handler or a finalizer can cancel a call without a deadlock.
 """
 
 import contextlib
-import queue
-import select
 import socket
 import threading
 from collections import deque
@@ -18,13 +16,13 @@ from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.channel_interface import Channel, Stream, notify
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import CANCELED, CLOSED, FORKED, connect_failure
+from kvstore.client.greenlets import new_waiter, ready_sockets
 from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls, request_fields
 from kvstore.client.liveness import Keepalive
 from kvstore.client.sync_runtime import Signal, bounded, monotonic
 from kvstore.wire.http2.header_encoder import Fields
 
 _CHUNK_BYTES = 1 << 18
-_POLL_S_MAX = 3600.0
 _CLOSING_S_MAX = 2.0
 
 
@@ -97,7 +95,7 @@ class SocketChannel(Channel):
 
 class _Stream(Stream):
     def __init__(self, connection: "_Connection", fields: Fields) -> None:
-        changes: queue.SimpleQueue[None] = queue.SimpleQueue()
+        changes = new_waiter()
         self._call = Http2Call(connection.calls, fields, partial(notify, changes))
         super().__init__(self._call, changes)
         self._connection = connection
@@ -138,9 +136,10 @@ class _Dialer:
         if endpoint.is_tls:
             import ssl  # noqa: PLC0415 - slow to load
 
-            from kvstore.client.tls_context import tls_context  # noqa: PLC0415
+            from kvstore.client.tls_context import CurrentTls  # noqa: PLC0415
 
-            self._tls = tls_context(tls)
+            self._tls = CurrentTls(tls)
+            self._tls.context()  # invalid settings raise here, instead of being retried
             self.would_block += (ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
     def dial(self) -> socket.socket:
@@ -156,7 +155,7 @@ class _Dialer:
                 on_failure.enter_context(opened)
                 opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls is not None:
-                opened = self._tls.wrap_socket(opened, server_hostname=_encoded(self._server_name))
+                opened = self._tls.context().wrap_socket(opened, server_hostname=self._server_name)
             on_failure.pop_all()
         opened.settimeout(0)
         return opened
@@ -275,19 +274,16 @@ class _Connection:
 
     def _serve(self, opened: socket.socket, wakeup: socket.socket) -> None:
         open_by = monotonic() + self._timing.connect_timeout_s
-        poll = select.poll()  # unlike epoll, it shares no state with a forked child
-        poll.register(wakeup, select.POLLIN)
         data = b""
         while not self.is_lost:
             with self._lock:
                 wait_s = self._step(data, open_by)
                 has_unsent = self._flush()
             self._run_actions()
-            poll.register(opened, select.POLLIN | (select.POLLOUT if has_unsent else 0))
-            ready = dict(poll.poll(min(wait_s, _POLL_S_MAX) * 1000))
-            if wakeup.fileno() in ready:
+            ready = ready_sockets([wakeup, opened], opened if has_unsent else None, wait_s)
+            if wakeup in ready:
                 wakeup.recv(_CHUNK_BYTES)
-            data = self._receive(opened) if opened.fileno() in ready else b""
+            data = self._receive(opened) if opened in ready else b""
 
     def _receive(self, opened: socket.socket) -> bytes:
         try:

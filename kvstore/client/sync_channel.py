@@ -1,8 +1,8 @@
 """Chooses between the blocking client's two transports.
 
 `grpcio_channel` is the default. `socket_channel` serves where grpcio cannot: in a forked child,
-for TLS without verification, for very many calls at once, and in commands that end sooner than
-grpcio is imported.
+under gevent or eventlet, for TLS without verification, for very many calls at once, and in commands
+that end sooner than grpcio is imported.
 """
 
 import os
@@ -10,6 +10,7 @@ import sys
 
 from kvstore.client.channel_interface import Channel, Stream
 from kvstore.client.endpoints import Endpoint, Timing, Tls
+from kvstore.client.greenlets import are_threads_green
 
 __all__ = ["Channel", "Stream", "open_channel"]
 
@@ -28,7 +29,8 @@ os.register_at_fork(after_in_child=_after_fork)
 
 def open_channel(endpoint: Endpoint, tls: Tls, timing: Timing, *, use_grpcio: bool) -> Channel:
     """Return a channel of the transport that suits the endpoint and the process."""
-    if use_grpcio and not _Process.has_inherited_grpcio and (tls.verifies or not endpoint.is_tls):
+    can_run_grpcio = not (_Process.has_inherited_grpcio or are_threads_green())
+    if use_grpcio and can_run_grpcio and (tls.verifies or not endpoint.is_tls):
         from kvstore.client.grpcio_channel import GrpcioChannel  # noqa: PLC0415 - slow to load
 
         return GrpcioChannel(endpoint, tls, timing)

@@ -41,7 +41,13 @@ class Mutex:
     """A lock that is not reentrant. Use it as a context manager, or `acquire` with a timeout."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._created: dict[None, threading.Lock] = {}
+        """At most one entry. A dict, because `setdefault` is atomic."""
+
+    @property
+    def _lock(self) -> threading.Lock:
+        # Created at its first use: a preforking server applies gevent's patches after the fork.
+        return self._created.get(None) or self._created.setdefault(None, threading.Lock())
 
     def __enter__(self) -> None:
         """Acquire the lock."""

@@ -8,7 +8,7 @@ from typing import Self
 from kvstore.base.errors import Code
 from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD
 from kvstore.client.endpoints import Reconnection
-from kvstore.client.errors import AttemptFailed, ClientClosed, WatchTimeout, error_of
+from kvstore.client.errors import AttemptFailed, ClientClosed, WatchTimeout
 from kvstore.client.keys import Keys
 from kvstore.client.liveness import probe_after_s
 from kvstore.client.sync_channel import Stream
@@ -260,7 +260,7 @@ class Watch:
                 timeout_s = self._open_timeout_s
                 deadline += self._connection.timeout_after(text, timeout_s) - timeout_s
             if monotonic() + pause_s >= deadline:
-                raise error_of(Code.UNAVAILABLE, text, is_write=False) from failure
+                raise self._reconnection.error(text) from failure
             waited_s = self._open_timeout_s - (deadline - monotonic())
             self._connection.warn_if_unreached(
                 text, waited_s=waited_s, timeout_s=self._open_timeout_s

@@ -73,11 +73,11 @@ class Relay:
     def __init__(
         self,
         endpoints: Sequence[Endpoint],
-        tls: ssl.SSLContext,
+        tls: Callable[[], ssl.SSLContext],
         tasks: asyncio.TaskGroup,
         name: str = "",
     ) -> None:
-        """`tls` is used for TLS endpoints. Each request runs as a task in `tasks`.
+        """`tls` is as in `Upstream`. Each request runs as a task in `tasks`.
 
         `name` is what the UI calls the cluster.
         """

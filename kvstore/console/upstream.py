@@ -2,7 +2,7 @@
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
@@ -43,8 +43,8 @@ class Survey(NamedTuple):
 class Upstream:
     """Connects to members."""
 
-    def __init__(self, tls: ssl.SSLContext) -> None:
-        """`tls` is used for TLS endpoints."""
+    def __init__(self, tls: Callable[[], ssl.SSLContext]) -> None:
+        """`tls` returns the context for a new connection to a TLS endpoint."""
         self._tls = tls
 
     @asynccontextmanager
@@ -54,7 +54,7 @@ class Upstream:
         Raises:
             OSError: there is no connection within the timeout.
         """
-        tls = self._tls if endpoint.is_tls else None
+        tls = self._tls() if endpoint.is_tls else None
         async with asyncio.timeout(overview.TIMEOUT_S):
             if endpoint.path is not None:
                 reader, writer = await asyncio.open_unix_connection(

@@ -1,5 +1,7 @@
 """The client's retry and failover policy."""
 
+import pickle
+
 import pytest
 
 from kvstore.base.errors import (
@@ -14,8 +16,8 @@ from kvstore.base.errors import (
 )
 from kvstore.client import Unhealthy
 from kvstore.client.calls import Effect
-from kvstore.client.endpoints import Attempts, Endpoint, Rotation, split_endpoints
-from kvstore.client.errors import error_of
+from kvstore.client.endpoints import Attempts, Endpoint, Reconnection, Rotation, split_endpoints
+from kvstore.client.errors import ConnectionFailed, error_of
 
 NEVER_SENT = "failed to connect to all addresses; last error: refused"
 
@@ -78,6 +80,33 @@ def test_a_write_that_required_a_leader_and_found_none_moves_on_and_has_no_effec
     assert call.endpoint.name == "h1:1"
     with pytest.raises(Unavailable, match="Deadline Exceeded; before that: etcdserver: no leader"):
         call.failed(Code.UNAVAILABLE, "etcdserver: no leader", now=0.999)
+
+
+@pytest.mark.parametrize("last", [(Code.UNAVAILABLE, NEVER_SENT), (Code.DEADLINE_EXCEEDED, "late")])
+def test_a_member_without_a_leader_is_not_hidden_by_those_that_are_down(last) -> None:
+    call = Attempts(Effect.NONE, rotation(3), now=0.0, timeout_s=1.0, needs_leader=True)
+    call.failed(Code.UNAVAILABLE, "etcdserver: no leader", now=0.1)
+    call.failed(Code.UNAVAILABLE, NEVER_SENT, now=0.1)
+    with pytest.raises(Unavailable, match="before that: etcdserver: no leader") as found:
+        call.failed(*last, now=1.0)
+    assert not isinstance(found.value, ConnectionFailed)
+    assert "[h0:1: etcdserver: no leader; h1:1: refused; h2:1: " in str(found.value)
+    assert str(pickle.loads(pickle.dumps(found.value))) == str(found.value)
+
+
+def test_a_connection_failure_has_the_cause_of_each_endpoint() -> None:
+    call = attempts(Effect.ONCE, rotation())
+    call.failed(Code.UNAVAILABLE, NEVER_SENT, now=0.1)
+    with pytest.raises(ConnectionFailed, match=r"\[h0:1: refused; h1:1: refused again\]"):
+        call.failed(Code.UNAVAILABLE, f"{NEVER_SENT} again", now=1.0)
+
+
+def test_a_watch_that_cannot_be_opened_names_the_missing_leader() -> None:
+    stream = Reconnection(rotation(), can_log_in=False)
+    stream.failed(Code.UNAVAILABLE, "etcdserver: no leader")
+    stream.failed(Code.UNAVAILABLE, NEVER_SENT)
+    results = "[h0:1: etcdserver: no leader; h1:1: refused]"
+    assert str(stream.error(NEVER_SENT)) == f"etcdserver: no leader {results}"
 
 
 def test_an_overload_does_not_settle_an_earlier_attempt_of_an_idempotent_write() -> None:

@@ -77,7 +77,7 @@ async def relayed(*names: str) -> AsyncIterator[tuple[Cluster, Relay]]:
     port = server.sockets[0].getsockname()[1]
     endpoints = [Endpoint.parse(name, tls=False) for name in (*names, f"127.0.0.1:{port}")]
     async with server, asyncio.TaskGroup() as tasks:
-        yield cluster, Relay(endpoints, ssl.create_default_context(), tasks)
+        yield cluster, Relay(endpoints, ssl.create_default_context, tasks)
 
 
 def send(relay: Relay, path: str, **headers: str) -> Browser:
@@ -108,7 +108,7 @@ async def test_the_upstream_stream_is_closed_when_the_browser_disconnects() -> N
 async def test_an_unreachable_cluster_gets_a_json_error() -> None:
     async with asyncio.TaskGroup() as tasks:
         nobody = Endpoint.parse("unix:/nobody/listens", tls=False)
-        browser = send(Relay([nobody], ssl.create_default_context(), tasks), "/v3/kv/range")
+        browser = send(Relay([nobody], ssl.create_default_context, tasks), "/v3/kv/range")
         await browser.responded.wait()
     assert browser.status == 503
     assert "no member is reachable" in json.loads(browser.body)["message"]
@@ -149,7 +149,7 @@ async def test_requests_leave_a_frozen_endpoint_and_no_write_is_sent_to_it() -> 
 async def test_a_write_that_gets_no_response_is_reported_as_unknown() -> None:
     async with frozen_member() as (name, received), asyncio.TaskGroup() as tasks:
         endpoint = Endpoint.parse(name, tls=False)
-        browser = send(Relay([endpoint], ssl.create_default_context(), tasks), "/v3/kv/put")
+        browser = send(Relay([endpoint], ssl.create_default_context, tasks), "/v3/kv/put")
         await browser.responded.wait()
     assert browser.status == 503
     assert "may have been applied" in json.loads(browser.body)["message"]

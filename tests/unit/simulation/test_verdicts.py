@@ -86,7 +86,7 @@ def test_a_short_fault_does_not_end_a_long_one(kind):
     assert (run.error, len(run.plan.faults)) == (None, 2)
 
 
-def test_the_time_of_faults_does_not_count_against_the_limit():
+def test_the_time_of_faults_and_of_their_backoff_does_not_count_against_the_limit():
     def run(work_s):
         async def work(world):
             await world.client().get("a")
@@ -95,8 +95,8 @@ def test_the_time_of_faults_does_not_count_against_the_limit():
         plan = "0 pause_worker@1.1/30"
         return simulate(lambda world: world.run(work(world)), plan, members=1, time_limit=5)
 
-    assert run(work_s=4).error is None
-    assert isinstance(run(work_s=6).error, TimeLimitExceeded)
+    assert run(work_s=34).error is None
+    assert isinstance(run(work_s=36).error, TimeLimitExceeded)
 
 
 async def acts_while_its_lease_is_certain(world):
