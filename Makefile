@@ -52,7 +52,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -154,6 +154,12 @@ bench-full: $(READY) ## Benchmark against etcd 3.7 with every other workload (CU
 	@$(COMPILE)
 	@$(call WITH_ETCD,benchmark) $(WITH_COMPILED) $(BIN)/python -m bench $(or $(strip $(ARGS) $(if $(CURVES),--curves)),--full)
 	@$(if $(CURVES)$(ARGS),,$(WITH_COMPILED) $(BIN)/python -m bench.kubernetes)
+
+bench-shapes: bench-needs-go $(READY) ## Benchmark each request shape, then concurrent writes and the load without users (ARGS=...)
+	@$(COMPILE)
+	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench shapes $(ARGS)
+	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench run put-new txn-create-or-put
+	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench production no-users
 
 bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay flat for an hour (needs Go; ARGS=...)
 	@$(COMPILE)

@@ -7,6 +7,7 @@ import click
 from bench import publishing
 from kvstore_bench.cli import PRODUCTION_RESULTS, bench, measured
 from kvstore_bench.commands import RESULTS
+from kvstore_bench.shapes.command import SHAPES_RESULTS
 
 ROOT = Path(__file__).parent.parent
 
@@ -16,24 +17,34 @@ ROOT = Path(__file__).parent.parent
 def publish(files: tuple[Path, ...]) -> None:
     """Write results into README.md and the performance page.
 
-    The default is the latest complete run of `make bench`, and that of `make bench-full`. A table
-    without a run stays as it is.
+    The default is the latest complete run of each of `make bench`, `make bench-shapes` and `make
+    bench-full`. A table without a run stays as it is.
     """
-    files = files or tuple(filter(None, map(_latest_complete, (PRODUCTION_RESULTS, RESULTS))))
+    directories = (PRODUCTION_RESULTS, SHAPES_RESULTS, RESULTS)
+    files = files or tuple(filter(None, map(_latest_complete, directories)))
     if not files:
         raise click.ClickException(f"no complete run in {RESULTS}: run `make bench` first")
     for file in files:
         try:
-            written = publishing.publish(measured(file), ROOT)
+            if _is_of_shapes(file):
+                written = [publishing.publish_shapes(file, ROOT)]
+            else:
+                written = publishing.publish(measured(file), ROOT)
         except ValueError as error:
             raise click.ClickException(f"cannot publish {file}: {error}") from error
         for path in written:
             click.echo(f"written: {path}, from {file}")
 
 
+def _is_of_shapes(file: Path) -> bool:
+    return file.read_text().startswith('{"shape": ')
+
+
 def _latest_complete(directory: Path) -> Path | None:
     for file in sorted(directory.glob("*.jsonl"), reverse=True):
-        if not (why := publishing.flaw(measured(file))):
+        is_of_shapes = directory == SHAPES_RESULTS
+        why = publishing.shapes_flaw(file) if is_of_shapes else publishing.flaw(measured(file))
+        if not why:
             return file
         click.echo(f"skipped {file}: {why}")
     return None

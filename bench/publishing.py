@@ -1,9 +1,11 @@
 """Writes a run into the documents.
 
-The production load has the first table of the performance page, and five rows in README.md. The
-workloads have the second table of that page.
+The production load has the first table of the performance page, and six rows in README.md. The
+shapes and the workloads have their own tables on that page.
 """
 
+from collections import Counter
+from itertools import product
 from pathlib import Path
 
 from kvstore_bench.cli import OBJECTS
@@ -11,13 +13,18 @@ from kvstore_bench.production.rounds import MIX, SECONDS_MIN
 from kvstore_bench.production.rows import ROWS
 from kvstore_bench.report import markdown
 from kvstore_bench.results import OURS, REFERENCE, Cell, Results, result_text
+from kvstore_bench.shapes.catalog import SHAPES
+from kvstore_bench.shapes.command import VALUE_BYTES
+from kvstore_bench.shapes.dataset import groups
+from kvstore_bench.shapes.tables import Tables, read_costs
 from kvstore_bench.workload import Driver, load_workloads
 
 PRODUCTION = ("<!-- benchmark -->", "<!-- /benchmark -->")
 WORKLOADS = ("<!-- workloads -->", "<!-- /workloads -->")
+SHAPE_TABLES = ("<!-- shapes -->", "<!-- /shapes -->")
 README = Path("README.md")
 PERFORMANCE = Path("docs", "reference", "performance.md")
-README_ROWS = ("throughput", "cpu-1000", "p99.9", "memory", "disk")
+README_ROWS = ("no-users", "throughput", "cpu-1000", "p99.9", "memory", "disk")
 _COLUMNS = ["measurement", "etcd", "kvstore", "kvstore / etcd", "spread"]
 _LEVELS = {
     "in_flight": "{:,} in flight",
@@ -47,6 +54,32 @@ def publish(results: Results, root: Path) -> list[Path]:
     for path, text in texts.items():
         path.write_text(text)
     return list(texts)
+
+
+def publish_shapes(file: Path, root: Path) -> Path:
+    """Replace the tables of the shapes, and return the path of their document.
+
+    Raises:
+        ValueError: the run has a `shapes_flaw`, or the document lacks the markers.
+    """
+    if why := shapes_flaw(file):
+        raise ValueError(why)
+    costs, context = read_costs(file)
+    machine = "{cpus} x {cpu}, {file_system}, Python {python}".format_map(context)
+    text = f"Compared with {context['reference']} on {machine}.\n\n{Tables(costs).text()}"
+    document = root / PERFORMANCE
+    document.write_text(_with_table(document, text, SHAPE_TABLES))
+    return document
+
+
+def shapes_flaw(file: Path) -> str:
+    """Say how a run of the shapes falls short of the default one; empty if it does not."""
+    counts = Counter((cost.shape, cost.dataset, cost.server) for cost in read_costs(file)[0])
+    datasets = {*groups(VALUE_BYTES, order=None, keys=None, has_growth=False)[0]}
+    datasets |= {dataset for _, dataset, _ in counts}
+    if set(counts) != set(product(SHAPES, datasets, (REFERENCE, OURS))):
+        return "it lacks shapes, datasets or one of the two stores"
+    return "its last round is incomplete" if len(set(counts.values())) > 1 else ""
 
 
 def flaw(results: Results) -> str:

@@ -3,9 +3,12 @@
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from kvstore.base.version import is_compiled
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.differential.differences import COUNTED, Allowed
 from tests.conformance.differential.errors import (
@@ -13,15 +16,19 @@ from tests.conformance.differential.errors import (
     SERVED_ERRORS,
 )
 from tests.conformance.differential.operations import OpenWatch, Operation, Unary
+from tests.conformance.differential.ranges import RangeGenerator
 from tests.conformance.differential.runner import Run
 from tests.conformance.differential.statistics import Statistics
 from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.readme import ROOT
 from tests.support.target import Target
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 FULL_OPERATIONS = 20_000
 SMALL_OPERATIONS = 600
+FULL_RANGES = 3000
+SMALL_RANGES = 400
 
 
 @contextmanager
@@ -78,6 +85,22 @@ def test_generated_operations_have_the_same_responses_and_hashes(
                 if not statistics.differences[entry] and entry in COUNTED
             }
             assert not unmet, f"entries of the table of differences that nothing exercised: {unmet}"
+
+
+@pytest.mark.parametrize("build", ["compiled", "plain"] if is_compiled() else ["plain"])
+def test_generated_ranges_over_many_keys_have_the_same_responses(
+    reference_etcd: Program, candidate: Program, build: str, *, full: bool
+) -> None:
+    if build == "plain":
+        candidate = replace(
+            candidate, environment={**candidate.environment, "PYTHONPATH": str(ROOT)}
+        )
+    operations = int(
+        os.environ.get("KVSTORE_DIFFERENTIAL_OPS", FULL_RANGES if full else SMALL_RANGES)
+    )
+    seed = int(os.environ.get("KVSTORE_DIFFERENTIAL_SEED", build == "plain"))
+    with running(reference_etcd, candidate, 1, Statistics()) as run:
+        run.run(seed, operations, partial(RangeGenerator, long_keys_after=operations // 3))
 
 
 def _unary(rpc: str, request: object) -> Operation:

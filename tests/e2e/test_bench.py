@@ -16,8 +16,12 @@ from kvstore_bench.drivers import Endpoint, LoadFailed, Loop, own_client
 from kvstore_bench.machine import MEMORY_FILE_SYSTEMS, file_system_of
 from kvstore_bench.measurement import Server
 from kvstore_bench.members import Members
+from kvstore_bench.reference import reference
 from kvstore_bench.results import OURS, REFERENCE, load_results
 from kvstore_bench.runner import Profile, run
+from kvstore_bench.shapes import run as shapes
+from kvstore_bench.shapes.catalog import SHAPES
+from kvstore_bench.shapes.dataset import Dataset
 from kvstore_bench.workload import To, load_workloads
 from tests.support.cluster_process import KVSTORED as BREAKABLE
 from tests.support.cluster_process import ClusterProcess
@@ -166,3 +170,15 @@ def test_a_stall_counts_toward_the_latency_of_all_requests_due_meanwhile() -> No
     assert load.operations > 250
     assert load.max_ms > 550
     assert load.p50_ms > 50, "a closed loop would have had one slow call on each connection"
+
+
+@pytest.mark.etcd
+def test_both_stores_respond_alike_to_every_shape(tmp_path, monkeypatch):
+    monkeypatch.setattr(shapes, "IDLE_S", 0.05)
+    monkeypatch.setattr(shapes, "SETTLING_S", 0.0)
+    monkeypatch.setattr(shapes, "WRITES", 2)
+    dataset = Dataset(value_bytes=600, keys=600, is_random=True)
+    programs = {REFERENCE: reference(None), OURS: KVSTORED}
+    costs = list(shapes.measure(list(SHAPES), [dataset], programs, directory=tmp_path, seconds=0))
+    assert [cost.shape for cost in costs if cost.server == OURS] == list(SHAPES)
+    assert all(cost.cpu_ms > 0 for cost in costs if cost.shape != "idle")

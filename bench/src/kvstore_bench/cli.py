@@ -143,8 +143,8 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
 
 
 @bench.command(
-    epilog="Rows: throughput, cpu-200, cpu-1000, p99.9, memory, disk, puts, puts-p99, quota, "
-    "users, get. Example: `kvstore bench production cpu-1000 memory --objects 200000`"
+    epilog="Rows: no-users, throughput, cpu-200, cpu-1000, p99.9, memory, disk, puts, puts-p99, "
+    "quota, users, get. Example: `kvstore bench production cpu-1000 memory --objects 200000`"
 )
 @click.argument("names", nargs=-1, metavar="[ROW]...")
 @click.option(

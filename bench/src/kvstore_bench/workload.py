@@ -41,6 +41,7 @@ class Shape(Enum):
     UPDATE = "update"
     """Kubernetes-style compare-and-swap on the mod revisions of `together` keys, else get."""
     CREATE_OR_GET = "create-or-get"
+    CREATE_OR_PUT = "create-or-put"
     LIST = "list"
     """A prefix range over all keys of the workload, with the options in `list_fields`."""
     PAGES = "pages"
@@ -187,16 +188,16 @@ class Workload:
                 return rpc_pb2.DeleteRangeRequest(key=key)
             case Shape.LEASE_GRANT:
                 return rpc_pb2.LeaseGrantRequest(TTL=600)
-            case Shape.TXN | Shape.CREATE_OR_GET | Shape.UPDATE:
+            case Shape.TXN | Shape.CREATE_OR_GET | Shape.CREATE_OR_PUT | Shape.UPDATE:
                 return self._transaction(number, sequence)
 
     def _transaction(self, number: int, sequence: int) -> rpc_pb2.TxnRequest:
-        """Return a compare-and-put; all shapes but `TXN` read the key if the comparison fails."""
+        """Return a compare-and-put, with what the shape does if the comparison fails."""
         request = rpc_pb2.TxnRequest()
         for one in range(number, number + self.together):
             key = self.key(one)
             match self.shape:
-                case Shape.CREATE_OR_GET:
+                case Shape.CREATE_OR_GET | Shape.CREATE_OR_PUT:
                     request.compare.add(key=key, target=_CREATE, result=_EQUAL, create_revision=0)
                 case Shape.UPDATE:
                     request.compare.add(key=key, target=_MOD, result=_EQUAL, mod_revision=0)
@@ -204,7 +205,9 @@ class Workload:
                     request.compare.add(key=key, target=_VERSION, result=_GREATER, version=0)
             put = rpc_pb2.PutRequest(key=key, value=self.value(sequence + one))
             request.success.add().request_put.CopyFrom(put)
-            if self.shape is not Shape.TXN:
+            if self.shape is Shape.CREATE_OR_PUT:
+                request.failure.add().request_put.CopyFrom(put)
+            elif self.shape is not Shape.TXN:
                 request.failure.add().request_range.key = key
         return request
 

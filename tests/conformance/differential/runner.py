@@ -1,5 +1,7 @@
 """Runs a seeded series of operations against two targets in lock step."""
 
+from collections.abc import Callable
+
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
@@ -21,6 +23,7 @@ from tests.conformance.differential.operations import (
     RequestProgress,
     Unary,
 )
+from tests.conformance.differential.ranges import RangeGenerator
 from tests.conformance.differential.statistics import Statistics
 from tests.conformance.differential.watching import History, Side, StreamPair
 from tests.support.target import Outcome, Target
@@ -72,13 +75,18 @@ class Run:
         self._closed_fragments = 0
         self._streams = [self._new_stream(number) for number in range(STREAMS)]
 
-    def run(self, seed: int, operations: int) -> None:
+    def run(
+        self,
+        seed: int,
+        operations: int,
+        generating: Callable[[int, Known], Generator | RangeGenerator] = Generator,
+    ) -> None:
         """Run at least this many operations.
 
         Raises:
             Mismatch: naming seed and operation.
         """
-        generator = Generator(seed, self.known)
+        generator = generating(seed, self.known)
         last = self._statistics.operations + operations
         recent: list[Operation] = []
         while self._statistics.operations < last:

@@ -161,7 +161,7 @@ def test_a_profiler_gets_its_placeholders_replaced_and_keeps_other_braces() -> N
     [
         ("production --only kvstore", 1, "Install Go 1.26 or newer"),
         ("soak", 1, "Install Go 1.26 or newer"),
-        ("production nonsense", 2, "unknown row nonsense; available: throughput, "),
+        ("production nonsense", 2, "unknown row nonsense; available: no-users, "),
         ("production --only etcd --check-goals", 2, "omit --only"),
         ("production --etcd /nowhere/etcd", 1, "no etcd at /nowhere/etcd"),
         ("production get --etcd .", 1, "etcdctl not found"),

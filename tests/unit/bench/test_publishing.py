@@ -81,9 +81,10 @@ def test_the_production_load_replaces_the_first_table_and_that_of_the_readme(
     both = documents(tmp_path)
     publish(load_results(run_of(tmp_path, PRODUCTION_CELLS)), tmp_path)
     short, full = (split(one, PRODUCTION)[0] for one in both)
-    row = "| throughput, 128 in flight | 1,000/s | 4,000/s | 4.00x | 3.50x to 4.50x |"
-    assert short.splitlines()[2] == row
-    assert len(short.splitlines()) == 2 + 5
+    row = "| throughput with users | 1,000/s | 4,000/s | 4.00x | 3.50x to 4.50x |"
+    assert short.splitlines()[3] == row
+    assert short.splitlines()[2].startswith("| throughput without users |")
+    assert len(short.splitlines()) == 2 + 6
     assert "| p99.9 at 200/s | 5.00 ms | 5.00 ms | 1.00x |" in short
     assert f"{row} ≥ 3x | met | `throughput` |" in full
     assert re.findall("`(.*)`", full) == list(ROWS)

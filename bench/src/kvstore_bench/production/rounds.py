@@ -17,11 +17,13 @@ AT_A_RATE = "mix-at-a-rate"
 """The cells of this name have their arrivals per second as level; all others, their concurrency."""
 
 MIX, MIX_200, MIX_1000 = ("mix", 128), (AT_A_RATE, 200), (AT_A_RATE, 1000)
+MIX_WITHOUT_USERS = ("mix-no-users", 128)
 LARGE_PUTS = ("put-4k", 64)
 WITH_USERS, WITHOUT_USERS = ("put-100-users", 256), ("put-100", 256)
 GET = ("get-command", 1)
 UNTIL_FULL = ("put-100-until-full", 16)
 _CLUSTERS: tuple[tuple[Cell, ...], ...] = (
+    (MIX_WITHOUT_USERS,),
     (MIX,),
     (MIX_200,),
     (MIX_1000,),
@@ -132,7 +134,7 @@ def summary(measured: Measurement) -> str:
 def _measure(
     cluster: Cluster, cell: Cell, objects: int, seconds: float, round_index: int
 ) -> Measurement:
-    cluster.use_users(is_enabled=cell != WITHOUT_USERS)
+    cluster.use_users(is_enabled=cell not in (WITHOUT_USERS, MIX_WITHOUT_USERS))
     if cell == GET:
         return cluster.measure_get()
     plan = plan_of(cell, objects=objects, seconds=seconds, seed=round_index)

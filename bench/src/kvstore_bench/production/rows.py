@@ -81,7 +81,8 @@ class Row:
 
 
 ROWS = {
-    "throughput": Row("throughput, 128 in flight", rounds.MIX, "rate", "/s", 3),
+    "no-users": Row("throughput without users", rounds.MIX_WITHOUT_USERS, "rate", "/s", 2.5),
+    "throughput": Row("throughput with users", rounds.MIX, "rate", "/s", 3),
     "cpu-200": Row("CPU per request at 200/s", rounds.MIX_200, "server_cpu_us", " µs", 0.5),
     "cpu-1000": Row("CPU per request at 1,000/s", rounds.MIX_1000, "server_cpu_us", " µs", 0.5),
     "p99.9": Row("p99.9 at 200/s", rounds.MIX_200, "p999_ms", " ms", 0.5),

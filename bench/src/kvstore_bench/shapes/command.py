@@ -17,6 +17,9 @@ from kvstore_bench.commands import (
     out_option,
 )
 
+SHAPES_RESULTS = RESULTS / "shapes"
+VALUE_BYTES = (100, 1024, 8192)
+
 
 @click.command(
     epilog="Example, for the effect of a change: `kvstore bench shapes list hash "
@@ -28,7 +31,7 @@ from kvstore_bench.commands import (
     "--value-bytes",
     type=click.IntRange(1, 12 * 1024),
     multiple=True,
-    default=(100, 1024, 8192),
+    default=VALUE_BYTES,
     show_default=True,
     help="Length of the values (repeatable).",
 )
@@ -66,7 +69,7 @@ from kvstore_bench.commands import (
 )
 @click.option("--no-etcd", is_flag=True, help="Skip etcd. Ratios are then to the first --kvstored.")
 @directory_option
-@out_option(default=RESULTS / "shapes")
+@out_option(default=SHAPES_RESULTS)
 @etcd_option
 @check_goals_option
 def shapes(  # noqa: PLR0913  # one per option

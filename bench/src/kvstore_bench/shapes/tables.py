@@ -3,21 +3,41 @@
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, fields
+from pathlib import Path
 from statistics import median
+from typing import Any, TypeVar
 
 from kvstore_bench.report import markdown, number_text
 from kvstore_bench.results import REFERENCE
 from kvstore_bench.shapes.catalog import SHAPES, Kind
 from kvstore_bench.shapes.dataset import GROWTH, Dataset
+from kvstore_bench.shapes.meter import Memory
 from kvstore_bench.shapes.run import Cost
+
+_Record = TypeVar("_Record", Cost, Dataset, Memory)
 
 
 def json_line(cost: Cost, context: Mapping[str, object]) -> str:
     """Format a cost as a flat object, with the fields of `context`."""
-    fields = asdict(cost)
-    fields |= fields.pop("dataset") | fields.pop("memory")
-    return json.dumps({**fields, **context}) + "\n"
+    line = asdict(cost)
+    line |= line.pop("dataset") | line.pop("memory")
+    return json.dumps({**line, **context}) + "\n"
+
+
+def read_costs(file: Path) -> tuple[list[Cost], dict[str, object]]:
+    """Return the costs in a file of `json_line`s, and the context of the last one."""
+    costs: list[Cost] = []
+    line: dict[str, Any] = {}
+    for text in file.read_text().splitlines():
+        line = json.loads(text)
+        line["dataset"], line["memory"] = _taken(Dataset, line), _taken(Memory, line)
+        costs.append(_taken(Cost, line))
+    return costs, line
+
+
+def _taken(kind: type[_Record], line: dict[str, Any]) -> _Record:
+    return kind(**{field.name: line.pop(field.name) for field in fields(kind)})
 
 
 class Tables:
@@ -44,6 +64,8 @@ class Tables:
         first, *others = self._servers
         sides = " / ".join([*others, first])
         parts = [f"Server CPU time in ms, {sides}:", self._cpu()]
+        if self._has_goals:
+            parts.append(self._extremes())
         if scans := [name for name in self._shapes if SHAPES[name].kind is Kind.READ]:
             parts += ["Memory during reads in MiB:", self._memory(scans)]
         if self._grown:
@@ -94,6 +116,13 @@ class Tables:
         ]
         goals = ["goal", "result"] * self._has_goals
         return markdown(["shape", *_titles(self._datasets), *goals, "name"], rows)
+
+    def _extremes(self) -> str:
+        ranked = sorted(self._shapes, key=self._worst_ratio)
+        best, worst = (
+            f"`{name}` at {self._worst_ratio(name):.2f}x" for name in (ranked[0], ranked[-1])
+        )
+        return f"Each in its worst dataset, the best shape is {best}, and the worst is {worst}."
 
     def _memory(self, scans: Sequence[str]) -> str:
         rows = []
