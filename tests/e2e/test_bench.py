@@ -91,6 +91,8 @@ def test_puts_with_authentication_are_measured_and_need_their_token() -> None:
         "txn-update",
         "txn-three-keys",
         "txn-create-or-get",
+        "txn-create-or-put",
+        "put-new",
     ],
 )
 def test_realistic_workloads_are_measured_and_their_responses_checked(
