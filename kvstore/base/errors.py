@@ -606,6 +606,10 @@ class MemberReplaced(MemberFailed):
     """Another data directory has taken this member's place, so the machine is still needed."""
 
 
+class PeersDisagree(MemberFailed):
+    """The lists, the certificates or the clusters of the nodes in `--peers` do not match."""
+
+
 class DuplicateMember(MemberFailed):
     """This process has a member's data or flags, but that member's peer URL leads elsewhere."""
 

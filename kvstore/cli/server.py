@@ -22,6 +22,7 @@ from kvstore.base.errors import (
     MemberRemoved,
     MemberReplaced,
     MemberTooOld,
+    PeersDisagree,
     StorageFull,
 )
 from kvstore.base.full_disk import is_full
@@ -45,6 +46,15 @@ _FULL_DISK_RETRY_S = 5.0
 _AFTER_REMOVAL = (
     "To bring it back, move the data directory away, run `kvstorectl member add`, and start it "
     "with the settings that the command prints"
+)
+_AFTER_LEAVING = "Start it again to let it join anew"
+_WITHOUT_TRACEBACK = (
+    OSError,
+    MemberTooOld,
+    MemberReplaced,
+    DuplicateMember,
+    ForeignDataDirectory,
+    PeersDisagree,
 )
 _GC_THRESHOLD = 100_000
 """The GC's first-generation threshold.
@@ -134,10 +144,11 @@ def _serve(config: ServerConfig) -> int:
     except ConfigurationRefused as refusal:
         return _refused(refusal)
     except MemberRemoved:
+        fix = _AFTER_REMOVAL if config.cluster.peers is None else _AFTER_LEAVING
         logger.warning(
             "the member has been permanently removed from the cluster; its data directory can "
             "no longer be used",
-            extra={"data-dir": str(config.data_dir), "fix": _AFTER_REMOVAL},
+            extra={"data-dir": str(config.data_dir), "fix": fix},
         )
         return 0
     except (MemberFailed, StorageFull, OSError) as problem:
@@ -153,10 +164,7 @@ def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
             "disk full: the member starts once there is space", extra={"why": str(problem)}
         )
         return EXIT_DISK_FULL
-    if isinstance(
-        problem, OSError | MemberTooOld | MemberReplaced | DuplicateMember | ForeignDataDirectory
-    ):
-        # These need no traceback.
+    if isinstance(problem, _WITHOUT_TRACEBACK):
         logger.critical("the member cannot run", extra={"error": str(problem)})
     else:
         logger.critical("the member cannot run", exc_info=problem)

@@ -46,6 +46,31 @@ class VersionConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PeersConfig:
+    """Settings of a member that founds or joins its cluster, and keeps its voters, by itself."""
+
+    url: str
+    """This node's peer URL."""
+    listed: tuple[str, ...]
+    """The peer URLs in `--peers`, sorted."""
+    voters: int = 3
+    replace_voter_after_s: float = 30.0
+    """How long a voter is gone before a read replica gets its vote; 0: never."""
+    forget_after_s: float = 0.0
+    """How long a member is gone before it is removed; 0: never."""
+
+    @property
+    def others(self) -> frozenset[str]:
+        """The listed peers without this node."""
+        return frozenset(self.listed) - {self.url}
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether this node is among the listed peers, as a founder must be."""
+        return self.url in self.listed
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MemberConfig:
     """A member's identity and settings."""
 
@@ -59,6 +84,8 @@ class MemberConfig:
     strict_reconfiguration: bool = True
     """Whether to refuse membership changes that could lose the quorum."""
     learners_max: int = 1
+    peers: PeersConfig | None = None
+    """None if the operator manages the membership."""
     auto_compaction: AutoCompactionConfig = field(default_factory=AutoCompactionConfig)
     corruption: CorruptionConfig = field(default_factory=CorruptionConfig)
     versions: VersionConfig = field(default_factory=VersionConfig)

@@ -26,6 +26,7 @@ from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.member.recovery import Recovery
 from kvstore.member.repair.responder import Responder
 from kvstore.member.versions import ClusterVersions
+from kvstore.member.voter_keeper import VoterKeeper
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost
 from kvstore.raft.raft import Raft
@@ -121,6 +122,7 @@ class Node:
         worker = FailStopWorker(disk_worker, member)
         self.keeper = LeaseKeeper(member)
         self.reconfiguration = Reconfiguration(member)
+        self.voters = VoterKeeper(member, self.reconfiguration)
         self.repairs = Responder(member, self.reconfiguration)
         self.versions = ClusterVersions(member, opened.identity)
         self._auto_compaction = AutoCompaction(member, config.auto_compaction)
@@ -189,6 +191,7 @@ class Node:
         self.member.tick()
         self.keeper.tick()
         self.reconfiguration.tick()
+        self.voters.tick()
         self.versions.tick()
         self._run_hub_step(partial(self.hub.tick, self._clock.monotonic()))
         self.recovery.tick()

@@ -29,6 +29,9 @@ async def load_identity(
         ConfigurationRefused: the flags are invalid for a member without data.
     """
     stored = stored_identity(config.data_dir)
+    if config.cluster.peers is not None:
+        assert stored is not None  # `founding.prepare` has stored it, with the first membership
+        return stored, Membership()
     found = "" if stored is None else stored.initial_members
     if stored is None and config.cluster.discovery.is_wanted:
         found = await _discover(config)

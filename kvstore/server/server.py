@@ -43,7 +43,7 @@ from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.http.endpoints import HttpRoutes
 from kvstore.rpc.http.health_checks import HealthChecks
-from kvstore.server import http_guards
+from kvstore.server import founding, http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.cluster_overview import ClusterOverview
 from kvstore.server.commit_hint import CommitHint
@@ -100,10 +100,15 @@ async def run(config: ServerConfig, reserved: Reserved) -> bool:
         OSError: an address cannot be bound.
     """
     config = replace(config, limits=scaled_to_disk(config.limits, config.wal_directory))
+    peers, sockets = config.cluster.peers, ListeningSockets((), reserved)
+    # The client ports are closed during a wait, so that clients fail over at once.
+    if peers is not None and not await founding.prepare(config, peers, on_wait=sockets.close):
+        return False
     try:
         return await _run_or_repair(config, reserved)
     except MemberRemoved:
-        await check_not_replaced(config)
+        if peers is None:
+            await check_not_replaced(config)
         raise
 
 
@@ -118,7 +123,16 @@ async def _run_or_repair(config: ServerConfig, reserved: Reserved) -> bool:
             await server.close()
     except REPAIRABLE as failure:
         return await procedure.repair(config, failure)
+    except MemberRemoved as removal:
+        if config.cluster.peers is None or server.has_seen_its_removal:
+            raise
+        return await procedure.repair(config, removal)  # it joins anew
     return False
+
+
+def _log_unpruned(problem: BaseException | None) -> None:
+    if problem is not None:
+        logger.warning("cannot delete the files of a former member", extra={"why": str(problem)})
 
 
 class Server:
@@ -207,6 +221,7 @@ class Server:
                 watch_progress_interval_s=config.watch_progress_interval_s,
                 strict_reconfiguration=config.cluster.is_strict,
                 learners_max=config.cluster.learners_max,
+                peers=config.cluster.peers,
                 auto_compaction=config.auto_compaction,
                 corruption=config.corruption,
                 versions=config.versions,
@@ -244,6 +259,9 @@ class Server:
         self._follow_commits(CommitHint(config.data_dir, identity.birth, opened.journal))
         files = RepairDirectory(config.data_dir, config.wal_directory)
         self._peers_file = PeersFile(files, self._member, self._disk_worker)
+        if config.cluster.peers is not None:
+            prune = partial(self._disk_worker.submit, files.prune_former_members, _log_unpruned)
+            self._node.recovery.when_done(prune)
         self._guard = DuplicateGuard(config, self._member, self._transport, self._disk_worker)
         self._overview = ClusterOverview(
             self._member, config.listen.ui_cluster_name, self._tls.context_for_peer
@@ -394,12 +412,15 @@ class Server:
         """Run until a shutdown signal arrives or the member fails."""
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(number, self._end)
+        if self._config.cluster.peers is not None:
+            self._loop.add_signal_handler(signal.SIGUSR1, self._node.voters.leave)
         try:
             async with asyncio.TaskGroup() as tasks:
                 listen_urls = url_texts(self._config.listen.peer_urls)
                 peers = tasks.create_task(self._transport.run(listen_urls, self._sockets.at))
                 overview = tasks.create_task(self._overview.run())
                 guard = tasks.create_task(self._guard.run(self._tls.context_for_peer))
+                waiting = tasks.create_task(self._watch_isolation())
                 if self._has_to_replay and not self._member.is_recovering:  # which is stricter
                     await self._replay()
                 if self._config.corruption.at_start:
@@ -408,13 +429,25 @@ class Server:
                 if not (self._listeners or self._ended.done()):
                     await self._listen(self._services)
                 await self._ended
+                await self._hand_over_vote()
                 await self._transfer_leadership()
                 peers.cancel()
                 overview.cancel()
                 guard.cancel()
+                waiting.cancel()
         except ExceptionGroup as group:
             # Only one task can fail here, and its exception is clearer than the group.
             raise group.exceptions[0] from None
+
+    @property
+    def has_seen_its_removal(self) -> bool:
+        """Whether the member has left or was removed while it served, not while it was away."""
+        is_removed = self._member.id in self._member.consensus.membership.removed
+        return self._node.voters.is_leaving or (self._has_announced_ready and is_removed)
+
+    async def _watch_isolation(self) -> None:
+        if (peers := self._config.cluster.peers) is not None:
+            await founding.watch_isolation(self._member, peers, self._tls.context_for_peer)
 
     async def _replay(self) -> None:
         """Replay the log before serving, so that no client reads older state than it saw here.
@@ -455,7 +488,7 @@ class Server:
 
     async def close(self) -> None:
         """Release all resources, in reverse order of acquisition."""
-        for number in (signal.SIGTERM, signal.SIGINT):
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1):
             self._loop.remove_signal_handler(number)
         if self._tick_timer is not None:
             self._tick_timer.cancel()
@@ -538,6 +571,14 @@ class Server:
                 extra={"member": f"{self._member.id:x}", "urls": urls},
             )
             notify_systemd("READY=1")
+
+    async def _hand_over_vote(self) -> None:
+        over = asyncio.Event()
+        self._node.voters.before_stopping(over.set)
+        while not over.is_set() and self._member.failure is None:  # a failed member has no timers
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._member.config.heartbeat_s):
+                    await over.wait()
 
     async def _transfer_leadership(self) -> None:
         member = self._member

@@ -1,7 +1,8 @@
 """Listens on the peer port while no member runs, to learn whose peer URL leads to this process.
 
-Peers keep dialing a member that is down, and their hellos name it. Those get no response. Other
-members under repair may get one to their requests.
+Peers keep dialing a member that is down, and their hellos name it. Those get no response, except
+that a node without data asks for the caller's membership. Other nodes that run no member may get a
+response to their requests.
 """
 
 import asyncio
@@ -14,8 +15,12 @@ from typing import Final
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB
+from kvstore.raft.consensus import Membership
 from kvstore.transport.address import PeerAddress
+from kvstore.transport.discovery import ClusterDescription, read_response
 from kvstore.transport.session import (
+    DESCRIBE_REQUEST,
+    DESCRIPTION_KIND,
     FRAME,
     REPAIR_REQUEST_KIND,
     REPAIR_RESPONSE_KIND,
@@ -35,21 +40,30 @@ _REQUEST_BYTES_MAX: Final = 64 * KIB
 
 
 @contextlib.asynccontextmanager
-async def noting_callers(
+async def noting_callers(  # noqa: PLR0913
     urls: Iterable[str],
     sockets_at: Callable[[str, int], list[socket.socket]],
     tls: PeerTls | None,
     dialed_as: Callable[[MemberId], None],
     serve_repair: ServeRepair = lambda _request, _is_trusted: None,
+    *,
+    called_by: Callable[[Membership], None] | None = None,
+    must_listen: bool = False,
 ) -> AsyncIterator[None]:
-    """Call `dialed_as` for each hello that arrives at `urls`; skip those that cannot be bound."""
+    """Call `dialed_as` for each hello that arrives at `urls`, and `called_by` for its sender.
+
+    Raises:
+        OSError: a URL cannot be bound. Without `must_listen`, it is skipped.
+    """
     ports: list[ListeningPort] = []
-    callers = _Callers(tls, dialed_as, serve_repair)
+    callers = _Callers(tls, dialed_as, serve_repair, called_by)
     try:
         for url in urls:
             try:
                 await listen(PeerAddress.of(url), sockets_at, tls, callers.protocol, ports)
             except OSError as problem:  # the member itself may be running on this machine
+                if must_listen:
+                    raise
                 logger.warning("cannot listen for peers", extra={"url": url, "error": str(problem)})
         yield
     finally:
@@ -62,8 +76,14 @@ class _Callers:
     """The accepted connections."""
 
     def __init__(
-        self, tls: PeerTls | None, dialed_as: Callable[[MemberId], None], serve_repair: ServeRepair
+        self,
+        tls: PeerTls | None,
+        dialed_as: Callable[[MemberId], None],
+        serve_repair: ServeRepair,
+        called_by: Callable[[Membership], None] | None,
     ) -> None:
+        self._called_by = called_by
+        self._is_closed = False
         self._tls = tls
         self._dialed_as = dialed_as
         self._serve_repair = serve_repair
@@ -73,6 +93,7 @@ class _Callers:
         return asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._serve)
 
     def close(self) -> None:
+        self._is_closed = True
         for writer in self._open:
             writer.transport.abort()
 
@@ -80,10 +101,14 @@ class _Callers:
         self._open.append(writer)
         try:
             is_trusted = await self._is_trusted(writer)
-            while response := self._response_to(await _read_frame(reader), is_trusted=is_trusted):
+            frame = await _read_frame(reader)
+            if self._called_by and is_trusted and member_wanted_by(frame):
+                self._called_by(await _membership_of_caller(reader, writer))
+            while response := self._response_to(frame, is_trusted=is_trusted):
                 writer.write(control_frame(bytes([REPAIR_RESPONSE_KIND]) + response))
                 async with asyncio.timeout(_TIMEOUT_S):
                     await writer.drain()
+                frame = await _read_frame(reader)
         except (OSError, EOFError, ProtocolError) as problem:
             logger.debug("closing peer connection", extra={"reason": repr(problem)})
         finally:
@@ -98,12 +123,22 @@ class _Callers:
         return bool(certificate) and not await self._tls.rejection_reason(certificate, address[0])
 
     def _response_to(self, frame: bytes, *, is_trusted: bool) -> bytes | None:
+        if self._is_closed:  # a member may be running by now
+            return None
         if member := member_wanted_by(frame):
             self._dialed_as(member)
             return None
         _, payload = frame_payload(frame[: FRAME.size], frame[FRAME.size :])
         is_request = payload[:1] == bytes([REPAIR_REQUEST_KIND])
         return self._serve_repair(payload[1:], is_trusted) if is_request else None
+
+
+async def _membership_of_caller(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> Membership:
+    writer.write(control_frame(DESCRIBE_REQUEST))
+    async with asyncio.timeout(_TIMEOUT_S):
+        return ClusterDescription.decode(await read_response(reader, DESCRIPTION_KIND)).membership
 
 
 async def _read_frame(reader: asyncio.StreamReader) -> bytes:

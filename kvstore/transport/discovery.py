@@ -123,7 +123,7 @@ async def repair_connection(
 
         async def ask(request: bytes) -> bytes:
             transport.write(control_frame(_padded(request)))
-            return await _read_response(reader, REPAIR_RESPONSE_KIND)
+            return await read_response(reader, REPAIR_RESPONSE_KIND)
 
         yield ask
 
@@ -143,7 +143,7 @@ async def _exchange(
 ) -> bytes:
     async with _connected(url, context_for, connect_s) as (transport, reader):
         transport.write(control_frame(request) + _END_OF_HTTP_HEADERS)
-        return await _read_response(reader, response_kind)
+        return await read_response(reader, response_kind)
 
 
 @asynccontextmanager
@@ -160,7 +160,8 @@ async def _connected(
         transport.abort()
 
 
-async def _read_response(reader: asyncio.StreamReader, kind: int) -> bytes:
+async def read_response(reader: asyncio.StreamReader, kind: int) -> bytes:
+    """Read a control message of this kind, and return it without its kind byte."""
     header = await reader.readexactly(FRAME.size)
     if header.startswith(b"HTTP/"):
         raise ProtocolError(_IS_ETCD)

@@ -455,7 +455,7 @@ class PeerSession:
 
     def _on_request(self, kind: int, payload: bytes) -> RepairRequested | None:
         """Handle a request that needs no handshake."""
-        if payload == DESCRIBE_REQUEST and self._dialed is None:
+        if payload == DESCRIBE_REQUEST:  # also from a dialed node that has no data
             self._send_control(bytes([DESCRIPTION_KIND]) + self._describe())
             return None
         if kind == REPAIR_REQUEST_KIND and self._may_request_repair and not self.control:

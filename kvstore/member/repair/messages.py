@@ -1,7 +1,8 @@
 """The messages of a repair: requests and responses on the peer port, without a handshake.
 
 Both are JSON objects with the fields below and `"version": 1`. Unknown fields are ignored, and
-those of a keyspace's transfer may be missing. The response to a request for a chunk is binary.
+those that earlier releases lack may be missing.
+The response to a request for a chunk is binary.
 """
 
 import json
@@ -62,6 +63,14 @@ class Request:
 
     None from an earlier release, which does not listen there during a repair.
     """
+    joins: bool = False
+    """Whether the requester wants a new place if it has none, as with --peers."""
+    was_removed: bool = False
+    """Whether its files are those of a removed member, and not damaged."""
+    surveys: bool = False
+    """Whether it only asks which cluster the peer is of; see `founding`."""
+    confirms: bool = False
+    """Whether this survey is the last before the requester founds a cluster."""
 
     def encode(self) -> bytes:
         """Encode the request."""
@@ -91,6 +100,10 @@ class Request:
             chunk=_optional_number(found, "chunk"),
             name=_field(found, "name", str),
             dialed_as=MemberId(_number(found, "dialed_as")) if is_listening else None,
+            joins=found.get("joins") is True,
+            was_removed=found.get("was_removed") is True,
+            surveys=found.get("surveys") is True,
+            confirms=found.get("confirms") is True,
         )
 
 
@@ -113,6 +126,10 @@ class Verdict(StrEnum):
     """`new` has the place, and has never run."""
     USED = "used"
     """`new` has the place, but has run: the requester's disk is an old image."""
+    CANDIDATE = "candidate"
+    """Only to a survey: the responder has no data, and would found a cluster as `holder`."""
+    WAITING = "waiting"
+    """Only to a survey: the responder is no candidate, and its member does not run yet."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,6 +151,12 @@ class Response:
     """The responder, if it offers its keyspace."""
     offered_index: int = 0
     """The applied index of that keyspace."""
+    listed: tuple[str, ...] = ()
+    """A candidate's --peers."""
+    voters: int = 0
+    """A candidate's --voters."""
+    is_quiet: bool = False
+    """Whether a candidate has listened for a while, and no member has dialed it."""
 
     def encode(self) -> bytes:
         """Encode the response."""
@@ -148,7 +171,7 @@ class Response:
         Raises:
             ProtocolError: `data` is malformed.
         """
-        found = _object_in(data)
+        found = {"listed": []} | _object_in(data)
         try:
             return cls(
                 verdict=Verdict(_field(found, "verdict", str)),
@@ -160,6 +183,9 @@ class Response:
                 cluster_version=_number(found, "cluster_version"),
                 donor=MemberId(_optional_number(found, "donor")),
                 offered_index=_optional_number(found, "offered_index"),
+                listed=tuple(map(str, _field(found, "listed", list))),
+                voters=_optional_number(found, "voters"),
+                is_quiet=found.get("is_quiet") is True,
             )
         except ValueError as problem:
             raise ProtocolError(f"malformed repair message: {problem}") from problem

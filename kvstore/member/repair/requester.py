@@ -108,6 +108,11 @@ class GiveUp(NamedTuple):
 Step = Wait | Store | Fetch | Join | GiveUp
 
 
+def new_member_id(entropy: Entropy) -> MemberId:
+    """Return a random member ID."""
+    return MemberId(entropy.bits(_ID_BITS) or 1)
+
+
 def has_run_before(responses: Sequence[Response], own: MemberId) -> bool:
     """Whether an empty data directory has lost a member's data, rather than never had any.
 
@@ -248,8 +253,10 @@ class Requester:
         request = self.request
         if leader.verdict is Verdict.GRANTED:
             return Join(leader.cluster_id, request.new, leader.membership, leader.cluster_version)
-        if leader.verdict is Verdict.NOT_A_MEMBER:
+        if leader.verdict is Verdict.NOT_A_MEMBER and not request.joins:
             return GiveUp("the cluster no longer has this member", is_removed=True)
+        if leader.verdict is Verdict.NOT_A_MEMBER and leader.holder:
+            request = replace(request, old=NOBODY, birth=0, new=NOBODY)  # it was removed
         if leader.verdict is Verdict.UNTRUSTED:
             return GiveUp(
                 "the peer port does not verify client certificates, so the leader cannot trust "
@@ -263,7 +270,7 @@ class Requester:
         if leader.verdict is Verdict.USED:
             request = replace(request, old=request.new, birth=0, new=NOBODY)
         if not request.new:
-            new = MemberId(self._entropy.bits(_ID_BITS) or 1)
+            new = new_member_id(self._entropy)
             self.request = replace(request, cluster_id=leader.cluster_id, new=new)
             return Store(self.request)
         self.request = replace(request, replaces=leader.holder)

@@ -11,6 +11,7 @@ from typing import Final
 
 from kvstore.base.etcd_ids import may_be_restored_as
 from kvstore.base.ids import MemberId
+from kvstore.base.urls import url
 from kvstore.member.changes import Change, ChangeKind
 from kvstore.member.failures import run_or_stop
 from kvstore.member.member import Member
@@ -23,6 +24,7 @@ logger = logging.getLogger(__name__)
 
 CONFIRMATION_S_MAX: Final = 3.0
 """Bounds the wait for a quorum, below the time after which a silent connection is closed."""
+_URL_CHARACTERS_MAX: Final = 512
 _WAITING_SHOWN_S: Final = 30.0
 """A member counts as waiting for this long after its last request."""
 
@@ -90,6 +92,10 @@ class Responder:
             knows_birth=published is not None and 0 != published.birth == request.birth,
             cluster_version=member.machine.cluster_version,
         )
+        if request.surveys:
+            return response if is_trusted else replace(response, verdict=Verdict.UNTRUSTED)
+        if request.joins and response.verdict is Verdict.NOT_A_MEMBER and not holder:
+            return self._admit(request, response, is_trusted=is_trusted)
         if response.verdict not in {Verdict.ABSENT, Verdict.UNSTARTED} or not request.cause:
             return response
         if not (is_trusted or response.knows_birth):
@@ -111,6 +117,15 @@ class Responder:
             self._reconfiguration.replace_member(change)
         return response
 
+    def _admit(self, request: Request, response: Response, *, is_trusted: bool) -> Response:
+        """Add a node that has no place. It learns of the result when it asks again."""
+        if not is_trusted:
+            return replace(response, verdict=Verdict.UNTRUSTED)
+        if response.is_confirmed and request.new and _are_valid(request.peer_urls):
+            change = Change(kind=ChangeKind.ADD, member=request.new, peer_urls=request.peer_urls)
+            self._reconfiguration.replace_member(change)
+        return response
+
     def _holder(self, request: Request) -> MemberId:
         membership = self._member.cluster.applied
         if request.new in membership.members | membership.removed:
@@ -129,7 +144,8 @@ class Responder:
             return Verdict.NOT_A_MEMBER
         has_run = holder in member.machine.attributes or member.consensus.match_index(holder) > 0
         if holder == request.new:
-            is_used = has_run or holder in member.consensus.membership.voters
+            is_promoted = holder in member.consensus.membership.voters and not request.surveys
+            is_used = has_run or is_promoted  # a founder is a voter before it has run
             return Verdict.USED if is_used else Verdict.GRANTED
         if self._is_connected(holder):
             return Verdict.CONNECTED
@@ -158,3 +174,12 @@ class Responder:
             logger.warning("a member has lost its data, and asks to be replaced", extra=fields)
         self._asked_at = {one: at for one, at in self._asked_at.items() if one in states}
         self._asked_at[holder] = self._member.clock.monotonic()
+
+
+def _are_valid(peer_urls: tuple[str, ...]) -> bool:
+    """Whether these are what --peers allows: one URL, in its normal form."""
+    try:
+        (text,) = peer_urls
+        return len(text) <= _URL_CHARACTERS_MAX and str(url(text)) == text
+    except ValueError:
+        return False

@@ -233,6 +233,18 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
             "This member's client URLs, as published in the member list.", urls),
         Flag("initial-advertise-peer-urls", "http://localhost:2380",
             "The URLs at which the other members reach this one.", urls),
+        Flag("peers", "",
+            "Peer URLs of the nodes with which this one founds a cluster, or through which it joins"
+            " theirs. In place of --initial-cluster. Not in etcd.", optional_urls),
+        Flag("voters", "3",
+            "With --peers, how many members vote. The others are read replicas. Not in etcd.",
+            natural),
+        Flag("replace-voter-after", "30s",
+            "With --peers, give the vote of a member that is gone for this long to a read replica"
+            " (0: never). Not in etcd.", duration_s),
+        Flag("forget-after", "0s",
+            "With --peers, remove a member that is gone for this long (0: never). Not in etcd.",
+            duration_s),
         Flag("initial-cluster", "", "The initial members and their peer URLs: name=url,name=url."),
         Flag("initial-cluster-state", "new",
             "'new' to bootstrap a cluster, or 'existing' to join a running one.", _cluster_state),

@@ -16,10 +16,10 @@ from kvstore.base.etcd_ids import member_id
 from kvstore.base.go_values import duration_s
 from kvstore.base.limits import GIB, KIB, MIB, Limits
 from kvstore.base.urls import Url, cluster_urls, url_texts
-from kvstore.member.config import AutoCompactionConfig, CorruptionConfig, VersionConfig
+from kvstore.member.config import AutoCompactionConfig, CorruptionConfig, PeersConfig, VersionConfig
 from kvstore.raft.consensus import Membership
 from kvstore.raft.timing import RaftTiming
-from kvstore.server.config import feature_gates, flags, parser
+from kvstore.server.config import feature_gates, flags, parser, peers
 from kvstore.server.config.auth import AuthSettings
 from kvstore.server.config.backup import BackupSettings
 from kvstore.server.config.discovery import DiscoverySettings
@@ -206,6 +206,8 @@ class ClusterConfig:
     """Whether a member whose data is damaged or gone has itself replaced."""
     discovery: DiscoverySettings = field(default_factory=DiscoverySettings)
     """With discovery, `initial_members` has only this member until the others are found."""
+    peers: PeersConfig | None = None
+    """With `--peers` too, `initial_members` has only this member, and `state` is "existing"."""
 
     def __str__(self) -> str:
         """Format the members in `--initial-cluster` syntax."""
@@ -355,7 +357,7 @@ def load(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConf
     features, gate_problems, gate_warnings = feature_gates.features_of(values)
     notes = (*ignored, *_warnings(values, environment), *gate_warnings)
     config = _config(values, members, features, notes)
-    problems += [*gate_problems, *config.problems()]
+    problems += [*gate_problems, *peers.problems(values), *config.problems()]
     if problems:
         raise ConfigurationRefused(problems)
     return config
@@ -371,6 +373,8 @@ def _config(
     wal_dir = values.text("wal-dir")
     discovery = DiscoverySettings.of(values)
     is_same_origin_only = values.boolean("same-origin-only")
+    listed = peers.peers_config(values)
+    is_existing = listed is not None or values.text("initial-cluster-state") == "existing"
     return ServerConfig(
         name=name,
         data_dir=Path(values.text("data-dir") or f"{name}.etcd"),
@@ -429,13 +433,14 @@ def _config(
         ),
         cluster=ClusterConfig(
             initial_members=members,
-            state="existing" if values.text("initial-cluster-state") == "existing" else "new",
+            state="existing" if is_existing else "new",
             token=discovery.token or values.text("initial-cluster-token"),
             is_forced_alone=values.boolean("force-new-cluster"),
             is_strict=values.boolean("strict-reconfig-check"),
             learners_max=values.integer("max-learners"),
             repairs_itself=values.boolean("auto-repair"),
             discovery=discovery,
+            peers=listed,
         ),
         limits=_limits(values),
         log=LogConfig(

@@ -9,6 +9,7 @@ from kvstore.backend.damage import NEXT_STEP
 from kvstore.base.errors import (
     DataLost,
     MemberFailed,
+    MemberRemoved,
     ProtocolError,
 )
 from kvstore.base.etcd_ids import cluster_id, member_id
@@ -20,7 +21,26 @@ from kvstore.server.config.settings import ServerConfig
 from kvstore.server.repair.directory import RepairDirectory
 from kvstore.transport.discovery import ContextFor, ask_for_repair
 
+WAITING_FOR_PEERS: Final = "waiting for peers"
+"""With --peers, the log message of every wait before a start. Supervisors look for it."""
 _CONNECT_S: Final = 2.0
+
+
+async def ask_peer(url: str, request: Request, context_for: ContextFor) -> Response | Exception:
+    """Send a request; return the response, or why there is none."""
+    try:
+        async with asyncio.timeout(_CONNECT_S + CONFIRMATION_S_MAX):
+            data = await ask_for_repair(url, context_for, request.encode(), _CONNECT_S)
+        return Response.decode(data)
+    except (EOFError, OSError, ProtocolError, ValueError) as problem:
+        return problem
+
+
+def problem_text(problem: Exception) -> str:
+    """Describe why a peer gave no response."""
+    if isinstance(problem, EOFError):
+        return "closed the connection: it is under repair, or of an earlier release"
+    return str(problem) or type(problem).__name__
 
 
 async def ask_peers(
@@ -29,14 +49,8 @@ async def ask_peers(
     """Send a request to all URLs at once; return the responses by URL, and why others gave none."""
 
     async def ask(url: str) -> Response | str:
-        try:
-            async with asyncio.timeout(_CONNECT_S + CONFIRMATION_S_MAX):
-                data = await ask_for_repair(url, context_for, request.encode(), _CONNECT_S)
-            return Response.decode(data)
-        except EOFError:
-            return f"{url}: closed the connection: it is under repair, or of an earlier release"
-        except (OSError, ProtocolError, ValueError) as problem:
-            return f"{url}: {str(problem) or type(problem).__name__}"
+        result = await ask_peer(url, request, context_for)
+        return result if isinstance(result, Response) else f"{url}: {problem_text(result)}"
 
     asked = sorted(urls)
     results = dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
@@ -48,6 +62,8 @@ def peers_to_ask(config: ServerConfig, files: RepairDirectory) -> set[str]:
     """Return the other members' URLs, from the flags and from the last run."""
     members = config.cluster.initial_members
     listed = {url for name in members if name != config.name for url in url_texts(members[name])}
+    if config.cluster.peers is not None:
+        listed |= config.cluster.peers.others
     return (listed | set(files.peers())) - set(config.listen.advertised_peer_urls)
 
 
@@ -71,7 +87,8 @@ def request_by_flags(config: ServerConfig) -> Request:
 
 def request_after(failure: MemberFailed, config: ServerConfig, files: RepairDirectory) -> Request:
     """Return the request of a member that has stopped with `failure`."""
-    request = replace(request_by_flags(config), cause=cause_of(failure))
+    was_removed = isinstance(failure, MemberRemoved)
+    request = replace(request_by_flags(config), cause=cause_of(failure), was_removed=was_removed)
     identity = files.identity()
     if identity is None:
         # With discovery, the flags do not give the cluster's ID.

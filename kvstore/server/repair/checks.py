@@ -43,11 +43,16 @@ def check_files(config: ServerConfig) -> None:
     is_lost = not identity.exists() and files.has_data()
     if is_lost and config.cluster.repairs_itself and peers_to_ask(config, files):
         raise DamagedDataDirectory(f"{identity} is missing, though there is data")
+    # With --peers, the flags cannot recreate either of the two.
+    if config.cluster.peers is not None and identity.exists() != files.has_data():
+        raise DamagedDataDirectory(f"{files.member} has lost its identity, or its log and keyspace")
 
 
 def _has_asked_with_other_flags(config: ServerConfig, files: RepairDirectory) -> bool:
     """Whether an empty directory has asked for another place, as after a wrong --name."""
     stored = files.stored_request()
+    if stored is not None and stored.surveys and not files.has_identity():
+        return True  # it was last started with --peers, and has found no cluster
     if stored is None or stored.new or stored.old or files.has_data():
         return False
     return set(stored.peer_urls).isdisjoint(request_by_flags(config).peer_urls)

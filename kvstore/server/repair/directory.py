@@ -11,6 +11,7 @@ A separate WAL directory has its own `set-aside/`, since a rename cannot cross f
 
 import logging
 import os
+import shutil
 from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
@@ -39,6 +40,8 @@ logger = logging.getLogger(__name__)
 SET_ASIDE: Final = "set-aside"
 COPIES_MAX: Final = 5
 """With this many sets of damaged files, a member stops instead of repairing itself again."""
+FORMER_MEMBERS_MAX: Final = 2
+"""How many directories of its removed predecessors a node keeps, once it has caught up."""
 _RECORD: Final = "repair.json"
 _PEERS: Final = "peers"
 
@@ -69,6 +72,10 @@ class RepairDirectory:
         except DamagedDataDirectory:
             return None
 
+    def has_identity(self) -> bool:
+        """Whether there is an identity, even a damaged one."""
+        return (self.member / "identity.json").exists()
+
     def keyspace(self, generation: int) -> Path:
         """Return the directory of a keyspace."""
         return self.member / f"keyspace.{generation}"
@@ -90,8 +97,20 @@ class RepairDirectory:
             write_atomically(path, text.encode())
 
     def copies(self) -> list[Path]:
-        """Return the directories of the files that earlier repairs have set aside."""
-        return sorted(self.member.glob(f"{SET_ASIDE}/*/"))
+        """Return the directories of the damaged files that earlier repairs have set aside."""
+        return sorted({*self.member.glob(f"{SET_ASIDE}/*/")} - {*self._former_members()})
+
+    def prune_former_members(self) -> None:
+        """Delete the oldest files of removed members, each of which has had a successor since."""
+        for aside in self._former_members()[:-FORMER_MEMBERS_MAX]:
+            for path in (self._log_aside(aside.name), aside):
+                if path.exists():
+                    shutil.rmtree(path)
+
+    def _former_members(self) -> list[Path]:
+        """Return the directories of the intact files of removed members, the oldest first."""
+        records = [path for path in self.member.glob(f"{SET_ASIDE}/*/{_RECORD}") if _removed(path)]
+        return [path.parent for path in sorted(records, key=lambda path: path.stat().st_mtime_ns)]
 
     def stored_request(self) -> Request | None:
         """Return the request of the unfinished repair; None if there is no usable one."""
@@ -137,7 +156,8 @@ class RepairDirectory:
         name = f"{identity.member_id:x}"
         aside = self.member / SET_ASIDE / name
         stored = self.identity()
-        if stored is None or stored.member_id != identity.member_id:
+        owner = WalIdentity(identity.cluster_id, identity.member_id)
+        if stored is None or WalIdentity(stored.cluster_id, stored.member_id) != owner:
             self._move(self._log_files(), self._log_aside(name))
             failpoint.hit("repair_between_moves")
             self._move([*self._keyspaces(), *self.member.glob("identity.json")], aside)
@@ -145,7 +165,6 @@ class RepairDirectory:
             store_identity(self._data_dir, identity)
         failpoint.hit("repair_before_log")
         # The flags describe the first members, so the log must get the current ones from here.
-        owner = WalIdentity(identity.cluster_id, identity.member_id)
         wal, found = WriteAheadLog.open(
             self._wal_dir, disk=self._disk, limits=limits, identity=owner, entropy=entropy
         )
@@ -212,6 +231,13 @@ class PeersFile:
             self._written = peers
             urls = [url for own in peers.values() for url in own]
             self._worker.submit(lambda: self._files.store_peers(urls), _log_failure)
+
+
+def _removed(record: Path) -> bool:
+    try:
+        return Request.decode(record.read_bytes()).was_removed
+    except ProtocolError:
+        return False  # so it is kept, like damaged files
 
 
 def _log_failure(result: BaseException | None) -> None:

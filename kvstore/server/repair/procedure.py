@@ -8,7 +8,7 @@ import contextlib
 import logging
 import shutil
 import signal
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
@@ -23,7 +23,8 @@ from kvstore.base.errors import (
 from kvstore.base.urls import url_texts
 from kvstore.member.bootstrap import Identity, new_birth
 from kvstore.member.repair.donor import WaitingDonor
-from kvstore.member.repair.messages import Request, Response
+from kvstore.member.repair.founding import waiting_response
+from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.member.repair.requester import (
     Fetch,
     GiveUp,
@@ -36,6 +37,7 @@ from kvstore.member.repair.requester import (
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.net.sockets import ListeningSockets
 from kvstore.server.repair.asking import (
+    WAITING_FOR_PEERS,
     ask_peers,
     peers_to_ask,
     request_after,
@@ -61,34 +63,42 @@ async def repair(config: ServerConfig, failure: MemberFailed) -> bool:
         MemberFailed: there is no repair, for the reason in the message.
     """
     files = RepairDirectory(config.data_dir, config.wal_directory)
-    with files.locked():
-        stored = files.stored_request()
-        request = stored or request_after(failure, config, files)
-        if stored is None and is_stored_at_once(failure):
-            files.store_request(request)
-        contacts = peers_to_ask(config, files)
-        if why := _not_attempted_because(config, files, request, contacts):
-            failure.add_note(f"There is no automatic repair: {why}.")
-            raise failure
-        logger.error("the member's data is unusable: repairing it", extra={"cause": request.cause})
-        with _until_signal():
-            storage = None if stored else storage_of(config, files)
-            log = storage.intact_log(failure) if storage else None
-            fetch = KeyspaceFetch(config, files, storage, log) if storage and log else None
-            requester = Requester(
-                replace(request, name=config.name),
-                failure,
-                _ENTROPY,
-                log,
-                is_copy=PlaceFile(config.data_dir).is_copy(),
-            )
-            donor = WaitingDonor(storage, failure) if storage else None
-            async with _listening(config, requester, donor) as context_for:
-                join = await _negotiate(files, requester, contacts, fetch, context_for)
-            if join:
-                _start_over(config, files, join)
-            return True
+    with files.locked(), until_signal():
+        await run_repair(config, files, failure)
+        return True
     return False
+
+
+async def run_repair(config: ServerConfig, files: RepairDirectory, failure: MemberFailed) -> None:
+    """Like `repair`, for a caller that holds the directory's lock and handles signals."""
+    stored = files.stored_request()
+    request = stored or request_after(failure, config, files)
+    if stored is None and is_stored_at_once(failure):
+        files.store_request(request)
+    contacts = peers_to_ask(config, files)
+    if why := _not_attempted_because(config, files, request, contacts):
+        failure.add_note(f"There is no automatic repair: {why}.")
+        raise failure
+    joins = config.cluster.peers is not None
+    if joins and (request.was_removed or not files.has_data()):
+        logger.info("joining the cluster", extra={"cause": request.cause})
+    else:
+        logger.error("the member's data is unusable: repairing it", extra={"cause": request.cause})
+    storage = None if stored else storage_of(config, files)
+    log = storage.intact_log(failure) if storage else None
+    fetch = KeyspaceFetch(config, files, storage, log) if storage and log else None
+    requester = Requester(
+        replace(request, name=config.name, joins=joins, surveys=False),
+        failure,
+        _ENTROPY,
+        log,
+        is_copy=PlaceFile(config.data_dir).is_copy(),
+    )
+    donor = WaitingDonor(storage, failure) if storage else None
+    async with _listening(config, requester, donor) as context_for:
+        join = await _negotiate(files, requester, contacts, fetch, context_for)
+    if join:
+        start_over(config, files, join)
 
 
 def _not_attempted_because(
@@ -126,6 +136,8 @@ async def _listening(
     sockets = ListeningSockets(urls, {})
 
     def serve(request: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
+        if Request.decode(request).surveys:
+            return waiting_response(requester.request.cluster_id).encode()
         return donor.serve(request, is_trusted) if donor else None
 
     try:
@@ -153,7 +165,7 @@ async def _negotiate(
     while True:
         request = requester.request
         responses, problems = await ask_peers(contacts, request, context_for)
-        known = contacts | _listed_in(responses.values()) - set(request.peer_urls)
+        known = contacts | _listed_in(responses.values(), request) - set(request.peer_urls)
         if known != contacts:
             contacts = known  # the leader may be among the new ones
             continue
@@ -173,7 +185,10 @@ async def _negotiate(
                 if why and clock.monotonic() >= log_at:
                     log_at = clock.monotonic() + _LOG_INTERVAL_S
                     fields = {"why": why, "cause": request.cause, "unreachable": problems}
-                    logger.warning("the repair is waiting", extra=fields)
+                    if request.joins:
+                        fields["peers"] = sorted(contacts - responses.keys() or contacts)
+                    message = WAITING_FOR_PEERS if request.joins else "the repair is waiting"
+                    logger.warning(message, extra=fields)
                 await asyncio.sleep(pause_s)
 
 
@@ -185,18 +200,24 @@ def _give_up(files: RepairDirectory, request: Request, refusal: GiveUp) -> NoRet
     raise kind(f"{request.cause}. The member cannot be repaired: {refusal.why}")
 
 
-def _start_over(config: ServerConfig, files: RepairDirectory, join: Join) -> None:
-    old = files.identity()
+def start_over(config: ServerConfig, files: RepairDirectory, join: Join) -> None:
+    """Set any old files aside, and create the directory of an empty member."""
+    old, has_peers = files.identity(), config.cluster.peers is not None
     identity = Identity(
         cluster_id=join.cluster_id,
         member_id=join.member_id,
         birth=new_birth(_ENTROPY),
         initial_members="" if old is None else old.initial_members,
-        founding_version=join.cluster_version,
+        # A node with --peers may join a cluster so new that its version has not risen yet.
+        founding_version=config.versions.version_max if has_peers else join.cluster_version,
     )
     aside = files.start_over(identity, join.membership, config.limits, _ENTROPY)
     fields = {"member": f"{join.member_id:x}", "set-aside": str(aside or "")}
-    logger.warning("the member was replaced, and restarts to catch up", extra=fields)
+    if has_peers and aside is None:
+        fields = {"member": f"{join.member_id:x}", "cluster": f"{join.cluster_id:x}"}
+        logger.info("the node is a new member", extra=fields)
+    else:
+        logger.warning("the member was replaced, and restarts to catch up", extra=fields)
     if aside is not None:
         _warn_of_space(aside, config.limits.reserve_bytes)
 
@@ -211,21 +232,27 @@ def _warn_of_space(aside: Path, reserve_bytes: int) -> None:
         )
 
 
-def _listed_in(responses: Iterable[Response]) -> set[str]:
+def _listed_in(responses: Iterable[Response], request: Request) -> set[str]:
     return {
         url
         for response in responses
-        if response.holder
+        if response.holder or (request.joins and response.verdict is Verdict.NOT_A_MEMBER)
         for member, urls in response.membership.peer_urls.items()
         if member != response.holder
         for url in urls
     }
 
 
-def _until_signal() -> contextlib.AbstractContextManager[None]:
+@contextlib.contextmanager
+def until_signal() -> Iterator[None]:
     """Let SIGTERM and SIGINT end the block quietly."""
     task = asyncio.current_task()
     assert task is not None
     for number in (signal.SIGTERM, signal.SIGINT):
         task.get_loop().add_signal_handler(number, task.cancel)
-    return contextlib.suppress(asyncio.CancelledError)
+    try:
+        with contextlib.suppress(asyncio.CancelledError):
+            yield
+    finally:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            task.get_loop().remove_signal_handler(number)

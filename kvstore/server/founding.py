@@ -1,0 +1,224 @@
+"""With `--peers`, prepares the data directory of a member: founds a cluster, or finds one.
+
+`kvstore.member.repair.founding` makes the decisions. The file `member/listed` has the list with
+which the directory last started.
+"""
+
+import asyncio
+import contextlib
+import logging
+import ssl
+from collections.abc import AsyncIterator, Callable, Iterable
+from dataclasses import replace
+from typing import Final, NoReturn
+
+from kvstore.base.atomic_file import write_atomically
+from kvstore.base.clock import SystemClock
+from kvstore.base.entropy import SystemEntropy
+from kvstore.base.errors import DataLost, ForeignDataDirectory, PeersDisagree
+from kvstore.base.ids import ClusterId
+from kvstore.base.urls import url_texts
+from kvstore.member import Member
+from kvstore.member.config import PeersConfig
+from kvstore.member.repair.founding import (
+    Candidate,
+    Enter,
+    Mistakes,
+    Refuse,
+    Silence,
+    Survey,
+    WaitFor,
+    check_cluster,
+    of_cluster,
+    survey_request,
+    urls_of,
+    waiting_response,
+)
+from kvstore.member.repair.messages import Request, Response
+from kvstore.member.repair.requester import Join, new_member_id, on_removal
+from kvstore.raft.consensus import Membership
+from kvstore.server.config.settings import ServerConfig
+from kvstore.server.net.sockets import ListeningSockets
+from kvstore.server.repair import procedure
+from kvstore.server.repair.asking import WAITING_FOR_PEERS, ask_peer, problem_text
+from kvstore.server.repair.directory import RepairDirectory
+from kvstore.server.tls_setup import make_tls
+from kvstore.transport.callers import ServeRepair, noting_callers
+from kvstore.transport.discovery import ContextFor
+
+logger = logging.getLogger(__name__)
+
+_CLOCK: Final = SystemClock()
+_EAGER_S: Final = 10.0
+_EAGER_PAUSE_S: Final = 0.2
+_PAUSE_S: Final = 1.0
+_LOG_INTERVAL_S: Final = 30.0
+_JOINS: Final = "the node has no data"
+
+
+async def prepare(config: ServerConfig, peers: PeersConfig, on_wait: Callable[[], None]) -> bool:
+    """Wait until the directory is a member's; return False after a signal.
+
+    `on_wait` is called unless that is so at once.
+
+    Raises:
+        PeersDisagree, ForeignDataDirectory: the configuration is wrong. No data was changed.
+    """
+    files = RepairDirectory(config.data_dir, config.wal_directory)
+    listed, text = files.member / "listed", "".join(f"{url}\n" for url in peers.listed).encode()
+    stored, identity = files.stored_request(), files.identity()
+    is_empty = not (files.record.exists() or files.has_data() or files.has_identity())
+    is_candidate = is_empty or (stored is not None and stored.surveys)
+    if not is_candidate:
+        is_known = listed.exists() and listed.read_bytes() == text
+        if is_known or identity is None or stored is not None or config.cluster.is_forced_alone:
+            return True
+    on_wait()
+    with files.locked(), procedure.until_signal():
+        if identity is not None and not is_candidate:
+            await _check_cluster(config, peers, identity.cluster_id, is_alone=not files.peers())
+        write_atomically(listed, text)
+        if is_candidate and not await _found_or_find(config, peers, files, stored):
+            await procedure.run_repair(config, files, DataLost(_JOINS))
+        return True
+    return False
+
+
+async def _found_or_find(
+    config: ServerConfig, peers: PeersConfig, files: RepairDirectory, stored: Request | None
+) -> bool:
+    """Return True once the directory is a founder's, or False once it holds a request to join."""
+    # A directory from another address may be a copy, whose ID the original uses.
+    if stored is None or stored.peer_urls != (peers.url,):
+        stored = replace(survey_request(peers, new_member_id(SystemEntropy())), cause=_JOINS)
+        files.store_request(stored)
+    candidate, pacing = Candidate(peers, stored.new, _CLOCK.monotonic()), _Pacing()
+
+    def serve(data: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
+        response = candidate.serve(Request.decode(data), _CLOCK.monotonic(), is_trusted=is_trusted)
+        return response and response.encode()
+
+    def called_by(membership: Membership) -> None:
+        candidate.on_called(membership, _CLOCK.monotonic())
+
+    async with _listening(config, serve, called_by) as context_for:
+        while True:
+            survey = await _survey(candidate.contacts, candidate.begin_survey(), context_for)
+            # Nothing is awaited until the port closes, so a member never responds as a candidate.
+            match candidate.step(survey, _CLOCK.monotonic()):
+                case Join() as join:
+                    procedure.start_over(config, files, join)
+                    return True
+                case Enter(cluster):
+                    files.store_peers(candidate.contacts)
+                    request = Request(cluster_id=cluster, peer_urls=(peers.url,), cause=_JOINS)
+                    files.store_request(request)
+                    return False
+                case Refuse(why):
+                    raise PeersDisagree(why)
+                case WaitFor() as wait:
+                    await pacing.wait(wait, survey)
+
+
+async def _check_cluster(
+    config: ServerConfig, peers: PeersConfig, cluster: ClusterId, *, is_alone: bool
+) -> None:
+    mistakes, pacing = Mistakes(peers), _Pacing()
+
+    def serve(data: bytes, _is_trusted: bool) -> bytes | None:  # noqa: FBT001
+        return waiting_response(cluster).encode() if Request.decode(data).surveys else None
+
+    async with _listening(config, serve) as context_for:
+        while True:
+            survey = await _survey(peers.others, survey_request(peers), context_for)
+            step = check_cluster(cluster, survey, is_alone=is_alone)
+            if step is None:
+                return
+            if isinstance(step, Refuse):
+                raise ForeignDataDirectory(f"{config.data_dir}: {step.why}")
+            if refusal := mistakes.refusal(survey, _CLOCK.monotonic()):
+                raise PeersDisagree(refusal.why)
+            await pacing.wait(step, survey)
+
+
+async def watch_isolation(member: Member, peers: PeersConfig, context_for: ContextFor) -> NoReturn:
+    """Whenever a running member has no leader, find out why, and log for whom it waits.
+
+    Raises:
+        PeersDisagree: it has never had a leader or a link, since the peers reject its certificate.
+    """
+    patience_s = 2 * member.config.election_timeout_s
+    while True:
+        await asyncio.sleep(_PAUSE_S)
+        mistakes, pacing, contacts = Mistakes(peers), _Pacing(), set(peers.others)
+        while member.seconds_without_leader() > patience_s and member.failure is None:
+            membership = member.consensus.membership
+            contacts |= urls_of(membership, membership.voters - {member.id})
+            survey = await _survey(contacts, survey_request(peers), context_for)
+            ours = of_cluster(member.config.cluster_id, survey)
+            # The voters that this member knows may all have left, so that none refuses it.
+            if any(got.is_confirmed and member.id in got.membership.removed for got in ours):
+                member.stop(on_removal(has_entries=True))
+            for got in ours:
+                contacts |= urls_of(got.membership, got.membership.voters) - {peers.url}
+            refusal = mistakes.refusal(survey, _CLOCK.monotonic())
+            if refusal and not (ours or member.leader_changes or member.cluster.linked_since):
+                raise PeersDisagree(refusal.why)
+            absent = membership.voters - member.cluster.linked_since.keys() - {member.id}
+            why = "a leader needs a majority of the voters"
+            pacing.log(WaitFor(sorted(urls_of(membership, absent)), why), survey)
+            await asyncio.sleep(_PAUSE_S)
+
+
+class _Pacing:
+    """Pauses between surveys, and logs for whom the node waits."""
+
+    def __init__(self) -> None:
+        self._began_at = _CLOCK.monotonic()
+        self._logged = WaitFor()
+        self._log_at = self._began_at
+
+    async def wait(self, wait: WaitFor, survey: Survey) -> None:
+        self.log(wait, survey)
+        is_eager = not wait.peers or _CLOCK.monotonic() < self._began_at + _EAGER_S
+        await asyncio.sleep(_EAGER_PAUSE_S if is_eager else _PAUSE_S)
+
+    def log(self, wait: WaitFor, survey: Survey) -> None:
+        now = _CLOCK.monotonic()
+        if wait.peers and (wait != self._logged or now >= self._log_at):
+            self._logged, self._log_at = wait, now + _LOG_INTERVAL_S
+            silent = [f"{url}: {got.why}" for url, got in survey.items() if isinstance(got, Silence)]
+            fields = {"peers": list(wait.peers), "why": wait.why, "unreachable": silent}
+            logger.warning(WAITING_FOR_PEERS, extra=fields)
+
+
+async def _survey(urls: Iterable[str], request: Request, context_for: ContextFor) -> Survey:
+    async def ask(url: str) -> Response | Silence:
+        result = await ask_peer(url, request, context_for)
+        if isinstance(result, Response):
+            return result
+        # A peer that rejects a client certificate may close the connection without an alert.
+        if url.startswith("https:") and isinstance(result, EOFError | ConnectionResetError):
+            return Silence("closed the connection without a response", is_rejection=True)
+        return Silence(problem_text(result), is_rejection=isinstance(result, ssl.SSLError))
+
+    asked = sorted(urls)
+    return dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
+
+
+@contextlib.asynccontextmanager
+async def _listening(
+    config: ServerConfig, serve: ServeRepair, called_by: Callable[[Membership], None] | None = None
+) -> AsyncIterator[ContextFor]:
+    tls = await make_tls(config.listen, config.data_dir, _CLOCK)
+    urls = config.listen.peer_urls
+    async with noting_callers(
+        url_texts(urls),
+        ListeningSockets(urls, {}).at,
+        tls.peers,
+        lambda _member: None,
+        serve,
+        called_by=called_by,
+        must_listen=True,
+    ):
+        yield tls.context_for_peer
