@@ -54,6 +54,7 @@ class VoterKeeper:
         self._retiring: dict[MemberId, tuple[bytes, float]] = {}
         """On the leader, the last message of each retiring member, and when it came."""
         self._own: _Retirement | None = None
+        self._away_until = 0.0
         member.register(on_leader_change=self._leader_changed)
         for message in (_STOPS, _LEAVES):
             reconfiguration.notices[message] = partial(self._note_retiring, message)
@@ -65,6 +66,11 @@ class VoterKeeper:
     def is_leaving(self) -> bool:
         """Whether this member has just asked for its own removal."""
         return self._own is not None and self._own.message == _LEAVES
+
+    @property
+    def was_away(self) -> bool:
+        """Whether this member is just back from an absence for which it may have been forgotten."""
+        return self._member.clock.monotonic() < self._away_until
 
     def before_stopping(self, done: Callable[[], None]) -> None:
         """Hand any vote to a read replica. `done` is called when that is over, or has failed."""
@@ -90,6 +96,9 @@ class VoterKeeper:
         member, now = self._member, self._member.clock.monotonic()
         if self._config is None or now - self._ticked_at < member.config.heartbeat_s / 2:
             return
+        away_s = max(now - self._ticked_at, member.seconds_without_leader())
+        if 0 < self._config.forget_after_s < 2 * away_s:
+            self._away_until = now + member.config.request_timeout_s
         # A process that was paused has seen nothing meanwhile.
         self._count_absences(min(now - self._ticked_at, member.config.election_timeout_s))
         self._ticked_at = now

@@ -442,8 +442,9 @@ class Server:
     @property
     def has_seen_its_removal(self) -> bool:
         """Whether the member has left or was removed while it served, not while it was away."""
-        is_removed = self._member.id in self._member.consensus.membership.removed
-        return self._node.voters.is_leaving or (self._has_announced_ready and is_removed)
+        voters, member = self._node.voters, self._member
+        was_serving = self._has_announced_ready and not voters.was_away
+        return voters.is_leaving or (was_serving and member.id in member.consensus.membership.removed)
 
     async def _watch_isolation(self) -> None:
         if (peers := self._config.cluster.peers) is not None:

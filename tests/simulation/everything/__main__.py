@@ -1,8 +1,12 @@
-"""Run the simulation with everything on: `python -m tests.simulation.everything --seeds 0:200`."""
+"""Run the simulation with everything on: `python -m tests.simulation.everything --seeds 0:200`.
+
+With `--founding`, the hosts are started with `--peers`, and manage their membership themselves.
+"""
 
 import sys
 from functools import partial
 
+from tests.simulation.everything import fleets
 from tests.simulation.everything.episodes import EPISODES
 from tests.simulation.everything.seeds import run_seed
 from tests.simulation.runner import Simulation, main
@@ -26,5 +30,21 @@ SIMULATION = Simulation(
     "tests.simulation.everything", run_seed, partial(run_seed, is_traced=True), PROBES
 )
 
+FOUNDING = Simulation(
+    "tests.simulation.everything --founding",
+    partial(run_seed, is_founding=True),
+    partial(run_seed, is_founding=True, is_traced=True),
+    (
+        *(f"fault: {episode.__name__}" for episode in fleets.EPISODES),
+        *(f"lists: {kind}" for kind in ("all", "the first three", "up to itself")),
+        *(f"the leader goes: {way}" for way in ("SIGTERM", "SIGUSR1", "MemberRemove")),
+        "fault: lost_disk_at_founding",
+        "all listed peers are empty",
+        "only voters go",
+        "member replaced",
+    ),
+)
+
 if __name__ == "__main__":
-    sys.exit(main(SIMULATION))
+    arguments = [argument for argument in sys.argv[1:] if argument != "--founding"]
+    sys.exit(main(FOUNDING if "--founding" in sys.argv else SIMULATION, arguments))

@@ -85,12 +85,12 @@ class Host:
         self.is_enabled = True
         self._spawn(self._starts)
 
-    async def stop(self) -> None:
+    async def stop(self, *, is_graceful: bool = False) -> None:
         """Stop the server for good: by SIGTERM or, half of the time, by SIGKILL."""
         self.is_enabled, process, sim = False, self.process, self._loop.sim
         if process is None:
             return
-        if process.terminate is not None and self._site.rng.random() < 0.5:
+        if process.terminate is not None and (is_graceful or self._site.rng.random() < 0.5):
             self.post(0.0, process.terminate)
         else:
             self.kill()

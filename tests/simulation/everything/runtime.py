@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import signal
 import socket
 import sys
 from collections import deque
@@ -28,6 +29,7 @@ from kvstore.simulation.fakes.sockets import Destination, NetworkLoop
 
 _LATENCY_S = (0.0002, 0.003)
 _JOB_S = (0.0002, 0.004)
+_HANDLERS = {signal.SIGTERM: "terminate", signal.SIGINT: "terminate", signal.SIGUSR1: "leave"}
 _SALT = bcrypt.gensalt(4, prefix=b"2a")[:7] + b"." * 22
 
 
@@ -42,6 +44,8 @@ class ServerProcess(Process):
         self.agent: BackupAgent | None = None
         self.terminate: Callable[[], None] | None = None
         """The handler of SIGTERM."""
+        self.leave: Callable[[], None] | None = None
+        """The handler of SIGUSR1."""
 
 
 class Loop(NetworkLoop):
@@ -63,10 +67,10 @@ class Loop(NetworkLoop):
         return SimpleNamespace(close=is_open.clear)
 
     def add_signal_handler(self, sig, callback, *args) -> None:
-        self.current_process.terminate = callback
+        setattr(self.current_process, _HANDLERS[sig], callback)
 
     def remove_signal_handler(self, sig) -> bool:
-        self.current_process.terminate = None
+        setattr(self.current_process, _HANDLERS[sig], None)
         return True
 
 

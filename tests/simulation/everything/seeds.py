@@ -2,13 +2,14 @@
 
 import asyncio
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from kvstore.base.limits import GIB
 from kvstore.simulation.fakes.simulator import START, Simulator
 from kvstore.simulation.oracle import Oracle, Violation
+from tests.simulation.everything import fleets
 from tests.simulation.everything.episodes import EPISODES
 from tests.simulation.everything.runtime import Loop, simulated
 from tests.simulation.everything.site import Site
@@ -23,14 +24,20 @@ from tests.simulation.outcome import (
 _IN_MEMORY = Path("/dev/shm")
 
 
-def run_seed(seed: int, *, is_traced: bool = False, episodes: Sequence = ()) -> Outcome:
-    """Run one seed to completion, or to the first violation. `episodes` replace the drawn ones."""
+def run_seed(
+    seed: int, *, is_traced: bool = False, episodes: Sequence = (), is_founding: bool = False
+) -> Outcome:
+    """Run one seed to completion, or to the first violation. `episodes` replace the drawn ones.
+
+    `is_founding` selects the hosts that are started with `--peers`.
+    """
     sim = Simulator(seed, is_traced=is_traced)
     oracle, failures = Oracle(sim), list[BaseException]()
     loop, outcome = Loop(sim, failures.append), Outcome(seed, counts=oracle.counts)
     with TemporaryDirectory(prefix="kvstore-sim-", dir=_parent()) as place, simulated(loop, seed):
-        site = Site(loop, oracle, Path(place))
-        story = loop.create_task(_story(site, episodes))
+        site = (fleets.Fleet if is_founding else Site)(loop, oracle, Path(place))
+        drawn = _drawn(site, fleets.EPISODES if is_founding else EPISODES)
+        story = loop.create_task(_story(site, episodes or drawn))
         try:
             _run(loop, story, failures)
         except Violation as violation:
@@ -63,9 +70,9 @@ def _parent() -> Path | None:
     return _IN_MEMORY if has_room else None
 
 
-async def _story(site: Site, episodes: Sequence) -> None:
+async def _story(site: Site, episodes: Iterable) -> None:
     await site.found()
-    for episode in episodes or _drawn(site):
+    for episode in episodes:
         site.fault(episode.__name__)
         site.troubles.brew()
         await episode(site)
@@ -75,14 +82,14 @@ async def _story(site: Site, episodes: Sequence) -> None:
     site.oracle.record("converged")
 
 
-def _drawn(site: Site):
+def _drawn(site: Site, episodes: Sequence):
     counts = site.oracle.counts
     while (
         counts["operation ok"] < OPERATIONS_MIN
         or faults_in(counts) < FAULTS_MIN
         or site.sim.now < START + VIRTUAL_MIN_S
     ):
-        yield site.rng.choice(EPISODES)
+        yield site.rng.choice(episodes)
 
 
 def _shut_down(site: Site) -> None:

@@ -41,7 +41,7 @@ _SETUP = (
 class Site:
     """Three members, and a spare host."""
 
-    def __init__(self, loop: Loop, oracle: Oracle, directory: Path) -> None:
+    def __init__(self, loop: Loop, oracle: Oracle, directory: Path, *, hosts: int = 4) -> None:
         self.loop, self.sim, self.rng = loop, loop.sim, loop.sim.rng
         self.oracle = oracle
         self.directory = directory
@@ -58,8 +58,9 @@ class Site:
         """That of the cluster in service."""
         self.history.retired_at = inf
         self.histories = [self.history]
-        self.hosts = [Host(self, number) for number in (1, 2, 3, 4)]
+        self.hosts = [Host(self, number) for number in range(1, hosts + 1)]
         self.members = self.hosts[:3]
+        self.has_users = False
         self.root = Root(self)
         self.troubles = Troubles(self)
         self._strangers = Strangers(self)
@@ -90,14 +91,18 @@ class Site:
         await self.expect(self._is_whole, "the cluster does not start")
         # A cluster that is restored from an earlier snapshot could not detect damage.
         await self.expect(self._has_checksums, "the keyspaces get no checksums")
-        for rpc, request in _SETUP:
-            result = await self.root.call(self.members[0], rpc, request)
-            assert isinstance(result, bytes), f"{rpc}: {result}"
-        await self.expect_service(self.members)
+        await self.add_users()
         self.root.begin()
         self._strangers.begin()
         self._follow_backup()
         await self.settle()
+
+    async def add_users(self) -> None:
+        for rpc, request in _SETUP:
+            result = await self.root.call(self.members[0], rpc, request)
+            assert isinstance(result, bytes), f"{rpc}: {result}"
+        self.has_users = True
+        await self.expect_service(self.members)
 
     async def linger(self, *typical_s: float) -> None:
         await asyncio.sleep(self.rng.choice(typical_s) * (0.5 + self.rng.random()))

@@ -16,11 +16,11 @@ class Troubles:
         self._loop = site.loop
         self.over_at = 0.0
 
-    def brew(self) -> None:
+    def brew(self, within_s: float = _BEGIN_WITHIN_S) -> None:
         """Let a few faults happen in the next seconds."""
         rng = self._site.rng
         for _ in range(rng.choice((0, 1, 2, 3))):
-            delay_s, span_s = rng.uniform(0, _BEGIN_WITHIN_S), rng.choice(_SPANS_S)
+            delay_s, span_s = rng.uniform(0, within_s), rng.choice(_SPANS_S)
             self.over_at = max(self.over_at, self._sim.now + delay_s)
             self._sim.after(delay_s, self._strike, span_s)
 
