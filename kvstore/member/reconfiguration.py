@@ -10,7 +10,7 @@ accepted a change responds to its client once it has applied the change itself.
 import logging
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from struct import Struct, error
 
 from kvstore.base.cluster_version import READ_REPLICAS
@@ -132,6 +132,10 @@ class Reconfiguration:
         self._queue: deque[_QueuedChange] = deque()
         self._proposed: _ProposedChange | None = None
         self._rounds: dict[MemberId, _CatchUpRound] = {}
+        self.notices: dict[bytes, Callable[[MemberId], None]] = {}
+        """The handlers of other messages on the cluster channel, which get the sender."""
+        self.before_leaving: Callable[[Callable[[], None]], None] | None = None
+        """Gets the function that submits this member's own removal, to call after a handover."""
         member.register(
             receivers={Channel.CLUSTER: self._receive},
             on_leader_change=self._leadership_changed,
@@ -146,13 +150,30 @@ class Reconfiguration:
             RequestRefused: the change is invalid, or would endanger the quorum.
             Unavailable: the change cannot be made now.
         """
+        member = self._member
+        is_leaving = change.kind is ChangeKind.REMOVE and change.member == member.id
+        if self.before_leaving is None or not is_leaving or member.failure is not None:
+            self._submit(change, done, self._health())
+            return
+
+        def submit() -> None:
+            # A node may leave right after its start, when no link is old enough to be healthy.
+            health = self._health()
+            try:
+                self._submit(change, done, replace(health, healthy=health.active))
+            except RpcError as refusal:
+                done(refusal)
+
+        self.before_leaving(submit)
+
+    def _submit(self, change: Change, done: Done, health: Health) -> None:
         member, config = self._member, self._member.config
         if member.failure is not None:
             raise Stopped
         if self._lacks_version(change) and not self._is_version_rising():
             raise ClusterVersionTooLow
         if config.strict_reconfiguration and change.kind is not ChangeKind.PROMOTE:
-            check_quorum(change, self._health())
+            check_quorum(change, health)
         if len(self._requests) >= _QUEUED_MAX:
             raise TooManyRequests
         number, self._next_number = self._next_number, self._next_number + 1
@@ -160,8 +181,19 @@ class Reconfiguration:
         self._requests[number] = _ChangeRequest(change, done, deadline)
         self._dispatch(number)
 
-    def replace_member(self, change: Change) -> None:
-        """On the leader, queue a removal with a successor. The member under repair retries."""
+    @property
+    def is_idle_leader(self) -> bool:
+        """Whether this member leads, and would propose a change at once."""
+        consensus = self._member.consensus
+        return (
+            consensus.is_leader
+            and consensus.is_own_term_committed
+            and not (self._queue or self._proposed or consensus.is_transferring)
+            and consensus.membership == self._member.cluster.applied
+        )
+
+    def offer(self, change: Change) -> None:
+        """On the leader, queue a change of its own. The caller retries, and needs no response."""
         if all(queued.change != change for queued in self._queue):
             self._enqueue(change, lambda _: None)
 
@@ -326,13 +358,13 @@ class Reconfiguration:
             match = member.consensus.match_index(change.member)
             if match < _READY * member.consensus.match_index(member.id):
                 raise LearnerNotReady
-            if change.member in membership.read_replicas and not self._is_current(change.member):
+            if change.member in membership.read_replicas and not self.is_current(change.member):
                 raise LearnerNotReady
             if member.config.strict_reconfiguration:
                 check_quorum(change, self._health())
         return wanted
 
-    def _is_current(self, replica: MemberId) -> bool:
+    def is_current(self, replica: MemberId) -> bool:
         """Whether a read replica responds, and lacks no more than the entries in flight.
 
         etcd's rule is not enough: in a long log, it admits a member that died hours ago.
@@ -388,6 +420,8 @@ class Reconfiguration:
                 raise ProtocolError(f"unknown error {code} on the cluster channel")
             if request is not None and request.sent_to == sender:
                 self._on_response(number, _ERRORS[code - 1]() if code else LogIndex(index))
+        elif message in self.notices:
+            self.notices[message](sender)
         else:
             raise ProtocolError("unknown message on the cluster channel")
 

@@ -87,7 +87,9 @@ class VoterKeeper:
                 logger.error("the member cannot leave", extra={"why": error.message})
 
         try:
-            self._reconfiguration.change(Change(kind=ChangeKind.REMOVE, member=self._member.id), done)
+            self._reconfiguration.change(
+                Change(kind=ChangeKind.REMOVE, member=self._member.id), done
+            )
         except RpcError as error:
             done(error)
 
@@ -193,7 +195,9 @@ class VoterKeeper:
             gone=self._absent_for(config.replace_voter_after_s),
             forgotten=self._absent_for(config.forget_after_s),
             retiring=frozenset(self._retiring),
-            leaving=frozenset(other for other, last in self._retiring.items() if last[0] == _LEAVES),
+            leaving=frozenset(
+                other for other, last in self._retiring.items() if last[0] == _LEAVES
+            ),
             can_demote=member.machine.cluster_version >= READ_REPLICAS,
         )
 

@@ -1,7 +1,7 @@
 """Pure rules for keeping the voters of a cluster that was started with `--peers`.
 
 A replacement promotes before it demotes, and only members that respond are promoted. So the number
-of failures that the cluster can still survive never falls, unless there are more voters than wanted.
+of further failures that the cluster survives never falls, unless it has more voters than wanted.
 """
 
 from dataclasses import dataclass
@@ -71,7 +71,13 @@ def _to_demote(roster: Roster) -> MemberId | None:
 
     def usefulness(voter: MemberId) -> tuple[bool, bool, bool, bool, MemberId]:
         is_leader = voter == roster.leader
-        return voter not in roster.gone, voter not in roster.retiring, voter in live, is_leader, voter
+        return (
+            voter not in roster.gone,
+            voter not in roster.retiring,
+            voter in live,
+            is_leader,
+            voter,
+        )
 
     spare = [
         voter for voter in voters if 2 * len((voters - {voter}) & live) > len(voters) - 1

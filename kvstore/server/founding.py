@@ -96,7 +96,7 @@ async def _found_or_find(
 
     def serve(data: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
         response = candidate.serve(Request.decode(data), _CLOCK.monotonic(), is_trusted=is_trusted)
-        return response and response.encode()
+        return None if response is None else response.encode()
 
     def called_by(membership: Membership) -> None:
         candidate.on_called(membership, _CLOCK.monotonic())
@@ -187,7 +187,9 @@ class _Pacing:
         now = _CLOCK.monotonic()
         if wait.peers and (wait != self._logged or now >= self._log_at):
             self._logged, self._log_at = wait, now + _LOG_INTERVAL_S
-            silent = [f"{url}: {got.why}" for url, got in survey.items() if isinstance(got, Silence)]
+            silent = [
+                f"{url}: {got.why}" for url, got in survey.items() if isinstance(got, Silence)
+            ]
             fields = {"peers": list(wait.peers), "why": wait.why, "unreachable": silent}
             logger.warning(WAITING_FOR_PEERS, extra=fields)
 

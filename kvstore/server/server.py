@@ -444,7 +444,9 @@ class Server:
         """Whether the member has left or was removed while it served, not while it was away."""
         voters, member = self._node.voters, self._member
         was_serving = self._has_announced_ready and not voters.was_away
-        return voters.is_leaving or (was_serving and member.id in member.consensus.membership.removed)
+        return voters.is_leaving or (
+            was_serving and member.id in member.consensus.membership.removed
+        )
 
     async def _watch_isolation(self) -> None:
         if (peers := self._config.cluster.peers) is not None:

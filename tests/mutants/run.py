@@ -32,6 +32,7 @@ SIMULATIONS = {
     "engines": "tests.simulation",
     "members": "tests.simulation.members",
     "everything": "tests.simulation.everything",
+    "founding": "tests.simulation.everything --founding",
 }
 """The valid values of a patch's `Simulation:` line, and the module that runs each."""
 
@@ -144,7 +145,7 @@ def _run_tests(verdict: Verdict, copy: Path) -> str:
 def _run_simulation(verdict: Verdict, copy: Path) -> str:
     module = SIMULATIONS[verdict.mutant.simulation]
     seeds = f"0:{SEEDS_MAX}"
-    ran = _run(copy, sys.executable, "-m", module, "--stop", "1", "--seeds", seeds)
+    ran = _run(copy, sys.executable, "-m", *module.split(), "--stop", "1", "--seeds", seeds)
     broken, done = _BROKEN_LINE.search(ran.stdout), _RAN_LINE.search(ran.stdout)
     if broken is None or done is None:
         return f"no seed of {module} {seeds} catches it: {ran.stderr[-300:]}"

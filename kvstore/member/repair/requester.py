@@ -9,9 +9,11 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from kvstore.base.cluster_version import READ_REPLICAS
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import (
     BirthRefused,
+    ClusterVersionTooLow,
     CorruptKeyspace,
     CorruptWal,
     DamagedDataDirectory,
@@ -19,8 +21,10 @@ from kvstore.base.errors import (
     DiskEmptied,
     KeyspaceUnreadable,
     MemberRemoved,
+    TooManyReadReplicas,
 )
 from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.limits import READ_REPLICAS_MAX
 from kvstore.base.urls import url
 from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
 from kvstore.member.repair.recipient import IntactLog
@@ -274,7 +278,15 @@ class Requester:
             self.request = replace(request, cluster_id=leader.cluster_id, new=new)
             return Store(self.request)
         self.request = replace(request, replaces=leader.holder)
-        return Wait(_SOON_S)
+        return Wait(_SOON_S, "" if leader.holder else _why_not_added(leader))
+
+
+def _why_not_added(leader: Response) -> str:
+    """Return why a leader adds no read replica; "" if it is about to."""
+    if leader.cluster_version < READ_REPLICAS:
+        return ClusterVersionTooLow.message
+    is_full = len(leader.membership.read_replicas) >= READ_REPLICAS_MAX
+    return TooManyReadReplicas.message if is_full else ""
 
 
 def _obstacle(

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from kvstore.base.cluster_version import READ_REPLICAS
 from kvstore.base.etcd_ids import may_be_restored_as
 from kvstore.base.ids import MemberId
 from kvstore.base.urls import url
@@ -98,6 +99,11 @@ class Responder:
             return self._admit(request, response, is_trusted=is_trusted)
         if response.verdict not in {Verdict.ABSENT, Verdict.UNSTARTED} or not request.cause:
             return response
+        return self._repair(request, response, is_trusted=is_trusted)
+
+    def _repair(self, request: Request, response: Response, *, is_trusted: bool) -> Response:
+        """Offer the keyspace to a member that has a place, or replace that member."""
+        member, holder, is_confirmed = self._member, response.holder, response.is_confirmed
         if not (is_trusted or response.knows_birth):
             return replace(response, verdict=Verdict.UNTRUSTED)
         # The birth ID also shows that both have the same history: a restore chooses new ones.
@@ -114,16 +120,21 @@ class Responder:
         self._note_waiting(holder, request.cause)
         if is_confirmed and request.new and request.replaces == holder:
             change = Change(kind=ChangeKind.REMOVE, member=holder, successor=request.new)
-            self._reconfiguration.replace_member(change)
+            self._reconfiguration.offer(change)
         return response
 
     def _admit(self, request: Request, response: Response, *, is_trusted: bool) -> Response:
         """Add a node that has no place. It learns of the result when it asks again."""
         if not is_trusted:
             return replace(response, verdict=Verdict.UNTRUSTED)
-        if response.is_confirmed and request.new and _are_valid(request.peer_urls):
-            change = Change(kind=ChangeKind.ADD, member=request.new, peer_urls=request.peer_urls)
-            self._reconfiguration.replace_member(change)
+        has_replicas = response.cluster_version >= READ_REPLICAS
+        # The version cannot rise while a voter is absent, so the node may have to take its place.
+        is_needed = not all(map(self._is_connected, response.membership.voters))
+        is_due = response.is_confirmed and (has_replicas or is_needed)
+        if is_due and request.new and _are_valid(request.peer_urls):
+            kind = ChangeKind.ADD_READ_REPLICA if has_replicas else ChangeKind.ADD
+            change = Change(kind=kind, member=request.new, peer_urls=request.peer_urls)
+            self._reconfiguration.offer(change)
         return response
 
     def _holder(self, request: Request) -> MemberId:

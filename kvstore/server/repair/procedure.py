@@ -184,12 +184,16 @@ async def _negotiate(
             case Wait(pause_s, why):
                 if why and clock.monotonic() >= log_at:
                     log_at = clock.monotonic() + _LOG_INTERVAL_S
-                    fields = {"why": why, "cause": request.cause, "unreachable": problems}
-                    if request.joins:
-                        fields["peers"] = sorted(contacts - responses.keys() or contacts)
-                    message = WAITING_FOR_PEERS if request.joins else "the repair is waiting"
-                    logger.warning(message, extra=fields)
+                    _log_wait(request, why, contacts - responses.keys() or contacts, problems)
                 await asyncio.sleep(pause_s)
+
+
+def _log_wait(request: Request, why: str, awaited: set[str], problems: list[str]) -> None:
+    fields = {"why": why, "cause": request.cause, "unreachable": problems}
+    if request.joins:
+        logger.warning(WAITING_FOR_PEERS, extra={"peers": sorted(awaited), **fields})
+    else:
+        logger.warning("the repair is waiting", extra=fields)
 
 
 def _give_up(files: RepairDirectory, request: Request, refusal: GiveUp) -> NoReturn:

@@ -112,6 +112,10 @@ class Fleet(Site):
             self._first_start.set_result(host)
 
     async def _is_whole(self) -> bool:
+        request = rpc_pb2.MemberListRequest(linearizable=True)
+        for host in self.members:
+            if not (host.is_alive and await self.ask("Cluster/MemberList", request, [host])):
+                return False
         if not all(host.is_alive for host in self.members):
             return False
         nodes = [host.process.node.member for host in self.members]
@@ -213,7 +217,10 @@ async def missing_volumes(fleet: Fleet) -> None:
     await fleet.settle()
     rng, voters = fleet.rng, fleet.voters()
     unlisted = [host for host in fleet.members if host not in fleet.hosts[:3]]
-    kept = [rng.choice(voters), *rng.choice(([], [host for host in unlisted if host not in voters]))]
+    kept = [
+        rng.choice(voters),
+        *rng.choice(([], [host for host in unlisted if host not in voters])),
+    ]
     emptied = [host for host in fleet.members if host not in kept]
     await fleet.crash(*emptied)
     for host in emptied:
