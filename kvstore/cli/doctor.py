@@ -280,6 +280,7 @@ def _probe(session: Session, endpoint: str) -> MemberReport:
         endpoint=endpoint,
         cluster_id=status.header.cluster_id,
         has_leader=bool(status.leader),
+        is_read_replica=status.isReadReplica,
         raft_index=status.raftAppliedIndex,
         used_bytes=status.dbSizeInUse,
         file_bytes=status.dbSize,

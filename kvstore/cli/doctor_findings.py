@@ -59,6 +59,7 @@ class MemberReport:
     """The error if the endpoint did not respond. Only the metrics' fields may then be set."""
     cluster_id: int = 0
     has_leader: bool = True
+    is_read_replica: bool = False
     raft_index: int = 0
     used_bytes: int = 0
     file_bytes: int = 0
@@ -260,7 +261,8 @@ def members(seen: Sequence[MemberReport]) -> list[Finding]:
 
 def _leader(one: MemberReport) -> Finding:
     if one.has_leader:
-        return Finding("members", Grade.OK, f"{one.endpoint} responds and has a leader")
+        role = ", a read replica," if one.is_read_replica else ""
+        return Finding("members", Grade.OK, f"{one.endpoint}{role} responds and has a leader")
     text = f"{one.endpoint} has no leader"
     fix = "A quorum of members must be running and able to reach each other: check the peer ports"
     return Finding("members", Grade.BAD, text, fix)
@@ -315,7 +317,8 @@ def _clusters(seen: Sequence[MemberReport]) -> list[Finding]:
 
 
 def _backup(seen: Sequence[MemberReport]) -> list[Finding]:
-    reports = {one.endpoint: one.backup for one in seen if one.backup is not None}
+    may_lead = [one for one in seen if not one.is_read_replica]
+    reports = {one.endpoint: one.backup for one in may_lead if one.backup is not None}
     found = [_backup_progress(name, one) for name, one in reports.items() if one.is_active]
     without = [name for name, one in reports.items() if not one.has_target]
     if 0 < len(without) < len(reports):

@@ -114,7 +114,7 @@ class _Cluster:
         except RpcError as error:
             return sample(at=0, note=_printable(error.message.rpartition(": ")[2]))
         metrics = self._metrics(endpoint)
-        role = "learner" if status.isLearner else "follower"
+        role = _role(is_learner=status.isLearner, is_replica=status.isReadReplica)
         return sample(
             at=self._clock.monotonic(),
             role="leader" if status.leader == status.header.member_id else role,
@@ -137,7 +137,16 @@ def _role_in(metrics: dict[str, float]) -> str:
         return "unknown"
     if metrics["etcd_server_is_leader"]:
         return "leader"
-    return "learner" if metrics.get("etcd_server_is_learner") else "follower"
+    return _role(
+        is_learner=bool(metrics.get("etcd_server_is_learner")),
+        is_replica=bool(metrics.get("kvstore_server_is_read_replica")),
+    )
+
+
+def _role(*, is_learner: bool, is_replica: bool) -> str:
+    if is_replica:
+        return "replica"
+    return "learner" if is_learner else "follower"
 
 
 def _printable(text: str) -> str:

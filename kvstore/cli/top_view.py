@@ -24,7 +24,7 @@ TITLES: Final = ("MEMBER", "ENDPOINT", "ROLE", *_NUMBERS, "NOTE")
 _HIDDEN_FIRST: Final = ("ENDPOINT", "DEL/s", "REVISION", "TXN/s", "WATCHERS", "SPACE", "GET/s")
 """The columns that a narrow terminal does without, in that order."""
 _SORTED_BY: Final = ("MEMBER", "ROLE", "LAG", "GET/s", "WATCHERS", "SPACE")
-_ROLES: Final = ("leader", "follower", "learner", "unknown", "away")
+_ROLES: Final = ("leader", "follower", "replica", "learner", "unknown", "away")
 _CHARTED: Final = (*_RATES, "LAG")
 _HISTORY_MAX: Final = 300
 _NAME_WIDTH_MAX: Final = 24

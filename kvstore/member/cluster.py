@@ -32,7 +32,11 @@ class ClusterState:
         self.applied = applied
         """The membership at the applied index. Unlike the active one, it is always committed."""
         self.peers: Mapping[MemberId, tuple[str, ...]] = {}
-        """The other members of the active membership, with their peer URLs."""
+        """The members to keep links to, with their peer URLs.
+
+        These are the others in the active membership, except that read replicas have no links to
+        each other: their number would grow with the square of the replicas.
+        """
         self.is_learner = False
         """Whether clients see this member as a learner, which serves few methods."""
         self.is_read_replica = False
@@ -55,10 +59,9 @@ class ClusterState:
         me = self._config.member_id
         self.is_learner = me in shown_learners(membership)
         self.is_read_replica = me in membership.read_replicas
+        unlinked = membership.read_replicas if self.is_read_replica else frozenset({me})
         peers: Mapping[MemberId, tuple[str, ...]] = {
-            member: membership.peer_urls.get(member, ())
-            for member in membership.members
-            if member != me
+            member: membership.peer_urls.get(member, ()) for member in membership.members - unlinked
         }
         leaving = {
             member: urls

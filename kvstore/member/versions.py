@@ -79,12 +79,21 @@ class ClusterVersions:
         )
 
     def supported(self) -> dict[MemberId, int]:
-        """Return the newest version that each member has published; 0 if it has never started."""
-        published = self._member.machine.attributes
+        """Return the newest version that each member has published; 0 if it has never started.
+
+        Read replicas are listed only while they run, so that a dead one holds nothing back.
+        """
+        published, membership = self._member.machine.attributes, self._member.consensus.membership
         return {
             one: max(published[one].version_max, FIRST_VERSION) if one in published else 0
-            for one in sorted(self._member.consensus.membership.members)
+            for one in sorted(membership.members)
+            if one not in membership.read_replicas
+            or (one in published and published[one].incarnation == self._incarnation_of(one))
         }
+
+    def _incarnation_of(self, other: MemberId) -> int | None:
+        member = self._member
+        return member.incarnation if other == member.id else member.links.incarnation_of(other)
 
     def rises_in_s(self) -> float | None:
         """Return the time left on the timer; None if it is not running."""
@@ -178,7 +187,7 @@ class ClusterVersions:
                 continue
             published = member.machine.attributes[one]
             name = f"member {one:x} ({published.name})"
-            running = member.incarnation if one == member.id else member.links.incarnation_of(one)
+            running = self._incarnation_of(one)
             if supported < version:
                 found.append(f"{name} supports at most version {supported}: upgrade it")
             elif running is None:

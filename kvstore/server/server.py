@@ -477,7 +477,8 @@ class Server:
         member = self._member
         if member.keyspace.revision <= _FIRST_REVISION:
             return
-        others = member.consensus.membership.members - {member.id}
+        membership = member.consensus.membership
+        others = membership.members - membership.read_replicas - {member.id}
         with contextlib.suppress(TimeoutError):  # unreachable members are skipped
             async with asyncio.timeout(2 * member.config.election_timeout_s):
                 while not all(map(member.links.is_linked, others)):

@@ -157,6 +157,8 @@ class KitCluster(Cluster):
         self._network = network = _Network(world)
         machines = zip(world.injector.cluster.machines, world.endpoints, strict=True)
         self.members = [_Member(world, network, *each) for each in machines]
+        self._size = len(self.members)
+        self._replicas_to_add = {}
 
     def close(self, *, keep: bool = False) -> None:
         self.kill()

@@ -47,11 +47,12 @@ class Cluster:
         own_clocks: bool = False,
         directory: Path | None = None,
         user: tuple[str, str] = ("", ""),
+        read_replicas: int = 0,
     ) -> None:
         """Prepare a cluster; `start` or a `with` block starts it.
 
         Args:
-            size: the number of members.
+            size: the number of voting members.
             program: the server to run; `etcd()` is a real etcd.
             flags: additional flags for every member.
             disk_mib: give each member its own in-memory disk of this size, for `fill_disk`. kvstore
@@ -60,31 +61,38 @@ class Cluster:
             directory: the parent of the temporary directory.
             user: name and password for `client` and `leader`. Required once authentication is
                 enabled; use root.
+            read_replicas: the number of read replicas, which follow the voters in `members`.
 
         Raises:
             FaultUnavailable: this machine does not support such disks or clocks.
         """
         if not 1 <= size <= MEMBERS_MAX:
             raise ValueError(f"a cluster has 1 to {MEMBERS_MAX} members, not {size}")
+        if not 0 <= read_replicas <= MEMBERS_MAX:
+            raise ValueError(f"a cluster has 0 to {MEMBERS_MAX} read replicas, not {read_replicas}")
         self.program = program
         self.user = user
         self.directory = Path(
             tempfile.mkdtemp(prefix=f"kvstore-test-{program.name}-", dir=directory)
         )
-        self._ports = ReservedPorts(2 * size)
-        clients, peers = self._ports.ports[:size], self._ports.ports[size:]
-        names = [f"m{number}" for number in range(1, size + 1)]
+        count = size + read_replicas
+        self._ports = ReservedPorts(2 * count)
+        clients, peers = self._ports.ports[:count], self._ports.ports[count:]
+        names = [f"m{number}" for number in range(1, count + 1)]
         self._network = PeerNetwork(names, lambda name: self.member(name).pid)
         urls = {name: f"http://127.0.0.1:{port}" for name, port in self._network.ports.items()}
-        shared = (
-            f"--initial-cluster={','.join(f'{name}={url}' for name, url in urls.items())}",
-            f"--initial-cluster-token={self.directory.name}",
-            "--initial-cluster-state=new",
-            *flags,
-        )
+        self._size = size
+        self._replicas_to_add = {name: urls[name] for name in names[size:]}
         self.members: list[Member] = []
         try:
             for number, name in enumerate(names):
+                listed = names[:size] if number < size else [*names[:size], name]
+                shared = (
+                    f"--initial-cluster={','.join(f'{one}={urls[one]}' for one in listed)}",
+                    f"--initial-cluster-token={self.directory.name}",
+                    f"--initial-cluster-state={'new' if number < size else 'existing'}",
+                    *flags,
+                )
                 plan = MemberPlan(
                     name=name,
                     directory=self.directory / name,
@@ -109,12 +117,28 @@ class Cluster:
         Raises:
             MemberDidNotStart: a member exited, or was not ready in time.
         """
-        for member in self.members:
+        if self._replicas_to_add:
+            self._start(self.members[: self._size], timeout_s)
+            self._add_replicas()
+        self._start(self.members, timeout_s)
+
+    def _start(self, members: Sequence[Member], timeout_s: float) -> None:
+        for member in members:
             if not member.is_running:
                 member.start()
-        for member in self.members:
+        for member in members:
             member.wait_until_ready(timeout_s)
         self.wait_until_healthy(timeout_s)
+
+    def _add_replicas(self) -> None:
+        from kvstore.client import Client
+
+        with Client(self.endpoints[: self._size]) as client:  # there are no users yet
+            for name, url in list(self._replicas_to_add.items()):
+                client.member_add(url, read_replica=True)
+                del self._replicas_to_add[name]
+        for voter in self.members[: self._size]:  # a replica learns its ID from any of them
+            voter.wait_until_healthy()
 
     def close(self, *, keep: bool = False) -> None:
         """Kill the members, and remove the directory unless `keep` is set."""
@@ -212,14 +236,16 @@ class Cluster:
         statuses = {
             member: status
             for member in self.members
-            if (status := member.status()) is not None and status.leader
+            if (status := member.status()) is not None
+            and status.leader
+            and not status.is_read_replica
         }
         for member, status in statuses.items():
             votes = sum(
                 other.leader == status.header.member_id and other.raft_term == status.raft_term
                 for other in statuses.values()
             )
-            if status.leader == status.header.member_id and 2 * votes > len(self.members):
+            if status.leader == status.header.member_id and 2 * votes > self._size:
                 return member
         return None
 

@@ -197,6 +197,12 @@ class MemberProcess:
         except (urllib.error.URLError, OSError):
             return False
 
+    def metric(self, name: str) -> float:
+        """Return the value of a metric without labels."""
+        with urllib.request.urlopen(f"http://{self.endpoint}/metrics", timeout=30) as response:
+            lines = response.read().decode().splitlines()
+        return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
+
     def kill(self) -> None:
         """Simulate a crash with SIGKILL, and reap the process."""
         assert self._process is not None
@@ -265,6 +271,7 @@ class ClusterProcess:
         initial_cluster = ",".join(
             f"m{index}={scheme}://127.0.0.1:{port}" for index, port in enumerate(peers)
         )
+        self._is_secured, self._founders = tls is not None, initial_cluster
         self.members = [
             MemberProcess(
                 program,
@@ -306,6 +313,25 @@ class ClusterProcess:
         )
         self.members[-1].start()
         self.members[-1].wait_for_log(READY_LINE)
+
+    def outsider(self, name: str) -> MemberProcess:
+        """Append a member whose flags list the founders and itself; it is not added yet."""
+        client_port, peer_port, secured_port = free_ports(3)
+        place = Place(
+            name=name,
+            directory=self.directory / name,
+            client_port=client_port,
+            peer_port=peer_port,
+            secured_port=secured_port if self._is_secured else None,
+        )
+        url = f"{'https' if self._is_secured else 'http'}://127.0.0.1:{peer_port}"
+        flags = [
+            f"--initial-cluster={self._founders},{name}={url}",
+            "--initial-cluster-state=existing",
+            *self._flags,
+        ]
+        self.members.append(MemberProcess(self.program, place, flags))
+        return self.members[-1]
 
     def _joining(
         self, name: str, client_port: int, peer_port: int, others: "Sequence[MemberProcess]"

@@ -137,7 +137,7 @@ function memberRow({ name, state, isHealthy, problem, role, behind, status, clie
   const health = h("div", {}, h("span", { class: `state ${level}` }, state), problem && h("div", { class: "quiet reason" }, shownText(problem)));
   const url = shownText(clientURLs?.[0] ?? "");
   const address = isStale && /^https?:/.test(url) ? h("a", { href: `${url}/ui/#/cluster`, rel: "noreferrer" }, url) : url;
-  const shownRole = !isHealthy && role !== "learner" ? "" : role === "leader" ? h("span", { class: "badge new" }, role) : role;
+  const shownRole = !isHealthy && (role === "leader" || role === "follower") ? "" : role === "leader" ? h("span", { class: "badge new" }, role) : role;
   if (!status) return [name, health, shownRole, "", "", "", address];
   const [used, all, quota] = [status.dbSizeInUse, status.dbSize, status.dbSizeQuota].map((bytes) => Number(bytes ?? 0));
   const space = h("span", { title: `${size(all)} with free pages` }, quota > 0 && h("meter", { min: 0, max: quota, high: quota * 0.8, value: all }), ` ${size(used)}${quota ? ` of ${size(quota)}` : ""}`);

@@ -27,7 +27,7 @@ function memberOf(member, leader, committed) {
   return {
     ...member,
     name: shownText(member.name || BigInt(member.ID).toString(16)),
-    role: member.ID === leader ? "leader" : member.isLearner ? "learner" : "follower",
+    role: member.ID === leader ? "leader" : member.isLearner ? "learner" : member.isReadReplica ? "read replica" : "follower",
     state,
     isHealthy: state === "healthy" || state === "responding",
     behind: status ? Math.max(0, committed - Number(status.raftAppliedIndex ?? 0)) : null,

@@ -15,6 +15,7 @@ revision or hash differs from a majority of the voters, or for member 0 if no ma
 
 import logging
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from struct import Struct
 
 from kvstore.apply import Outcome
@@ -46,7 +47,8 @@ States = Mapping[MemberId, HashResult | None]
 def contradicted(membership: Membership, states: States) -> set[MemberId]:
     """Return the members that differ from a majority of the voters; `NO_MEMBER` if none agrees.
 
-    Learners have no say, because they may have copied a wrong leader.
+    Learners have no say, because they may have copied a wrong leader. Read replicas do not even
+    put the others in doubt.
     """
     distinct = set(states.values())
     if len(distinct) <= 1:
@@ -55,7 +57,8 @@ def contradicted(membership: Membership, states: States) -> set[MemberId]:
         agreeing = {member for member, found in states.items() if found == state}
         if membership.has_majority(agreeing):
             return states.keys() - agreeing
-    return {NO_MEMBER}
+    others = {states[member] for member in states.keys() - membership.read_replicas}
+    return {NO_MEMBER} if len(others) > 1 else set()
 
 
 class _Round:
@@ -130,7 +133,8 @@ class CorruptionCheck:
                 self._compared_compaction, is_due = compacted, True
         if may_start and is_due:
             # No follower has applied a later entry, and it learns of one only after the request.
-            self._compare(member.consensus.last_index, self._verify)
+            consensus = member.consensus
+            self._compare(consensus.membership.members, consensus.last_index, self._verify)
 
     def check_itself(self, done: Callable[[bool], None]) -> None:
         """Compare this member's hash with its peers', and call `done` with whether it may serve.
@@ -141,17 +145,24 @@ class CorruptionCheck:
         member = self._member
 
         def compared(finished: _Round) -> None:
-            found = contradicted(member.consensus.membership, finished.states(member.id))
+            # A read replica must be as sure of itself as any member.
+            membership = replace(member.consensus.membership, read_replicas=frozenset())
+            found = contradicted(membership, finished.states(member.id))
             done(found.isdisjoint({member.id, NO_MEMBER}))
 
-        self._compare(None, compared)
+        membership = member.consensus.membership
+        self._compare(membership.members - membership.read_replicas, None, compared)
 
     # --- comparing
 
-    def _compare(self, index: LogIndex | None, compared: Callable[[_Round], None]) -> None:
+    def _compare(
+        self,
+        members: frozenset[MemberId],
+        index: LogIndex | None,
+        compared: Callable[[_Round], None],
+    ) -> None:
         member = self._member
-        others = member.consensus.membership.members - {member.id}
-        linked = sorted(filter(member.links.is_linked, others))
+        linked = sorted(filter(member.links.is_linked, members - {member.id}))
         number = self._next_number
         self._next_number += 1
         started = member.clock.monotonic()
@@ -191,8 +202,17 @@ class CorruptionCheck:
             return
         running.waiting.discard(sender)
         running.responses[sender] = response
-        if not running.waiting:
+        if not running.waiting or self._is_decided(running):
             self._finish(number, running)
+
+    def _is_decided(self, running: _Round) -> bool:
+        """Whether a difference has shown, and only read replicas have yet to respond."""
+        me, membership = self._member.id, self._member.consensus.membership
+        return (
+            me in running.responses
+            and running.waiting <= membership.read_replicas
+            and bool(contradicted(membership, running.states(me)))
+        )
 
     def _finish(self, number: int, finished: _Round) -> None:
         del self._rounds[number]

@@ -43,6 +43,8 @@ _CHUNK, _ACK, _FAILED, _NO_SPACE = b"c", b"a", b"f", b"n"
 _NUMBERED = Struct("<cQI")
 _FAILURE = Struct("<cQ")
 _CHUNKS_IN_FLIGHT_MAX = 8
+_REPLICA_TRANSFERS_MAX = 2
+"""Further read replicas wait, so that many starting at once do not occupy the leader."""
 _BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.5, 30.0
 _FRAME_OVERHEAD_BYTES = 64
 _SILENCE_MAX_S = 30.0
@@ -181,6 +183,10 @@ class Snapshots:
         if not self._member.links.is_linked(to) or self._is_in_flight(to):
             return
         if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
+            return
+        replicas = self._member.consensus.membership.read_replicas
+        reading = [one for one, sent in self._outgoing.items() if sent.txn is not None]
+        if to in replicas and len(replicas.intersection(reading)) >= _REPLICA_TRANSFERS_MAX:
             return
         if to in self._outgoing:
             self._end_outgoing(to)

@@ -75,7 +75,10 @@ class Responder:
         waiting = {
             one: "waiting"
             for one, asked_at in self._asked_at.items()
-            if asked_at > since and one in cluster.applied.members and not self._is_connected(one)
+            if asked_at > since
+            and one in cluster.applied.members
+            and one in cluster.peers
+            and not self._is_connected(one)
         }
         successors = dict.fromkeys(cluster.successors & cluster.applied.joining, "catching_up")
         return successors | waiting | dict.fromkeys(self.donor.transfers.recipients, "catching_up")

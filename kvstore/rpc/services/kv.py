@@ -174,9 +174,11 @@ class KvService:
 
     def _can_nest_deep(self) -> bool:
         published = self._keyspace.tables.attributes
+        membership = self._member.cluster.applied
+        # Every release with read replicas can, so one that has not started is no obstacle.
         return all(
             member in published and published[member].txn_depth_max >= TXN_DEPTH_MAX
-            for member in self._member.cluster.applied.members
+            for member in membership.members - membership.read_replicas
         )
 
     def _check_quota(self, cost: int) -> None:

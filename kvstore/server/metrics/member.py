@@ -27,6 +27,7 @@ class WorkCollector(Collector):
         yield from self._requests()
         yield from self._disk()
         yield from self._leases()
+        yield from self._read_replicas()
         yield from self._versions()
         yield from self._repairs()
         compared_at = self._node.corruption.compared_at()
@@ -59,6 +60,27 @@ class WorkCollector(Collector):
             "kvstore_member_keyspace_transfers_total",
             "Number of times that a member with a damaged keyspace began to fetch this one.",
             node.repairs.donor.transfers.begun,
+        )
+
+    def _read_replicas(self) -> Iterable[Metric]:
+        member = self._node.member
+        consensus = member.consensus
+        replicas = sorted(consensus.membership.read_replicas)
+        yield gauge(
+            "kvstore_server_is_read_replica",
+            "Whether this member is a read replica.",
+            member.cluster.is_read_replica,
+        )
+        yield gauge("kvstore_read_replicas", "Number of read replicas.", len(replicas))
+        committed = consensus.commit_index
+        yield gauges(
+            "kvstore_read_replica_lag_entries",
+            "On the leader, the committed entries that each read replica has not acknowledged.",
+            ("member",),
+            [
+                ((f"{one:x}",), max(committed - consensus.match_index(one), 0))
+                for one in (replicas if member.is_leader else ())
+            ],
         )
 
     def _versions(self) -> Iterable[Metric]:

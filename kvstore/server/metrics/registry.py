@@ -188,7 +188,7 @@ class MemberCollector(Collector):
 
     def _network(self) -> Iterable[Metric]:
         member = self._member
-        others = sorted(member.consensus.membership.members - {member.id})
+        others = sorted(member.cluster.peers)
         for name, help_text, is_counted in (
             ("etcd_network_known_peers", "The other members of the cluster.", lambda _: True),
             (

@@ -46,16 +46,34 @@ def problem_text(problem: Exception) -> str:
 async def ask_peers(
     urls: Iterable[str], request: Request, context_for: ContextFor
 ) -> tuple[dict[str, Response], list[str]]:
-    """Send a request to all URLs at once; return the responses by URL, and why others gave none."""
+    """Send a request to all URLs at once; return the responses by URL, and why others gave none.
+
+    Once a leader has responded, its read replicas are not waited for: some are usually down.
+    """
 
     async def ask(url: str) -> Response | str:
         result = await ask_peer(url, request, context_for)
         return result if isinstance(result, Response) else f"{url}: {problem_text(result)}"
 
-    asked = sorted(urls)
-    results = dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
+    async with asyncio.TaskGroup() as group:
+        tasks = {group.create_task(ask(url)): url for url in sorted(urls)}
+        pending, dispensable = set(tasks), set[str]()
+        while any(tasks[task] not in dispensable for task in pending):
+            done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            dispensable.update(url for task in done for url in _replica_urls(task.result()))
+        for task in pending:
+            task.cancel()
+    results = {url: task.result() for task, url in tasks.items() if task not in pending}
     responses = {url: result for url, result in results.items() if isinstance(result, Response)}
     return responses, [result for result in results.values() if isinstance(result, str)]
+
+
+def _replica_urls(result: Response | str) -> list[str]:
+    """Return the peer URLs of the read replicas, if `result` is the response of a leader."""
+    if isinstance(result, str) or not result.is_confirmed:
+        return []
+    membership = result.membership
+    return [url for one in membership.read_replicas for url in membership.peer_urls.get(one, ())]
 
 
 def peers_to_ask(config: ServerConfig, files: RepairDirectory) -> set[str]:

@@ -33,6 +33,7 @@ from tests.simulation.members.operator import Operator
 from tests.simulation.members.profile import Profile
 from tests.simulation.members.records import Fate, Operation, Records
 from tests.simulation.members.repairs import Repairs
+from tests.simulation.members.replicas import Replicas
 from tests.simulation.members.slow_links import SlowLinks
 from tests.simulation.members.upgrades import Upgrades
 from tests.simulation.members.verification import verify
@@ -97,8 +98,11 @@ class Cluster:
         wire = Wire(self.sim, profile.client_delay_s)
         self._recorder = Recorder(wire, self.records, self)
         self._addresses = Addresses(self._recorder)
+        replicas = Replicas(seed, self._recorder, self._site)
         self._network.can_connect = lambda one, two: (
-            self._addresses.can_connect(one, two) and self._site.shakes_hands(one, two)
+            replicas.may_link(one, two)
+            and self._addresses.can_connect(one, two)
+            and self._site.shakes_hands(one, two)
         )
         self._slow_links = SlowLinks(seed, self._recorder, self._network)
         self._hung_disks = HungDisks(seed, self._recorder)
@@ -431,8 +435,9 @@ class Cluster:
     def _serve_a_last_time(self) -> None:
         """Write and read through every member, in every watched range."""
         (leader,) = self._leaders
-        voters = leader.node.member.cluster.applied.voters
-        pending = {(member, key) for member in voters for key in _FINAL_KEYS}
+        applied = leader.node.member.cluster.applied
+        serving = applied.voters | applied.read_replicas.intersection(self._present)
+        pending = {(member, key) for member in serving for key in _FINAL_KEYS}
 
         def submit(member: MemberId, key: bytes, attempt: int) -> None:
             def written(operation: Operation) -> None:

@@ -9,6 +9,7 @@ from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.clients import Recorder
+from tests.simulation.members.replicas import was_added_as_replica
 
 _PAUSE_S = (0.5, 3.0)
 _MORE_MAX = 2
@@ -48,7 +49,9 @@ class Operator:
                 self._list_members_soon()
                 return
             members = rpc_pb2.MemberListResponse.FromString(result).members
-            present = {MemberId(member.ID): member for member in members}
+            present = {
+                MemberId(member.ID): member for member in members if not member.isReadReplica
+            }
             self._start_those_added(present, queried)
             self._change(self._wanted(present))
 
@@ -63,7 +66,8 @@ class Operator:
             return
         membership = queried.node.member.cluster.applied
         for member in present:
-            if self._cluster.repairs.looks_after(present[member].peerURLs):
+            urls = present[member].peerURLs
+            if self._cluster.repairs.looks_after(urls) or was_added_as_replica(urls):
                 continue
             if member in membership.members and member not in self._cluster.machines:
                 self._cluster.join(member, membership)

@@ -1,5 +1,7 @@
 """The encoding of memberships, and which changes are safe."""
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,6 +17,7 @@ memberships = st.builds(
     voters=ids,
     learners=ids,
     removed=ids,
+    read_replicas=ids,
     peer_urls=st.dictionaries(
         st.integers(1, 2**64 - 1).map(MemberId),
         st.lists(st.text(max_size=20), max_size=3).map(tuple),
@@ -35,6 +38,12 @@ def of(voters: str, learners: str = "", removed: str = "") -> Membership:
 @given(memberships)
 def test_a_membership_round_trips(membership: Membership) -> None:
     assert decode_membership(encode_membership(membership)) == membership
+
+
+def test_only_a_membership_with_read_replicas_has_a_format_that_older_releases_refuse() -> None:
+    plain = of("123", "4")
+    assert encode_membership(plain)[0] == 2
+    assert encode_membership(replace(plain, read_replicas=plain.learners))[0] == 3
 
 
 @given(st.binary(max_size=60))

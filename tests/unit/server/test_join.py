@@ -1,7 +1,7 @@
 """Matching a joining member's flags to the members of a running cluster."""
 
 from kvstore.base.ids import MemberId
-from kvstore.server.discovery.join import match_members
+from kvstore.server.discovery.join import _without_other_replicas, match_members
 
 ONE, TWO = MemberId(1), MemberId(2)
 
@@ -26,3 +26,13 @@ def test_a_list_of_another_length_is_refused_with_the_next_step() -> None:
     assert "member count is unequal: --initial-cluster names 1, the cluster has 0" in problem
     assert "List exactly these in --initial-cluster" in problem
     assert "kvstorectl member add" in problem
+
+
+def test_other_read_replicas_need_not_be_listed() -> None:
+    urls = [f"http://127.0.0.1:{port}" for port in range(5)]
+    known = {(url,): MemberId(number) for number, url in enumerate(urls)}
+    replicas = frozenset(map(MemberId, (1, 2, 3, 4)))
+    # As etcdctl prints it with two unstarted replicas. The last one was added since.
+    listed = {"voter": (urls[0],), "me": ("http://localhost:1",), "": (urls[2], urls[3])}
+    matched = match_members(*_without_other_replicas("me", listed, known, replicas))
+    assert matched == ({"voter": 0, "me": 1}, [])

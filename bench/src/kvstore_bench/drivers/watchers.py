@@ -95,7 +95,7 @@ class Watchers(Thread):
         except (OSError, LoadFailed) as failure:
             self._failure = failure
 
-    def end(self, revision: int) -> float:
+    def wait_for(self, revision: int) -> float:
         """Wait until every stream has received `revision`; return the seconds that took.
 
         Raises:
@@ -103,14 +103,18 @@ class Watchers(Thread):
         """
         needle = varint_field(3, revision)
         started = time.perf_counter()
+        while not all(needle in stream.tail for stream in self._streams):
+            if self._failure is not None:
+                raise LoadFailed("a watcher failed") from self._failure
+            if time.perf_counter() - started > _TIMEOUT_S:
+                raise LoadFailed(f"not every watcher received revision {revision}")
+            time.sleep(0.001)
+        return time.perf_counter() - started
+
+    def end(self, revision: int) -> float:
+        """Like `wait_for`, and then close the streams."""
         try:
-            while not all(needle in stream.tail for stream in self._streams):
-                if self._failure is not None:
-                    raise LoadFailed("a watcher failed") from self._failure
-                if time.perf_counter() - started > _TIMEOUT_S:
-                    raise LoadFailed(f"not every watcher received revision {revision}")
-                time.sleep(0.001)
-            return time.perf_counter() - started
+            return self.wait_for(revision)
         finally:
             self._is_over = True
             self.join()
