@@ -344,7 +344,8 @@ class Attempts:
         is_leaderless = has_no_leader(text) and REQUIRE_LEADER in self.extra_metadata
         error = error_of(code, text, is_write=False)
         is_unsent = self.is_logging_in or was_never_sent(code, text)
-        if not (is_leaderless or is_unsent or isinstance(error, RequestRefused)):
+        is_refused = isinstance(error, RequestRefused | errors.Unhealthy)
+        if not (is_leaderless or is_unsent or is_refused):
             self.may_be_applied = True
         if not (is_leaderless or self._may_retry(error, code, text)):
             if code in {Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED}:

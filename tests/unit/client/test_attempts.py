@@ -45,6 +45,11 @@ def test_a_call_that_was_never_sent_goes_to_the_next_endpoint(effect: Effect) ->
     assert call.endpoint.name == "h1:1"
 
 
+def test_a_membership_change_in_an_unhealthy_cluster_had_no_effect() -> None:
+    with pytest.raises(Unhealthy):
+        attempts(Effect.ONCE, rotation()).failed(Unhealthy.code, Unhealthy.message, now=0.1)
+
+
 def test_a_read_is_retried_round_robin_until_its_deadline() -> None:
     call = attempts(Effect.NONE, rotation())
     pauses = [call.failed(Code.UNAVAILABLE, "Socket closed", now=0.1) for _ in range(4)]
