@@ -35,7 +35,7 @@ HINTS = {
         "the history starts at the last compaction: read without --rev, and watch from there."
     ),
     "not enough started members": "start the most recently added member, then retry.",
-    "kvstorepb.readreplicas": "this server has no read replicas: it is etcd, or an older release.",
+    "kvstorepb.ReadReplicas": "this server has no read replicas: it is etcd, or an older release.",
     "rpc not supported for learner": "use a voting member's endpoint, or promote this learner.",
 }
 """Hints by error message substring. The first match wins."""

@@ -18,8 +18,9 @@ NOT_THE_SERVERS = {
     "Handshake read failed",
     "i/o timeout",
     "Deadline Exceeded",
+    "kvstorepb.ReadReplicas",
 }
-"""Messages from the client and TLS libraries. The others are server errors, checked below."""
+"""Messages from libraries and older servers. The others are server errors, checked below."""
 
 
 def messages() -> list[str]:
