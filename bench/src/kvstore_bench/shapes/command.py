@@ -56,7 +56,7 @@ VALUE_BYTES = (100, 1024, 8192)
 @click.option(
     "--seconds",
     type=click.FloatRange(0, 60),
-    default=0.15,
+    default=0.1,
     show_default=True,
     help="How long a read is repeated.",
 )

@@ -27,7 +27,7 @@ from kvstore_bench.shapes.session import Session, digest
 IDLE_S = 5.0
 SETTLING_S = Limits().checkpoint_interval_s + 0.5
 """Within this time of a write, kvstore has begun the checkpoint that includes it."""
-WRITES = 20
+WRITES = 15
 _QUOTA_BYTES = 2 * 1024**3
 """The default of both stores. Only datasets that would exceed it get a larger one."""
 _STORED_PER_VALUE_BYTE = 12
@@ -160,16 +160,12 @@ class _Sample:
 
 
 def _repeated(server: _Server, name: str, shape: Shape, seconds: float) -> Cost:
-    """The first repetition is a warm-up, unless it takes all the time."""
+    """The first request is a warm-up: its page faults can cost ten times the rest."""
     with server.blamed(name), MemoryWatch(server.pid) as watch:
-        before, started = cpu_s_when_idle(server.pid), time.monotonic()
+        started = time.monotonic()
         responses = shape.send(server.session)
-        wall_s = time.monotonic() - started
-        sample = _Sample(cpu_s_when_idle(server.pid) - before, wall_s, 1)
-        if shape.kind is Kind.WRITE:
-            sample = _sample(server, shape, WRITES)
-        elif wall_s < seconds:
-            sample = _sample(server, shape, round(seconds / wall_s))
+        reads = max(1, round(seconds / (time.monotonic() - started)))
+        sample = _sample(server, shape, WRITES if shape.kind is Kind.WRITE else reads)
     return _cost(server, name, sample, watch.memory, digest(responses))
 
 
