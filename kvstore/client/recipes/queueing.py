@@ -24,8 +24,10 @@ from kvstore.client.operations import (
     CreateRevision,
     Get,
     ModRevision,
+    Operation,
     Put,
     Txn,
+    Value,
     integer,
 )
 from kvstore.client.recipes.lock_errors import RecipeConflict
@@ -181,6 +183,21 @@ class Role:
         retry = Txn(success=[newest])
         return Txn([CreateRevision(key) == 0], [create, Get(key)], [retry, Get(key)])
 
+    def try_join(self, lease_id: int, *, free_at: int, view_size: int) -> Txn:
+        """Return the idempotent transaction that creates an entry only if its turn has come.
+
+        `free_at` is a revision at which a new entry would not have had to wait, or 0. The last
+        result is the entry, if it exists. If not, the one before has the newest keys.
+        """
+        key = self.key_of(lease_id)
+        hold = Put(key, self.holding, lease=lease_id)
+        otherwise = [*self._share(hold), self.newest(view_size), Get(key)]
+        return Txn([CreateRevision(self.keys) < free_at + 1], [hold, Get(key)], otherwise)
+
+    def _share(self, hold: Put) -> list[Operation]:
+        """Return operations that apply `hold` if the server can tell that no key is in its way."""
+        return []
+
     def decide(self, view: View) -> Verdict | Wait:
         """Return what the participant has to do next."""
         raise NotImplementedError
@@ -213,6 +230,9 @@ class Reader(Role):
     kind = "read lock"
     waiting = holding = _READER
     view_size = 32
+
+    def _share(self, hold: Put) -> list[Operation]:
+        return [Txn([Value(self.keys) == _READER, CreateRevision(hold.key) == 0], [hold])]
 
     def decide(self, view: View) -> Verdict | Wait:
         return _wait_for_nearest([kv for kv in view.ahead if kv.value != _READER], view)

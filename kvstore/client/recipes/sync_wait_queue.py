@@ -36,6 +36,8 @@ from kvstore.client.values import Event, KeyValue, OperationResult, RangeResult,
 RETRY_S: Final = 0.1
 VIEW_GROWTH: Final = 16
 """Every query scans the whole queue, so a view that was too short grows by a large factor."""
+_RACES_MAX: Final = 8
+"""A try that finds room this often, but is overtaken each time, joins the queue to get through."""
 _GUARD_DELAY_S: Final = 0.05
 """A lock that is released sooner saves the watch on its own key."""
 _LEASE_ENDED: Final = "its lease expired or was revoked"
@@ -120,27 +122,60 @@ class QueueEntry:
 
     def join(self) -> View:
         """Grant the lease, and create the entry at the end of the queue."""
+        self._grant()
+        return self._enqueue()
+
+    def _grant(self) -> None:
         self._cleanup.enter_context(self._client._on_close(self._withdraw))  # noqa: SLF001
         self._cleanup.enter_context(self.lease)
         self._has_lease = True
         self._cleanup.callback(self.lease.on_lost(lambda: self.lose(_LEASE_ENDED)))
+
+    def _enqueue(self) -> View:
         result = self._send_own(self.role.join(self.lease.lease_id))
         nested, own = result.results
         assert isinstance(nested, TxnResult)
         return self._view(nested.results[0], own, result.header.revision)
 
+    def _try_join(self) -> View:
+        """Create the entry only if it need not wait: a loser's entry would turn others away."""
+        role, lease_id = self.role, self.lease.lease_id
+        free_at = races = 0
+        while races < _RACES_MAX:
+            txn = role.try_join(lease_id, free_at=free_at, view_size=self._view_size)
+            result = self._send_own(txn)
+            *_, newest, own = result.results
+            revision = result.header.revision
+            if isinstance(own, RangeResult) and own.kvs:
+                won = self._update_own(own)
+                return View(won, (), is_complete=True, key_count=1, revision=revision)
+            assert isinstance(newest, RangeResult)
+            planned = KeyValue(role.key_of(lease_id), role.waiting, revision + 1, 0, 0, lease_id)
+            step = role.decide(self._view_from(planned, newest, revision))
+            if isinstance(step, Wait):
+                raise self._timed_out(step)
+            if step is Verdict.READ_FURTHER:
+                self._view_size *= VIEW_GROWTH
+            else:
+                free_at, races = revision, races + 1
+        return self._enqueue()
+
+    def _timed_out(self, wait: Wait) -> WaitTimeout:
+        return WaitTimeout(
+            f"{self.role} was not acquired within {self.deadline.timeout} s: "
+            f"{shown(min(wait.blockers))} is ahead in the queue"
+        )
+
     def acquire(self) -> None:
         """Join, and wait for the entry's turn."""
-        view = self.join()
+        self._grant()
+        view = self._try_join() if self.deadline.has_passed else self._enqueue()
         self._guard = Background(self._guard_key, name=f"kvstore {self.role}")
         self._guard.start()
         while (step := self.role.decide(view)) is not Verdict.GO:
             if isinstance(step, Wait):
                 if self.deadline.has_passed:
-                    raise WaitTimeout(
-                        f"{self.role} was not acquired within {self.deadline.timeout} s: "
-                        f"{shown(min(step.blockers))} is ahead in the queue"
-                    )
+                    raise self._timed_out(step)
                 event = self.wait(step, after=view.revision)
                 if event is not None and step.is_final(event):
                     self._confirm()
@@ -220,7 +255,9 @@ class QueueEntry:
             raise self.lost_error() from error
 
     def _view(self, newest: OperationResult, own_result: OperationResult, revision: int) -> View:
-        own = self._update_own(own_result)
+        return self._view_from(self._update_own(own_result), newest, revision)
+
+    def _view_from(self, own: KeyValue, newest: OperationResult, revision: int) -> View:
         if not isinstance(newest, RangeResult):
             return View(own, (), is_complete=True, key_count=1, revision=revision)
         older = (kv for kv in newest.kvs if kv.create_revision < own.create_revision)

@@ -163,6 +163,14 @@ class Election(Queueing):
                 observer.cancel()
 
     async def use(self, client: AsyncClient, turn: Turn) -> None:
+        if turn.kind == 0 and turn.timeout is None:
+            election = client.election("q", ttl=TTL)
+            async with contextlib.aclosing(election.terms("0")) as terms:
+                async for term in terms:
+                    assert self.ahead_of(term.token) == []
+                    if not await term.wait_lost(turn.hold_s):
+                        election.cancel()
+            return
         async with client.election("q", ttl=TTL) as election:
             await election.campaign("0", timeout=turn.timeout)
             assert self.ahead_of(election.token) == []
