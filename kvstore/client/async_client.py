@@ -199,10 +199,18 @@ class AsyncClient(AsyncAdmin):
         return await AsyncTransaction.run(committer, function, conditions, retries)
 
     def counter(
-        self, key: Text, *, timeout: float | None = TIMEOUT_S, markers: Text = DEFAULT_PREFIX
+        self,
+        key: Text,
+        *,
+        ttl: int | None = None,
+        timeout: float | None = TIMEOUT_S,
+        markers: Text = DEFAULT_PREFIX,
     ) -> AsyncCounter:
-        """Return the counter in `key`. The other arguments are those of `transact`."""
-        return AsyncCounter(self._committer(markers), key, timeout)
+        """Return the counter in `key`. `timeout` and `markers` are those of `transact`.
+
+        With `ttl`, an addition to a key that has no lease makes it expire after that many seconds.
+        """
+        return AsyncCounter(self._committer(markers), key, timeout, ttl)
 
     def queue(self, name: Text, ttl: int = 10) -> AsyncWorkQueue:
         """Return a FIFO work queue with at-least-once delivery.

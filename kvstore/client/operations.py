@@ -214,12 +214,17 @@ class Value:
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """A write in a transaction. The fields are the arguments of `Client.put`."""
+    """A write in a transaction. The fields are the arguments of `Client.put`.
+
+    With `keep_lease`, the key stays attached to its lease. It has to exist, or the transaction
+    raises `KeyNotFound`.
+    """
 
     key: Text
     value: Text
     lease: LeaseId = field(default=0, kw_only=True)
     previous: bool = field(default=False, kw_only=True)
+    keep_lease: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,6 +278,7 @@ def put_request(put: Put) -> rpc_pb2.PutRequest:
         value=encoded(put.value),
         lease=lease_id_of(put.lease),
         prev_kv=put.previous,
+        ignore_lease=put.keep_lease,
     )
 
 

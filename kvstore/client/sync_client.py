@@ -194,10 +194,18 @@ class Client(Admin):
         return Transaction.run(committer, function, conditions, retries)
 
     def counter(
-        self, key: Text, *, timeout: float | None = TIMEOUT_S, markers: Text = DEFAULT_PREFIX
+        self,
+        key: Text,
+        *,
+        ttl: int | None = None,
+        timeout: float | None = TIMEOUT_S,
+        markers: Text = DEFAULT_PREFIX,
     ) -> Counter:
-        """Return the counter in `key`. The other arguments are those of `transact`."""
-        return Counter(self._committer(markers), key, timeout)
+        """Return the counter in `key`. `timeout` and `markers` are those of `transact`.
+
+        With `ttl`, an addition to a key that has no lease makes it expire after that many seconds.
+        """
+        return Counter(self._committer(markers), key, timeout, ttl)
 
     def queue(self, name: Text, ttl: int = 10) -> WorkQueue:
         """Return a FIFO work queue with at-least-once delivery.

@@ -19,6 +19,13 @@ def test_a_recipe_holds_with_many_participants(recipe):
     assert any(outcome.counts[f"{recipe.name}: completed"] for outcome in outcomes)
 
 
+def test_a_queue_behind_a_long_job_hides_no_item():
+    scenario = Scenario((shared_state.QueueBehindLongJob,), workers=4, turns=3)
+    outcomes = [scenario.run_seed(seed) for seed in range(300 if FULL else 3)]
+    assert [outcome.detail for outcome in outcomes if outcome.guarantee] == []
+    assert any(outcome.counts["long_job: gaps"] for outcome in outcomes)
+
+
 @pytest.mark.parametrize("seed", [0, 1, *failed_seeds.RECIPES])
 def test_all_recipes_hold_together(seed):
     assert Scenario().run_seed(seed).detail == ""

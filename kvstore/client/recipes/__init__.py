@@ -10,8 +10,8 @@ public classes, and `lock_errors` their errors.
 
 Shared state: `async_commit` applies a transaction exactly once, by the rules in `markers`. On it
 are built `async_transaction` (with `workspace`), `async_counter` and `async_work_queue` (with
-`work_items`). `async_cache` keeps a `mirror` up to date. They back off with `async_retries`,
-survive a fork with `per_process`, and raise `state_errors`.
+`work_items` and `work_gaps`). `async_cache` keeps a `mirror` up to date. They back off with
+`async_retries`, survive a fork with `per_process`, and raise `state_errors`.
 
 Users reach a recipe through a method of the client, such as `client.lock(name)`.
 """

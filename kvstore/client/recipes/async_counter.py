@@ -1,16 +1,18 @@
 """A counter: an integer in one key, as decimal text."""
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from kvstore.base.errors import OutcomeUnknown
+from kvstore.base.errors import LeaseNotFound, OutcomeUnknown, RpcError
 from kvstore.client.async_runtime import AsyncMutex, finish
 from kvstore.client.errors import WriteOutcomeUnknown
 from kvstore.client.keys import Text, encoded
+from kvstore.client.operations import integer
 from kvstore.client.recipes.async_commit import AsyncCommitter
-from kvstore.client.recipes.async_retries import AsyncRetries
+from kvstore.client.recipes.async_retries import TRANSIENT, AsyncRetries
 from kvstore.client.recipes.async_transaction import AsyncTransaction
 from kvstore.client.recipes.per_process import PerProcess
 from kvstore.client.recipes.queueing import checked_timeout, shown
@@ -50,7 +52,12 @@ class AsyncCounter:
     Share one object: its concurrent additions are combined into one commit instead of conflicting.
     """
 
-    def __init__(self, committer: AsyncCommitter, key: Text, timeout: float | None) -> None:
+    def __init__(
+        self, committer: AsyncCommitter, key: Text, timeout: float | None, ttl: int | None = None
+    ) -> None:
+        if ttl is not None and integer(ttl, "ttl") < 1:
+            raise ValueError(f"ttl must be at least 1 second, not {ttl}; None sets no expiry")
+        self._ttl = ttl
         self.key = encoded(key)
         self._committer = committer
         self._timeout = checked_timeout(timeout)
@@ -67,6 +74,8 @@ class AsyncCounter:
 
     async def add(self, amount: int = 1) -> int:
         """Add `amount`, which may be negative, exactly once. Return the value that this produced.
+
+        The key keeps its lease, so adding does not postpone its expiry.
 
         Raises:
             ValueError: the key holds something other than a decimal integer.
@@ -91,14 +100,8 @@ class AsyncCounter:
         return own.outcome
 
     async def _commit(self, batch: list[_Addition]) -> None:
-        async def add_all(tx: AsyncTransaction) -> int:
-            before = self._parsed(await tx.get(self.key))
-            tx.put(self.key, str(before + sum(addition.amount for addition in batch)))
-            return before
-
-        retries = AsyncRetries(self._committer.client.clock, self._timeout)
         try:
-            value = await AsyncTransaction.run(self._committer, add_all, (), retries)
+            value = await self._add(sum(addition.amount for addition in batch))
         except Exception as error:  # raised to each caller
             for addition in batch:
                 addition.outcome = error
@@ -106,6 +109,37 @@ class AsyncCounter:
         for addition in batch:
             value += addition.amount
             addition.outcome = value
+
+    async def _add(self, amount: int) -> int:
+        """Return the value before the addition."""
+        client = self._committer.client
+        retries = AsyncRetries(client.clock, self._timeout)
+        granted: list[int] = []
+
+        async def add(tx: AsyncTransaction) -> int:
+            if granted:  # by an attempt that was not applied
+                with suppress(RpcError):  # then it expires
+                    await client.revoke(granted.pop())
+            before = self._parsed(await tx.get(self.key))
+            if self._ttl is None or tx._workspace.is_leased(self.key):  # noqa: SLF001
+                tx.put(self.key, str(before + amount), keep_lease=True)
+            else:
+                granted.append(await self._grant(self._ttl, retries))
+                tx.put(self.key, str(before + amount), lease=granted[0])
+            return before
+
+        while True:
+            try:
+                return await AsyncTransaction.run(self._committer, add, (), retries)
+            except LeaseNotFound as error:  # the new lease has expired before the commit
+                await retries.pause_after(error)
+
+    async def _grant(self, ttl: int, retries: AsyncRetries) -> int:
+        while True:
+            try:
+                return (await self._committer.client.grant(ttl)).lease_id
+            except TRANSIENT as error:
+                await retries.pause_after(error)
 
     def _parsed(self, value: bytes | None) -> int:
         if value is not None and not _DECIMAL.fullmatch(value):

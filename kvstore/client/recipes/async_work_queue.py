@@ -22,12 +22,13 @@ from kvstore.client.recipes.state_errors import ClaimLost, ConditionFailed
 from kvstore.client.recipes.work_items import (
     CHOICES_MAX,
     Claim,
+    Cursors,
     Front,
     Layout,
     Window,
     drawn_number,
 )
-from kvstore.client.values import Event
+from kvstore.client.values import Event, TxnResult
 
 Result = TypeVar("Result")
 
@@ -171,7 +172,7 @@ class AsyncWorkQueue:
         retries = AsyncRetries(self._client.clock, timeout)
         while True:
             try:
-                drawn = await self._committer.send(self._layout.draw_item_number(), idempotent=True)
+                drawn = await self._draw(has_failed=retries.failures > 0)
             except TRANSIENT as error:
                 await retries.pause_after(error)
                 continue
@@ -203,6 +204,19 @@ class AsyncWorkQueue:
     @property
     def _shown(self) -> str:
         return f"queue {shown(self._layout.name)}"
+
+    async def _draw(self, *, has_failed: bool) -> TxnResult:
+        """Draw an item number. In a copy of a queue, first move the numbers past its items."""
+        layout, send = self._layout, self._committer.send
+        while True:
+            drawn = await send(layout.draw_item_number(), idempotent=True)
+            cursors = Cursors.of(drawn)
+            if not (has_failed or cursors.may_be_copied or cursors.last == cursors.passed):
+                return drawn
+            repair = layout.raise_offset(drawn, await send(layout.read_overtaken(drawn)))
+            if repair is None:
+                return drawn
+            await send(repair, idempotent=True)
 
     async def _get(self, deadline: Deadline) -> AsyncJob:
         """Use one lease. If anything fails, revoking it undoes a claim whose outcome is unknown."""
@@ -237,7 +251,7 @@ class AsyncWorkQueue:
         found: Front | Window = self._window
         while isinstance(found, Window):
             found = self._layout.front(found, await self._committer.send(self._layout.read(found)))
-        self._window = found.window
+        self._window = found.cursors.window
         return found
 
     async def _claim(self, lease: AsyncLease, ticket: int | None) -> tuple[Claim | None, Front]:

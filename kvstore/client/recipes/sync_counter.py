@@ -2,17 +2,19 @@
 """A counter: an integer in one key, as decimal text."""
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from kvstore.base.errors import OutcomeUnknown
+from kvstore.base.errors import LeaseNotFound, OutcomeUnknown, RpcError
 from kvstore.client.errors import WriteOutcomeUnknown
 from kvstore.client.keys import Text, encoded
+from kvstore.client.operations import integer
 from kvstore.client.recipes.per_process import PerProcess
 from kvstore.client.recipes.queueing import checked_timeout, shown
 from kvstore.client.recipes.sync_commit import Committer
-from kvstore.client.recipes.sync_retries import Retries
+from kvstore.client.recipes.sync_retries import TRANSIENT, Retries
 from kvstore.client.recipes.sync_transaction import Transaction
 from kvstore.client.sync_runtime import Mutex, finish
 
@@ -51,7 +53,12 @@ class Counter:
     Share one object: its concurrent additions are combined into one commit instead of conflicting.
     """
 
-    def __init__(self, committer: Committer, key: Text, timeout: float | None) -> None:
+    def __init__(
+        self, committer: Committer, key: Text, timeout: float | None, ttl: int | None = None
+    ) -> None:
+        if ttl is not None and integer(ttl, "ttl") < 1:
+            raise ValueError(f"ttl must be at least 1 second, not {ttl}; None sets no expiry")
+        self._ttl = ttl
         self.key = encoded(key)
         self._committer = committer
         self._timeout = checked_timeout(timeout)
@@ -68,6 +75,8 @@ class Counter:
 
     def add(self, amount: int = 1) -> int:
         """Add `amount`, which may be negative, exactly once. Return the value that this produced.
+
+        The key keeps its lease, so adding does not postpone its expiry.
 
         Raises:
             ValueError: the key holds something other than a decimal integer.
@@ -92,14 +101,8 @@ class Counter:
         return own.outcome
 
     def _commit(self, batch: list[_Addition]) -> None:
-        def add_all(tx: Transaction) -> int:
-            before = self._parsed(tx.get(self.key))
-            tx.put(self.key, str(before + sum(addition.amount for addition in batch)))
-            return before
-
-        retries = Retries(self._committer.client.clock, self._timeout)
         try:
-            value = Transaction.run(self._committer, add_all, (), retries)
+            value = self._add(sum(addition.amount for addition in batch))
         except Exception as error:  # raised to each caller
             for addition in batch:
                 addition.outcome = error
@@ -107,6 +110,37 @@ class Counter:
         for addition in batch:
             value += addition.amount
             addition.outcome = value
+
+    def _add(self, amount: int) -> int:
+        """Return the value before the addition."""
+        client = self._committer.client
+        retries = Retries(client.clock, self._timeout)
+        granted: list[int] = []
+
+        def add(tx: Transaction) -> int:
+            if granted:  # by an attempt that was not applied
+                with suppress(RpcError):  # then it expires
+                    client.revoke(granted.pop())
+            before = self._parsed(tx.get(self.key))
+            if self._ttl is None or tx._workspace.is_leased(self.key):  # noqa: SLF001
+                tx.put(self.key, str(before + amount), keep_lease=True)
+            else:
+                granted.append(self._grant(self._ttl, retries))
+                tx.put(self.key, str(before + amount), lease=granted[0])
+            return before
+
+        while True:
+            try:
+                return Transaction.run(self._committer, add, (), retries)
+            except LeaseNotFound as error:  # the new lease has expired before the commit
+                retries.pause_after(error)
+
+    def _grant(self, ttl: int, retries: Retries) -> int:
+        while True:
+            try:
+                return (self._committer.client.grant(ttl)).lease_id
+            except TRANSIENT as error:
+                retries.pause_after(error)
 
     def _parsed(self, value: bytes | None) -> int:
         if value is not None and not _DECIMAL.fullmatch(value):

@@ -53,9 +53,17 @@ class Transaction:
             self._read(keys)
         return self._workspace.values(keys)
 
-    def put(self, key: Text, value: Text, *, lease: LeaseId = 0) -> None:
-        """Create or overwrite a key at the commit. `lease` is as for the client's `put`."""
-        self._workspace.put(self._checked(key), encoded(value), lease_id_of(lease))
+    def put(self, key: Text, value: Text, *, lease: LeaseId = 0, keep_lease: bool = False) -> None:
+        """Create or overwrite a key at the commit. `lease` is as for the client's `put`.
+
+        With `keep_lease`, the key keeps its lease if it has one. That counts as a read of the key.
+        """
+        if not keep_lease:
+            self._workspace.put(self._checked(key), encoded(value), lease_id_of(lease))
+        elif lease_id_of(lease):
+            raise ValueError("put takes either lease or keep_lease, not both")
+        else:
+            self._workspace.put_keeping_lease(self._checked(key), encoded(value))
 
     def delete(self, key: Text) -> None:
         """Delete one key at the commit, if it exists."""
@@ -130,6 +138,8 @@ class Transaction:
                 f"the function returned a {type(result).__name__}, which would run after the "
                 "transaction: it has to finish its work before it returns"
             )
+        for key in self._workspace.unread_rewrites():
+            self._read(KeyRange.single(key))
         return result
 
 
@@ -140,7 +150,7 @@ def _commit(
     retries: Retries,
 ) -> bool:
     """Return True if the attempt was committed, and False after a conflict."""
-    writes = list(workspace.writes.values())
+    writes = workspace.operations()
     if not writes and not conditions:
         return True
     compare = [*conditions, *workspace.comparisons()]

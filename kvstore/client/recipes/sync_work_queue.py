@@ -21,6 +21,7 @@ from kvstore.client.recipes.sync_transaction import Transaction
 from kvstore.client.recipes.work_items import (
     CHOICES_MAX,
     Claim,
+    Cursors,
     Front,
     Layout,
     Window,
@@ -28,7 +29,7 @@ from kvstore.client.recipes.work_items import (
 )
 from kvstore.client.sync_lease import Lease
 from kvstore.client.sync_watch import Watch
-from kvstore.client.values import Event
+from kvstore.client.values import Event, TxnResult
 
 Result = TypeVar("Result")
 
@@ -168,7 +169,7 @@ class WorkQueue:
         retries = Retries(self._client.clock, timeout)
         while True:
             try:
-                drawn = self._committer.send(self._layout.draw_item_number(), idempotent=True)
+                drawn = self._draw(has_failed=retries.failures > 0)
             except TRANSIENT as error:
                 retries.pause_after(error)
                 continue
@@ -200,6 +201,19 @@ class WorkQueue:
     @property
     def _shown(self) -> str:
         return f"queue {shown(self._layout.name)}"
+
+    def _draw(self, *, has_failed: bool) -> TxnResult:
+        """Draw an item number. In a copy of a queue, first move the numbers past its items."""
+        layout, send = self._layout, self._committer.send
+        while True:
+            drawn = send(layout.draw_item_number(), idempotent=True)
+            cursors = Cursors.of(drawn)
+            if not (has_failed or cursors.may_be_copied or cursors.last == cursors.passed):
+                return drawn
+            repair = layout.raise_offset(drawn, send(layout.read_overtaken(drawn)))
+            if repair is None:
+                return drawn
+            send(repair, idempotent=True)
 
     def _get(self, deadline: Deadline) -> Job:
         """Use one lease. If anything fails, revoking it undoes a claim whose outcome is unknown."""
@@ -234,7 +248,7 @@ class WorkQueue:
         found: Front | Window = self._window
         while isinstance(found, Window):
             found = self._layout.front(found, self._committer.send(self._layout.read(found)))
-        self._window = found.window
+        self._window = found.cursors.window
         return found
 
     def _claim(self, lease: Lease, ticket: int | None) -> tuple[Claim | None, Front]:

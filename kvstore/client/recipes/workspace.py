@@ -1,6 +1,7 @@
 """What one attempt of a transaction has read and wants to write. No I/O."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from kvstore.base.key_range import KeyRange
 from kvstore.client.operations import Comparison, Delete, ModRevision, Put
@@ -52,9 +53,39 @@ class Workspace:
         self.writes[key] = Put(key, value, lease=lease)
         self._values[key] = value
 
+    def put_keeping_lease(self, key: bytes, value: bytes) -> None:
+        """Buffer a put with the lease of an earlier write, or else with that of the stored key."""
+        earlier = self.writes.get(key, Put(key, value, keep_lease=True))
+        self.writes[key] = (
+            replace(earlier, value=value) if isinstance(earlier, Put) else Put(key, value)
+        )
+        self._values[key] = value
+
     def delete(self, key: bytes) -> None:
         self.writes[key] = Delete(key)
         self._values[key] = None
+
+    def is_leased(self, key: bytes) -> bool:
+        """Whether a key that has been read was attached to a lease."""
+        found = self._reads[key]
+        return found is not None and found.lease != 0
+
+    def unread_rewrites(self) -> list[bytes]:
+        """Return the keys that keep their leases, and have to be read before `operations`."""
+        return [
+            key
+            for key, write in self.writes.items()
+            if isinstance(write, Put) and write.keep_lease and key not in self._reads
+        ]
+
+    def operations(self) -> list[Put | Delete]:
+        """Return the writes. The server refuses to keep the lease of a key that does not exist."""
+        return [
+            Put(key, write.value)
+            if isinstance(write, Put) and write.keep_lease and not self.is_leased(key)
+            else write
+            for key, write in self.writes.items()
+        ]
 
     def comparisons(self) -> list[Comparison]:
         """Return the conditions under which the reads are still current.

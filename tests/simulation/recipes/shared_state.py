@@ -22,8 +22,10 @@ from kvstore.client import (
     WaitTimeout,
     prefix,
 )
+from kvstore.client.recipes.work_gaps import Gaps
 from kvstore.simulation import Fault, World
 from tests.simulation.recipes.workload import TTL, Workload
+from tests.support.earlier_producer import draw_as_before
 
 KEYS = [b"d/a", b"d/b", b"d/c"]
 
@@ -207,6 +209,38 @@ class Queue(Workload):
             numbers = [kv.key[-20:] for kv in own]
             assert [number for number in first_claims if number in numbers] == numbers
         assert not self.contents(b"q/tries/")
+
+
+class QueueBehindLongJob(Queue):
+    """The same while the first item stays claimed, and with producers of an earlier release."""
+
+    name = "long_job"
+    _CLAIM = f"q/claims/{1:020}"
+
+    async def prepare(self, client: AsyncClient) -> None:
+        self.allowed[b"0-000"] = {1}
+        await client.put(self._CLAIM, "")
+        await client.queue("q").put("0-000")
+        await super().prepare(client)
+
+    async def _produce(self, client: AsyncClient, worker: int) -> None:
+        if self.rng.random() > 0.15:
+            await super()._produce(client, worker)
+            return
+        value = b"%d-%03d" % (worker, len(self.allowed))
+        self.allowed[value] = {0, 1}
+        with contextlib.suppress(Unavailable, OutcomeUnknown):
+            add = await draw_as_before(client, value)
+            await asyncio.sleep(self.rng.choice([0, 1, 4]))
+            await client.txn(add.compare, add.success)
+
+    async def finish(self, client: AsyncClient) -> None:
+        while self.contents(b"q/items/").keys() - {b"q/items/%020d" % 1}:  # noqa: ASYNC110
+            await asyncio.sleep(0.5)
+        puts = (writes.get(b"q/gaps") for writes in self.history().values())
+        self.counts["gaps"] = sum(bool(Gaps.decoded(kv.value).spans) for kv in puts if kv)
+        await client.delete(self._CLAIM)
+        await super().finish(client)
 
 
 def replayed(changes: Iterable[CacheChange]) -> dict[bytes, bytes]:
