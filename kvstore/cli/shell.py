@@ -147,8 +147,14 @@ class Shell:
             )
 
     def set(self, key: str, value: str) -> None:
-        """Set the value of a key."""
-        self.client.put(self._key_to_write(key), os.fsencode(value))
+        """Set the value of a key, which keeps its lease."""
+        from kvstore.client import KeyNotFound, Put
+
+        name, content = self._key_to_write(key), os.fsencode(value)
+        try:
+            self.client.txn(success=[Put(name, content, keep_lease=True)])
+        except KeyNotFound:
+            self.client.put(name, content)
 
     def rm(self, key: str) -> None:
         """Delete a key."""

@@ -11,6 +11,7 @@
     moments       parses `--at`, `--from` and `--to`; `past` resolves them to revisions
     documents/    JSON, YAML and .env for `export` and `import`
     importing     writes an import atomically where possible, and reports a partial one
+    leased_keys   the option and the warning of the commands that spare leased keys
     paths         keys as folders, for `kvstore shell`
     input_lines   reads standard input in any Unicode encoding
     go_text       Go's quoting, byte sizes and integer parsing

@@ -26,7 +26,7 @@ from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.session import text_of
 
 if TYPE_CHECKING:
-    from kvstore.client import Client, Operation
+    from kvstore.client import Client, KeyValue, Operation
 
 _OPERATIONS_MAX: Final = 128
 """The default of --max-txn-ops. It limits the sum of the operations at each level of nesting."""
@@ -61,19 +61,20 @@ def changes(client: "Client", settings: Batch) -> tuple[list[Setting], set[bytes
     """
     from kvstore.client import Get, RangeResult
 
-    def values(batch: Batch) -> list[bytes | None]:
+    def read(batch: Batch) -> "list[KeyValue | None]":
         results = client.txn(success=[Get(one.key) for one in batch]).results
         found = [result.kvs for result in results if isinstance(result, RangeResult)]
-        return [kvs[0].value if kvs else None for kvs in found]
+        return [kvs[0] if kvs else None for kvs in found]
 
     changed, new = [], set()
     for part in _batches(settings, _OPERATIONS_MAX):
-        for batch, stored in _accepted(part, values):
-            for setting, value in zip(batch, stored, strict=True):
-                if value != setting.value:
+        for batch, stored in _accepted(part, read):
+            for setting, kv in zip(batch, stored, strict=True):
+                if kv is None:
                     changed.append(setting)
-                if value is None:
                     new.add(setting.key)
+                elif kv.value != setting.value:
+                    changed.append(setting._replace(is_leased=kv.lease != 0))
     return changed, new
 
 
@@ -252,7 +253,7 @@ def _puts(batch: Batch) -> "list[Operation]":
     """Return the operations for `batch`. Nested as n groups of n, they count as only 2n."""
     from kvstore.client import Put, Txn
 
-    puts: list[Operation] = [Put(one.key, one.value) for one in batch]
+    puts: list[Operation] = [Put(one.key, one.value, keep_lease=one.is_leased) for one in batch]
     if len(puts) <= _OPERATIONS_MAX:
         return puts
     group = math.isqrt(len(puts) - 1) + 1

@@ -47,7 +47,7 @@ def edit(context: click.Context, name: str) -> None:
         try:
             reply = client.txn(
                 compare=[ModRevision(key) == (seen.mod_revision if seen else 0)],
-                success=[Put(key, after, lease=seen.lease if seen else 0)],
+                success=[Put(key, after, keep_lease=bool(seen and seen.lease))],
             )
         except RpcError:
             print_status(f"your text is kept in {file}")

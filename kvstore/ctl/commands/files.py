@@ -17,6 +17,7 @@ from kvstore.ctl.documents.conversion import FORMATS, Setting, format_of, read, 
 from kvstore.ctl.documents.entries import InvalidDocument, Options, shown
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session
+from kvstore.ctl.leased_keys import leased_option, warn_of_leased
 from kvstore.ctl.output.terminal import print_status, visible
 from kvstore.ctl.past import revision_at
 from kvstore.ctl.session import write
@@ -30,8 +31,8 @@ _WARNINGS_MAX = 10
 @click.command(
     cls=GoCommand,
     help="Print the keys under PREFIX and their values as JSON, YAML or .env.\n\n"
-    "In .env, the prefix is stripped from the names, and characters other than letters "
-    "and digits become underscores.",
+    "Leased keys are left out. In .env, the prefix is stripped from the names, and "
+    "characters other than letters and digits become underscores.",
     epilog="export app/ > app.json\nexport app/ --format env > .env",
 )
 @click.argument("prefix", default="", metavar="[PREFIX]")
@@ -45,14 +46,19 @@ _WARNINGS_MAX = 10
 @click.option(
     "--at", "moment", default="now", metavar="MOMENT", help="Export at this revision or time"
 )
+@leased_option("Also export leased keys, which an import makes permanent")
 @click.pass_context
-def export(context: click.Context, prefix: str, format_: str, moment: str) -> None:
+def export(
+    context: click.Context, prefix: str, format_: str, moment: str, *, include_leased: bool = False
+) -> None:
     from kvstore.client import prefix as keys_with
 
     session = get_session(context)
     revision, start = revision_at(session, moment), os.fsencode(prefix)
     with session.client() as client:
-        pairs = [(kv.key, kv.value) for kv in client.scan(keys_with(start), revision=revision)]
+        found = list(client.scan(keys_with(start), revision=revision))
+    pairs = [(kv.key, kv.value) for kv in found if include_leased or not kv.lease]
+    warn_of_leased([kv.key for kv in found if kv.lease and not include_leased], "left out")
     try:
         text, warnings = written(pairs, format_, start)
     except ValueError as error:
@@ -65,9 +71,9 @@ def export(context: click.Context, prefix: str, format_: str, moment: str) -> No
     "import",
     cls=GoCommand,
     help="Put the keys and values from a JSON, YAML or .env file.\n\n"
-    "Keys that already have the right value are skipped, and no key is deleted. The changes "
-    "are one transaction if they fit in one: by default, up to 4096 keys and 1.5 MiB. Use "
-    "`-` as FILE for standard input.",
+    "Leased keys and those that already have the right value are skipped, and no key is "
+    "deleted. The changes are one transaction if they fit in one: by default, up to 4096 keys "
+    "and 1.5 MiB. Use `-` as FILE for standard input.",
     epilog="import app.json\nimport .env --prefix app/ --dry-run",
 )
 @click.argument("file", metavar="FILE")
@@ -104,6 +110,7 @@ def export(context: click.Context, prefix: str, format_: str, moment: str) -> No
     help="Whether an older version exported FILE, so that `base64:` values are binary "
     "and .env is quoted for the shell (default: detected)",
 )
+@leased_option("Also overwrite leased keys, which keep their leases")
 @click.pass_context
 def import_(  # noqa: PLR0913  # one per flag
     context: click.Context,
@@ -117,6 +124,7 @@ def import_(  # noqa: PLR0913  # one per flag
     interpolate: bool,
     exact_names: bool,
     old_export: bool | None,
+    include_leased: bool = False,
 ) -> None:
     session = get_session(context)
     start = os.fsencode(prefix)
@@ -139,6 +147,10 @@ def import_(  # noqa: PLR0913  # one per flag
                 _warn(warnings, f"{source}: ")
                 if warnings:
                     changed, new = importing.changes(client, restored)
+            unchanged = len(settings) - len(changed)
+            leased = [one.key for one in changed if one.is_leased and not include_leased]
+            changed = [one for one in changed if include_leased or not one.is_leased]
+            warn_of_leased(leased, "left alone")
             if dry_run:
                 _show_plan(client, changed, new, source)
             else:
@@ -148,7 +160,9 @@ def import_(  # noqa: PLR0913  # one per flag
         raise Stop(Exit.INVALID_INPUT, f"{source}: {error}") from error
     except importing.KeyRefused as error:
         raise Stop(Exit.ERROR, f"{source}: {error}\nNothing was written.", why=error.why) from error
-    write(f"{len(changed)} put, {len(settings) - len(changed)} unchanged")
+    write(
+        f"{len(changed)} put, {unchanged} unchanged" + (f", {len(leased)} leased" if leased else "")
+    )
     if dry_run:
         sys.stdout.flush()
         print_status("nothing was put: --dry-run")

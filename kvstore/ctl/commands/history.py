@@ -15,6 +15,7 @@ import click
 from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
+from kvstore.ctl.leased_keys import leased_option, warn_of_leased
 from kvstore.ctl.output.terminal import print_status, show_table, visible
 from kvstore.ctl.past import revision_at
 from kvstore.ctl.session import write
@@ -146,8 +147,8 @@ def _different_lines(change: "Change") -> Iterator[str]:
     cls=GoCommand,
     help="Restore a key or a prefix to an earlier revision or time.\n\n"
     "Shows the changes and prompts for confirmation, then applies them in one "
-    "transaction, which fails if the keys were modified concurrently. Leases are not "
-    "restored.",
+    "transaction, which fails if the keys were modified concurrently. A key that "
+    "has a lease, or had one then, is left alone.",
     epilog='revert app/colour --to "10 min ago"\nrevert app/ --prefix --to 4711 --yes',
 )
 @click.argument("name", metavar="KEY")
@@ -156,18 +157,30 @@ def _different_lines(change: "Change") -> Iterator[str]:
     "--to", "moment", required=True, metavar="MOMENT", help="Revision or time to restore to"
 )
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation")
+@leased_option("Also revert leased keys; those that have no lease now become permanent")
 @click.pass_context
-def revert(context: click.Context, name: str, moment: str, *, prefix: bool, yes: bool) -> None:
+def revert(  # noqa: PLR0913  # one per flag
+    context: click.Context,
+    name: str,
+    moment: str,
+    *,
+    prefix: bool,
+    yes: bool,
+    include_leased: bool = False,
+) -> None:
     session = get_session(context)
     revision = revision_at(session, moment)
     keys = _keys(name, is_prefix=prefix)
     with session.admin() as client:
         now = client.range(keys, count_only=True).header.revision
         plan = list(client.diff(keys, since=now, until=revision or now))
+        leased = [] if include_leased else [one.key for one in plan if _is_leased(one)]
+        plan = [one for one in plan if include_leased or not _is_leased(one)]
         for change in plan:
             _show(change)
+        warn_of_leased(leased, "left alone")
         if not plan:
-            print_status("nothing to do: no key differs")
+            print_status(f"nothing to do: no {'other ' if leased else ''}key differs")
             return
         if len(plan) > _REVERTED_MAX:
             raise Stop(
@@ -181,6 +194,10 @@ def revert(context: click.Context, name: str, moment: str, *, prefix: bool, yes:
     if not reply.succeeded:
         raise Stop(Exit.ERROR, "the keys were modified concurrently: nothing was reverted")
     write(f"done, revision {reply.header.revision}")
+
+
+def _is_leased(change: "Change") -> bool:
+    return any(kv is not None and kv.lease for kv in (change.before, change.after))
 
 
 def _conditions(keys: KeyRange, plan: "list[Change]", seen: int) -> "list[Comparison]":
@@ -197,8 +214,10 @@ def _steps(plan: "list[Change]") -> "list[Operation]":
     from kvstore.client import Delete, Put
 
     return [
-        Delete(change.key) if change.after is None else Put(change.key, change.after.value)
-        for change in plan
+        Delete(one.key)
+        if one.after is None
+        else Put(one.key, one.after.value, keep_lease=bool(one.before and one.before.lease))
+        for one in plan
     ]
 
 

@@ -52,6 +52,7 @@ Change = tuple[bytes, bytes | None]
 @click.option(
     "--prune", is_flag=True, help="First delete the destination's keys that the source lacks"
 )
+@click.option("--skip-leased", is_flag=True, help="Do not copy leased keys, such as those of locks")
 @click.option("--dest-cert", default="", help="Client certificate for the destination")
 @click.option("--dest-key", default="", help="Private key of --dest-cert")
 @click.option("--dest-cacert", default="", help="CA bundle that verifies the destination")
@@ -73,6 +74,7 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
     dest_prefix: str,
     no_dest_prefix: bool,
     prune: bool = False,
+    skip_leased: bool = False,
     dest_cert: str,
     dest_key: str,
     dest_cacert: str,
@@ -116,6 +118,7 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
             replacement=os.fsencode(dest_prefix or ("" if no_dest_prefix else prefix)),
             operations_max=max_txn_ops,
             prunes=prune,
+            skips_leased=skip_leased,
         )
         reporting = threading.Event()
         threading.Thread(target=_report, args=(mirror, reporting), daemon=True).start()
@@ -143,9 +146,11 @@ class Mirror:
         replacement: bytes,
         operations_max: int,
         prunes: bool = False,
+        skips_leased: bool = False,
         warn: Callable[[str], None] = _warn,
     ) -> None:
         self._prunes = prunes
+        self._skips_leased = skips_leased
         self._warn = warn
         self._has_seen_lease = False
         self._source = source
@@ -183,7 +188,8 @@ class Mirror:
             self._warn(f"could not check the destination for existing keys: {error.message}")
         for kv in self._source.scan(keys, revision=revision):
             self._note_lease(kv)
-            self._write([(self._renamed(kv.key), kv.value)])
+            if not self._skips(kv):
+                self._write([(self._renamed(kv.key), kv.value)])
         return revision
 
     def _delete_surplus(self, revision: int) -> None:
@@ -233,8 +239,10 @@ class Mirror:
 
     def _surplus(self, revision: int) -> Iterator[tuple[bytes, bytes]]:
         """Yield the destination's keys that the source lacks, each with its value's digest."""
-        originals = self._source.scan(self._keys(), revision=revision, keys_only=True)
-        wanted = (self._renamed(kv.key) for kv in originals)
+        # etcd may omit the leases with the values.
+        keys_only = not self._skips_leased
+        originals = self._source.scan(self._keys(), revision=revision, keys_only=keys_only)
+        wanted = (self._renamed(kv.key) for kv in originals if not self._skips(kv))
         key = next(wanted, None)
         for kv in self._destination.scan(_under(self._replacement)):
             while key is not None and key < kv.key:
@@ -252,12 +260,18 @@ class Mirror:
                 found.add(key)
         return sorted(found)
 
+    def _skips(self, kv: "KeyValue") -> bool:
+        return self._skips_leased and kv.lease != 0
+
     def _note_lease(self, kv: "KeyValue") -> None:
         if kv.lease and not self._has_seen_lease:
             self._has_seen_lease = True
+            name = repr(kv.key.decode(errors="replace"))
             self._warn(
-                f"leases are not mirrored: keys such as {kv.key.decode(errors='replace')!r} will"
-                " never expire at the destination once the mirror stops"
+                f"leased keys, such as {name}, are left out"
+                if self._skips_leased
+                else f"leases are not mirrored: keys such as {name} will never expire at the"
+                " destination once the mirror stops; --skip-leased leaves them out"
             )
 
     def _write(self, changes: Sequence[Change]) -> None:
@@ -298,7 +312,9 @@ class Mirror:
 
     def _change(self, event: "Event") -> Change:
         self._note_lease(event.kv)
-        return self._renamed(event.kv.key), None if event.is_delete else event.kv.value
+        # A key that gets a lease may have been copied before.
+        is_gone = event.is_delete or self._skips(event.kv)
+        return self._renamed(event.kv.key), None if is_gone else event.kv.value
 
     def _renamed(self, key: bytes) -> bytes:
         return self._replacement + key.removeprefix(self._prefix)

@@ -41,6 +41,8 @@ class Setting(NamedTuple):
     key: bytes
     value: bytes
     line: int
+    is_leased: bool = False
+    """Whether the store has the key, attached to a lease."""
 
 
 class Document(NamedTuple):
