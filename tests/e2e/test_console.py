@@ -388,6 +388,39 @@ def test_the_cluster_its_locks_and_live_changes_are_shown(visit: Visit, store: C
     visit.sees("<i>x</i>", at=".feed")
 
 
+def test_locks_beyond_the_inspected_leases_are_said_to_be_missing(
+    visit: Visit, store: Client
+) -> None:
+    with store.semaphore("gpus", 2), store.semaphore("disks", 2):
+        visit.page.evaluate("""async () => {
+            const [{ Api }, { LeasesPanel }] =
+                await Promise.all([import("/ui/api.js"), import("/ui/leases_panel.js")]);
+            const panel = new LeasesPanel(new Api());
+            document.body.replaceChildren(panel.element);
+            await panel.show(1);
+        }""")
+        visit.sees("Locks may be missing")
+        visit.page.get_by_role("button", name="Inspect all").click()
+        visit.page.get_by_text("semaphore of 2").nth(1).wait_for()
+
+
+def test_a_leased_value_is_never_made_permanent(visit: Visit, store: Client) -> None:
+    store.put("session", "ann", ttl=600)
+    visit.page.goto(f"{visit.url}#/keys/session")
+    visit.page.get_by_role("button", name="Edit").click()
+    visit.page.locator("textarea").fill("bob")
+    store.revoke(store.get("session").lease)
+    visit.page.get_by_role("button", name="Save").click()
+    visit.page.get_by_role("button", name="Create again").click()
+    visit.sees("Choose when it expires")
+    visit.page.get_by_role("button", name="Cancel").click()
+    visit.page.goto(f"{visit.url}#/keys/session?show=history")
+    visit.page.locator(".entries summary").nth(1).click()
+    visit.page.get_by_role("button", name="Restore this value").click()
+    visit.sees("would now never expire")
+    assert store.get("session") is None
+
+
 @pytest.mark.etcd
 def test_the_web_ui_works_with_a_real_etcd(
     browser: browsers.Browser, reference_etcd: Program

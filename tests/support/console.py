@@ -29,6 +29,8 @@ def shown_by_kvstore_ui(endpoint: str) -> Iterator[str]:
 def visit_by_kvstore_ui(browser: Browser, endpoint: str) -> None:
     """Exercise the web UI: keys, live changes, history, writes and the cluster view."""
     with Client(endpoint) as store, shown_by_kvstore_ui(endpoint) as url:
+        session = store.grant(600)
+        store.put("app/session", "ann", lease=session)
         then = store.put("app/colour", "blue").header.revision
         context = browser.new_context()
         visit = Visit(context, url)
@@ -41,17 +43,22 @@ def visit_by_kvstore_ui(browser: Browser, endpoint: str) -> None:
         visit.sees("2 changes in the history")
         store.delete("app/colour")
         visit.sees("3 changes in the history")
+        store.revoke(session.lease_id)
+        store.election("app/leader", ttl=600).campaign("node1")
         visit.page.goto(f"{url}#/keys/app%2F?at={then}&show=changes")
-        visit.sees("Keys: 1 deleted.")
+        visit.sees("Keys: 2 deleted, 1 new.")
         visit.page.get_by_role("button", name="Restore revision").click()
+        visit.sees("It leaves 2 leased keys alone")
         visit.page.get_by_role("button", name="Apply").click()
         visit.sees("Restored these keys")
         found = store.get("app/colour")
         assert found is not None
         assert found.value == b"blue"
+        assert store.get("app/session") is None
         visit.page.get_by_role("link", name="Cluster", exact=True).click()
         visit.sees("leader", at="table")
         visit.sees("up to date", at="table")
+        visit.sees("node1", at="table")
         assert visit.errors == []
         assert visit.hosts == {url.split("/")[2]}
         context.close()

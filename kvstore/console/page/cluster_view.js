@@ -1,16 +1,13 @@
 // The Cluster view: members, disk usage, alarms, request rates, leases and locks.
 
-import { addressOf } from "./address.js";
-import { fromBase64, prefixEnd, shownKey, shownText } from "./bytes.js";
-import { counted, duration, h, number, size, table } from "./dom.js";
+import { shownText } from "./bytes.js";
+import { counted, h, size, table } from "./dom.js";
 import { repairsIn } from "./health.js";
-import { lockQueue, lockNames } from "./locks.js";
+import { LeasesPanel } from "./leases_panel.js";
 import { CHARTS, between, sparkline, readMetrics, shownValue } from "./metrics.js";
 
 const EVERY_MS = 2000;
 const SAMPLES = 60;
-const LEASES_MAX = 100;
-const CONCURRENCY = 4;
 const STARTED = "process_start_time_seconds";
 
 export class ClusterView {
@@ -27,8 +24,8 @@ export class ClusterView {
     this.#monitor = monitor;
     this.members = h("section", {});
     this.rates = h("section", { class: "charts" });
-    this.leases = h("section", {});
-    this.element = h("div", { class: "page" }, this.members, this.rates, this.leases);
+    this.leases = new LeasesPanel(api);
+    this.element = h("div", { class: "page" }, this.members, this.rates, this.leases.element);
     monitor.listen(() => this.#drawMembers());
     this.#drawMembers();
   }
@@ -37,12 +34,13 @@ export class ClusterView {
     this.hide();
     this.#monitor.isWatched = true;
     this.#tick();
-    this.#showLeases();
+    this.leases.show();
   }
 
   hide() {
     this.#monitor.isWatched = false;
     clearTimeout(this.#timer);
+    this.leases.close();
   }
 
   async #tick() {
@@ -93,37 +91,6 @@ export class ClusterView {
     }
     this.#last = { now, found };
   }
-
-  // --- leases and locks
-
-  async #showLeases() {
-    try {
-      const { leases = [] } = await this.#api.call("lease/leases");
-      const seen = [];
-      for (let i = 0; i < Math.min(leases.length, LEASES_MAX); i += CONCURRENCY) {
-        const part = leases.slice(i, Math.min(i + CONCURRENCY, LEASES_MAX));
-        seen.push(...(await Promise.all(part.map(({ ID }) => this.#lease(ID)))));
-      }
-      const names = lockNames(seen.filter(Boolean));
-      const locks = await Promise.all(names.map(async (name) => [name, lockQueue(name, (await this.#api.keys(`${name}/`, prefixEnd(`${name}/`), { limit: LEASES_MAX })).keys)]));
-      this.leases.replaceChildren(
-        h("header", { class: "key-head" }, h("h1", {}, "Locks and elections"), h("button", { onclick: () => this.#showLeases() }, "Refresh")),
-        locks.length === 0 ? h("p", { class: "quiet" }, "No locks are held.") : table(["Name", "Held by", "Waiting"], locks.map(([name, keys]) => [linkTo(name, shownKey(name)), claims(keys.slice(0, 1), name), claims(keys.slice(1), name)]), "Locks"),
-        h("h1", {}, "Leases"),
-        leases.length === 0 ? h("p", { class: "quiet" }, "There are no leases.") : table(["Lease", "Expires in", "Keys"], seen.filter(Boolean).map(leaseRow), "Leases"),
-        leases.length > LEASES_MAX ? h("p", { class: "quiet" }, `${number(leases.length)} leases in total.`) : "",
-      );
-    } catch (error) {
-      this.leases.replaceChildren(h("p", { class: "quiet" }, error.isDenied ? "You do not have permission to list leases." : error.message));
-    }
-  }
-
-  /** Fetch a lease with its keys; null if it has expired or the user lacks permission. */
-  async #lease(id) {
-    const found = await this.#api.call("lease/timetolive", { ID: id, keys: true }).catch(() => null);
-    if (found === null || Number(found.TTL ?? 0) < 0) return null;
-    return { id, left: Number(found.TTL ?? 0), granted: Number(found.grantedTTL ?? 0), keys: (found.keys ?? []).map(fromBase64) };
-  }
 }
 
 const ALARMS = {
@@ -145,18 +112,3 @@ function memberRow({ name, state, isHealthy, problem, role, behind, status, clie
 }
 
 const nameOf = (members, id) => members.find(({ ID }) => ID === id)?.name ?? id;
-
-const linkTo = (key, text) => h("a", { class: "mono", href: addressOf({ key }) }, text);
-
-/** Render the holder or the waiters of a lock, in queue order. */
-const claims = (keys, name) => (keys.length ? listOf(keys.map(({ key }) => linkTo(key, shownKey(key.slice(name.length + 1))))) : "none");
-
-function listOf(links) {
-  const shown = links.slice(0, 5).map((link) => h("div", {}, link));
-  if (links.length > 5) shown.push(h("div", { class: "quiet" }, `and ${number(links.length - 5)} more`));
-  return h("div", {}, shown);
-}
-
-function leaseRow({ id, left, granted, keys }) {
-  return [h("span", { class: "mono" }, BigInt(id).toString(16)), `${duration(left)} of ${duration(granted)}`, listOf(keys.map((key) => linkTo(key, shownKey(key))))];
-}

@@ -3,12 +3,13 @@
 import { isUnchanged } from "./api.js";
 import { prefixEnd, readKey, shownKey, toBase64 } from "./bytes.js";
 import { differences } from "./differences.js";
-import { h, number, toast } from "./dom.js";
+import { counted, h, number, toast } from "./dom.js";
 import { prepareFor } from "./kubernetes.js";
 import { changeOf } from "./lines.js";
 
 const PAGE_KEYS = 1000;
 const FOUND_MAX = 1000;
+const LEASED_NAMED = 5;
 const KINDS = { new: "new", gone: "deleted", changed: "changed" };
 
 const kindOf = ({ before, after }) => (before === null ? KINDS.new : after === null ? KINDS.gone : KINDS.changed);
@@ -85,21 +86,21 @@ export class ComparePanel {
       }
       const permissions = await this.#api.permissions();
       if (run !== this.#run) return;
-      this.#summarize({ older: Number(older), mayRestore: !newer && this.#found.every(({ key }) => permissions.mayWrite(key)), hasMore });
+      this.#summarize({ older: Number(older), newer: asOf, mayRestore: !newer && this.#found.every(({ key }) => permissions.mayWrite(key)), hasMore });
     } catch (error) {
       if (run !== this.#run) return;
       this.status.textContent = error.isCompacted ? `Revision ${older} has been compacted. The oldest available revision is ${this.callbacks.oldest()}.` : error.isDenied ? "You do not have permission to read all of these keys." : error.message;
     }
   }
 
-  #summarize({ older, mayRestore, hasMore }) {
+  #summarize({ older, newer, mayRestore, hasMore }) {
     const counts = new Map();
     for (const one of this.#found) counts.set(kindOf(one), (counts.get(kindOf(one)) ?? 0) + 1);
     const words = [...counts].map(([kind, count]) => `${number(count)} ${kind}`).join(", ");
     if (this.#found.length === 0) this.status.textContent = "Nothing changed.";
     else this.status.textContent = hasMore ? `More than ${number(FOUND_MAX)} keys changed; only the first are shown. Use a longer prefix.` : `Keys: ${words}.`;
     if (mayRestore && !hasMore && this.#found.length > 0) {
-      this.plan.replaceChildren(h("button", { onclick: () => this.#showPlan(older) }, `Restore revision ${number(older)} …`));
+      this.plan.replaceChildren(h("button", { onclick: () => this.#showPlan(older, newer) }, `Restore revision ${number(older)} …`));
     }
   }
 
@@ -125,41 +126,55 @@ export class ComparePanel {
   }
 
   /** Describe the restore, and wait for confirmation. */
-  #showPlan(older) {
-    const back = this.#found.filter(({ before }) => before !== null).length;
-    const created = this.#found.length - back;
-    const parts = [back && `restores ${number(back)} ${back === 1 ? "value" : "values"}`, created && `deletes ${number(created)} ${created === 1 ? "key" : "keys"} created since then`];
+  async #showPlan(older, newer) {
+    const run = this.#run;
+    const steps = [];
+    const leased = [];
+    this.plan.replaceChildren(h("p", { class: "quiet" }, "Reading the values …"));
+    try {
+      for (const { key, before, after } of this.#found) {
+        // The comparison read only keys, for which etcd omits the leases.
+        const [old, now] = await Promise.all([before && this.#api.get(key, older), after && this.#api.get(key, newer)]);
+        if (run !== this.#run) return;
+        if ([old, now].some((side) => side && side.kv.lease !== "0")) leased.push(key);
+        else steps.push({ key, value: old?.kv.value ?? null, seen: after });
+      }
+    } catch (error) {
+      if (run === this.#run) this.plan.replaceChildren(h("p", { class: "message bad" }, `Nothing was written: ${error.message}`));
+      return;
+    }
+    const back = steps.filter(({ value }) => value !== null).length;
+    const created = steps.length - back;
+    const parts = [back && `restores ${counted(back, "value")}`, created && `deletes ${counted(created, "key")} created since then`];
+    const names = leased.slice(0, LEASED_NAMED).map(shownKey).join(", ") + (leased.length > LEASED_NAMED ? ", …" : "");
     this.plan.replaceChildren(
       h(
         "div",
         { class: "message" },
-        h("p", {}, `This ${parts.filter(Boolean).join(" and ")}: all keys in the list below, in one transaction. If any of them is modified concurrently, nothing is written.`),
-        h("div", { class: "actions" }, h("button", { class: "main", onclick: (event) => this.#restore(older, event.target) }, "Apply"), h("button", { onclick: () => this.plan.replaceChildren() }, "Cancel")),
+        h("p", {}, steps.length === 0 ? "There is nothing to restore." : `This ${parts.filter(Boolean).join(" and ")}, in one transaction. If any of them is modified concurrently, nothing is written.`),
+        leased.length > 0 && h("p", {}, `It leaves ${counted(leased.length, "leased key")} alone: ${names}`),
+        h("div", { class: "actions" }, steps.length > 0 && h("button", { class: "main", onclick: (event) => this.#restore(older, steps, event.target) }, "Apply"), h("button", { onclick: () => this.plan.replaceChildren() }, "Cancel")),
       ),
     );
   }
 
-  async #restore(older, button) {
+  async #restore(older, steps, button) {
     button.disabled = true;
     try {
-      const operations = [];
-      for (const { key, before } of this.#found) {
-        if (before === null) operations.push({ request_delete_range: { key: toBase64(key) } });
-        else operations.push({ request_put: { key: toBase64(key), value: toBase64((await this.#api.get(key, older)).kv.value) } });
-      }
-      const asSeen = this.#found.map(({ key, after }) => isUnchanged(key, after));
+      const operations = steps.map(({ key, value }) => (value === null ? { request_delete_range: { key: toBase64(key) } } : { request_put: { key: toBase64(key), value: toBase64(value) } }));
+      const asSeen = steps.map(({ key, seen }) => isUnchanged(key, seen));
       const { succeeded } = await this.#api.txn(asSeen, operations);
       if (succeeded) {
         this.plan.replaceChildren();
         this.list.replaceChildren();
-        this.status.textContent = `Restored these keys to revision ${number(older)}.`;
+        this.status.textContent = `Restored these keys to revision ${number(older)}${steps.length < this.#found.length ? ", except for the leased ones" : ""}.`;
         return;
       }
       toast("Nothing was written: a key was modified concurrently. The comparison has been refreshed.", { isBad: true });
       this.#submit();
     } catch (error) {
       button.disabled = false;
-      toast(explained(error, this.#found.length), { isBad: true });
+      toast(explained(error, steps.length), { isBad: true });
     }
   }
 }

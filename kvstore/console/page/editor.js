@@ -115,6 +115,7 @@ export class Editor {
 class Expiry {
   constructor(seen) {
     const hasLease = Boolean(seen && seen.lease !== "0");
+    this.hadLease = hasLease;
     const choices = [hasLease && ["keep", "with its current lease"], [hasLease ? "detach" : "keep", "never"], ["ttl", "after a TTL"], ["lease", "with a lease that exists"]].filter(Boolean);
     this.choice = h("select", { id: "expires", onchange: () => this.#draw() }, choices.map(([value, name]) => h("option", { value }, name)));
     this.amount = h("input", { type: "number", min: "1", step: "1", value: "60", required: true, "aria-label": "TTL" });
@@ -133,6 +134,7 @@ class Expiry {
   /** Write the key with the chosen lease. Returns as `put` does. */
   async put(api, key, value, seen) {
     const choice = this.choice.value;
+    if (choice === "keep" && this.hadLease && seen === null) throw new Error("the key is gone, and its lease with it. Choose when it expires.");
     if (choice === "ttl") {
       const ttl = Number(this.amount.value) * Number(this.unit.value);
       if (!(ttl >= 1 && ttl <= TTL_MAX_S)) throw new Error("the TTL must be between 1 second and 285 years.");

@@ -110,6 +110,11 @@ export class HistoryPanel {
       toast("The key already has this value.");
       return;
     }
+    const isLeased = now !== null && now.lease !== "0";
+    if (kv.lease !== "0" && !isLeased) {
+      toast("Not restored: this value had a lease, and would now never expire.", { isBad: true });
+      return;
+    }
     const write = async () => {
       try {
         const outcome = await put(this.#api, kv.key, kv.value, now);
@@ -119,7 +124,7 @@ export class HistoryPanel {
         toast(`Not written: ${error.message}`, { isBad: true });
       }
     };
-    const offer = h("div", { class: "message" }, h("p", {}, "Restoring applies this change:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Apply"), h("button", { onclick: () => offer.remove() }, "Cancel")));
+    const offer = h("div", { class: "message" }, h("p", {}, isLeased ? "Restoring applies this change, and the key keeps its lease:" : "Restoring applies this change:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Apply"), h("button", { onclick: () => offer.remove() }, "Cancel")));
     button.closest("details").append(offer);
   }
 }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { decode, encode, prefixEnd, readKey, shownKey } from "../../../kvstore/console/page/bytes.js";
 import { compareLines, differences } from "../../../kvstore/console/page/differences.js";
 import { asHex, formatsOf, jsonLines, readHex, yamlOf } from "../../../kvstore/console/page/formats.js";
-import { lockQueue, lockNames } from "../../../kvstore/console/page/locks.js";
+import { lockNames, lockQueue, lockState } from "../../../kvstore/console/page/locks.js";
 import { seededRng, Store } from "./store.js";
 
 test("a key of any bytes is shown on one line, and read back", () => {
@@ -62,6 +62,20 @@ test("a line diff reproduces both texts", () => {
     assert.equal(side("+"), before);
     assert.equal(side("-"), after);
   }
+});
+
+test("the marks of the recipes tell holders from waiters", () => {
+  const state = (...values) => {
+    const { kind, holders, waiters } = lockState(values.map((value) => ({ value: value.replace("#", "kvstore:"), lease: "1" })));
+    return [kind, holders.length, waiters.length];
+  };
+  assert.deepEqual(state("", "#lock:waiting"), ["lock", 1, 1]);
+  assert.deepEqual(state("#lock:read", "#lock:read", "", "#lock:read"), ["read-write lock", 2, 2]);
+  assert.deepEqual(state("#lock:held", "#lock:read"), ["read-write lock", 1, 1]);
+  assert.deepEqual(state("#semaphore:2:held", "#semaphore:2:held", "#semaphore:2:waiting"), ["semaphore of 2", 2, 1]);
+  assert.deepEqual(state("#barrier:passed:0", "#barrier:withdrawn", "#barrier:3:waiting"), ["barrier", 0, 1]);
+  assert.deepEqual(state("#gate:held", "#gate:held"), ["gate", 2, 0]);
+  assert.deepEqual(state("node1", "node2"), ["election", 1, 1]);
 });
 
 test("the oldest key of a lock holds it", () => {
