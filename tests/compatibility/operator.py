@@ -14,6 +14,7 @@ from kvstore.testing.member import MemberPlan
 from kvstore.testing.ports import ReservedPorts
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
 from tests.compatibility.contents import login, opened
+from tests.compatibility.released import CLUSTER_VERSIONS, Release
 from tests.support.commands import ctl
 
 ROOT = ("root", "of root")
@@ -87,7 +88,7 @@ class Operator:
 
     @contextlib.contextmanager
     def joined(
-        self, program: Program, directory: Path, through: Member, *, refused: Program | None = None
+        self, program: Program, directory: Path, through: Member, *, refused: Release | None = None
     ) -> Iterator[Member]:
         """Add a learner, promote it, change its peer URL, and remove it on exit.
 
@@ -118,9 +119,10 @@ class Operator:
         own = response.member.ID
         try:
             if refused is not None:
-                member.program = refused
+                member.program = refused.program
                 member.start()
-                why = f"speaks version {NEWEST_VERSION}, this member 1"
+                supported = CLUSTER_VERSIONS[refused.commit]
+                why = f"speaks version {NEWEST_VERSION}, this member {supported}"
                 wait_until(lambda: why in member.log(), what="the release to say why it is refused")
                 member.kill()
                 member.program = program

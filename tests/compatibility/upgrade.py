@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from itertools import chain, pairwise
 from pathlib import Path
 
-from kvstore.base.cluster_version import NEWEST_VERSION
+from kvstore.base.cluster_version import CHECKSUMS, NEWEST_VERSION
 from kvstore.base.errors import RpcError
 from kvstore.check import History, Outcome, Verdict
 from kvstore.client import EVERYTHING, Client, Put
@@ -59,7 +59,7 @@ _MISSED_ENTRIES = 300
 _SETTLED = {f"settled/{number}": f"{number} was there before" for number in range(100)}
 _INSTALLED = "installed a snapshot"
 _CONVERTED = "the keyspace has checksums now"
-_TOO_NEW = ("checkpoint: version 2", "keyspace has format 3")
+_TOO_NEW = ("checkpoint: version 2", "keyspace has format 3", "this member supports at most")
 _KEY_LENGTHS = range(1, 600)
 _CONCURRENCY = 64
 
@@ -182,10 +182,11 @@ class _Upgrade:
         self._say("the cluster version rises")
         assert f"cluster version {NEWEST_VERSION}" in self._operator.raise_version()
         wait_until(lambda: self._versions() == {NEWEST_VERSION}, what="all members to follow")
-        wait_until(
-            lambda: all(_CONVERTED in member.log() for member in self._cluster.members),
-            what="all members to gain checksums",
-        )
+        if self._first_version < CHECKSUMS:
+            wait_until(
+                lambda: all(_CONVERTED in member.log() for member in self._cluster.members),
+                what="all members to gain checksums",
+            )
         leader = self._cluster.leader()
         follower = next(each for each in self._cluster.members if each is not leader)
         self._say(f"{leader.name} sends {follower.name} a snapshot, and its backup is restored")
@@ -209,7 +210,7 @@ class _Upgrade:
         self._say("the release cannot join, and the same member can after its upgrade")
         with tempfile.TemporaryDirectory(dir=self._cluster.directory) as scratch:
             place = Path(scratch) / "joined"
-            with self._operator.joined(KVSTORED, place, leader, refused=self._release.program):
+            with self._operator.joined(KVSTORED, place, leader, refused=self._release):
                 self._load.move_a_watch()
 
     def _versions(self) -> set[int]:
