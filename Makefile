@@ -52,7 +52,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -96,7 +96,7 @@ test-all: $(READY) ### Run all tests, compiled and beside etcd; needs the progra
 
 extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, and test (pytest, Hypothesis)
 
-compiled: $(COMPILER) ### Compile the hot modules with mypyc; `make cluster` then uses them
+compiled: $(COMPILER) ### Compile the C kernel, and the hot modules with mypyc; `make cluster` then uses them
 	@$(COMPILE)
 
 lower-bounds: $(RUNS) ## Run the store's quick tests with the oldest dependencies that we declare (Python 3.11)
@@ -206,6 +206,9 @@ mutants: $(READY) ## Apply each patch of tests/mutants to a copy, and report whi
 
 verdicts: $(READY) ## Compare the checker's verdicts with brute force (HISTORIES=100000)
 	@$(BIN)/python -m tests.property.test_check_oracle $(HISTORIES)
+
+kernel: $(READY) ## Test the C kernel on generated and damaged pages, under ASan and UBSan (ARGS=--help)
+	@$(BIN)/python -m tests.property.kernel_fuzz --sanitize $(ARGS)
 
 power-cuts: $(READY) ## Simulate power failures on real data files (CUTS=1000 of each kind)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -n 2 tests/property/test_power_cut.py

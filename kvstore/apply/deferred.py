@@ -5,16 +5,17 @@ whose client is waiting reads them from a view afterwards: the MVCC history show
 would have seen. Responses to reads consist of the same parts.
 
 A protobuf message starts with its size, so there are two passes. `measure` reads all ranges and
-keeps the first bytes; `pieces` reads the rest again while the response is sent.
+keeps the first bytes, and only sizes the others; `pieces` reads those while the response is sent.
 """
 
 from collections.abc import Generator, Sequence
 from typing import Final
 
-from kvstore.apply.reply import END, DeferredRead, Part, range_tail, repeated_field
+from kvstore.apply.reply import END, DeferredRead, Part, range_tail, tag_of
 from kvstore.apply.slicing import Sliced, SliceMeter
 from kvstore.backend.backend import SLICE
-from kvstore.mvcc import RangeSlices, RangeTail, ReadView
+from kvstore.mvcc import Handoff, RangeSlices, RangeTail, ReadView
+from kvstore.mvcc.selection import Output
 from kvstore.wire.protobuf import WireType, encode_varint
 
 MESSAGE_BYTES_MAX: Final = 2**31 - 1
@@ -26,7 +27,9 @@ _SINGLE_READ_RECORDS: Final = 4
 class MeasuredBody:
     """A response body whose size is known once `measure` has finished."""
 
-    def __init__(self, view: ReadView | None, kept_bytes_max: int) -> None:
+    def __init__(
+        self, view: ReadView | None, kept_bytes_max: int, handoff: Handoff | None = None
+    ) -> None:
         """Keep up to `kept_bytes_max` of range results. `view` may be None if no part is a read."""
         self.size_bytes = 0
         """The size so far. Measuring stops early above `MESSAGE_BYTES_MAX`."""
@@ -35,6 +38,7 @@ class MeasuredBody:
         self.is_whole = True
         """Whether `kept` holds bytes only."""
         self._view = view
+        self._handoff = handoff
         self._spare_bytes = kept_bytes_max
         self._meter = SliceMeter()
 
@@ -79,18 +83,19 @@ class MeasuredBody:
             yield b"".join(waiting)
             waiting = []
             if isinstance(part, DeferredRead):
-                for key_values in self._slices(part):
-                    yield repeated_field(part.field, key_values)
+                for found in self._slices(part, Output(tag_of(part.field), self._handoff)):
+                    yield b"".join(found)
         yield b"".join(waiting)
 
     def _measure_read(self, read: DeferredRead) -> Sliced[None]:
-        slices = self._slices(read)
+        output = Output(tag_of(read.field), self._handoff)
+        slices = self._slices(read, output)
         # A slice of any other range may have skipped many records.
         is_lookup = read.query.keys.is_single and read.query.revision <= 0
         first, read_bytes = len(self.kept), 0
         while self.size_bytes <= MESSAGE_BYTES_MAX:
             try:
-                piece = repeated_field(read.field, next(slices))
+                piece = b"".join(next(slices))
             except StopIteration as stop:
                 tail: RangeTail = stop.value
                 if read_bytes <= self._spare_bytes:
@@ -98,21 +103,23 @@ class MeasuredBody:
                 if read.has_tail:
                     self._add(range_tail(tail.count, more=tail.more))
                 return
-            self.size_bytes += len(piece)
-            read_bytes += len(piece)
+            piece_bytes, output.sized_bytes = len(piece) + output.sized_bytes, 0
+            self.size_bytes += piece_bytes
+            read_bytes += piece_bytes
             if read_bytes > self._spare_bytes:
                 self.kept[first:] = [read]
                 self.is_whole = False
+                output.is_sizing = True
             elif piece:
                 self.kept.append(piece)
             if self._meter.is_full(_SINGLE_READ_RECORDS if is_lookup else SLICE, len(piece)):
                 yield
 
-    def _slices(self, read: DeferredRead) -> RangeSlices:
+    def _slices(self, read: DeferredRead, output: Output) -> RangeSlices:
         assert self._view is not None, "a deferred read without a view"
         if read.is_checked:
-            return self._view.checked_range_slices(read.query)
-        return self._view.range_slices(read.query)
+            return self._view.checked_range_slices(read.query, output)
+        return self._view.range_slices(read.query, output)
 
     def _add(self, piece: bytes) -> None:
         self.kept.append(piece)

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, overload
 
 from kvstore.base.errors import RpcError
 from kvstore.mvcc import RangeQuery, RangeResult
+from kvstore.mvcc.key_value import repeated
 from kvstore.wire.protobuf import encode_varint, message_field, varint_field
 
 _KVS_TAG: Final = b"\x12"
@@ -95,12 +96,12 @@ def put_body(previous: bytes | None) -> bytes:
 
 def delete_range_body(deleted: int, previous: Sequence[bytes]) -> bytes:
     """Return rpc.proto DeleteRangeResponse without its header."""
-    return varint_field(2, deleted) + _repeated(_PREV_KVS_TAG, previous)
+    return varint_field(2, deleted) + repeated(_PREV_KVS_TAG, previous)
 
 
 def range_body(result: RangeResult) -> bytes:
     """Return rpc.proto RangeResponse without its header."""
-    return _repeated(_KVS_TAG, result.kvs) + range_tail(result.count, more=result.more)
+    return repeated(_KVS_TAG, result.kvs) + range_tail(result.count, more=result.more)
 
 
 def range_tail(count: int, *, more: bool) -> bytes:
@@ -108,14 +109,19 @@ def range_tail(count: int, *, more: bool) -> bytes:
     return (_MORE if more else b"") + varint_field(4, count)
 
 
+def tag_of(number: int) -> int:
+    """Return the one-byte tag of the embedded message in field `number`."""
+    return number << 3 | _MESSAGE
+
+
 def repeated_field(number: int, key_values: Sequence[bytes]) -> bytes:
     """Return KeyValues as the repeated field `number`."""
-    return _repeated(encode_varint(number << 3 | _MESSAGE), key_values)
+    return repeated(encode_varint(number << 3 | _MESSAGE), key_values)
 
 
 def range_kvs(kvs: Sequence[bytes]) -> bytes:
     """Return a RangeResponse that holds only keys, as one part of a stream."""
-    return _repeated(_KVS_TAG, kvs)
+    return repeated(_KVS_TAG, kvs)
 
 
 def operation_header(revision: int) -> bytes:
@@ -133,18 +139,3 @@ def response_op(number: int, revision: int, body: bytes) -> bytes:
     inner_prefix = encode_varint(number << 3 | _MESSAGE) + encode_varint(inner_bytes)
     outer_prefix = _RESPONSES_TAG + encode_varint(len(inner_prefix) + inner_bytes)
     return b"".join((outer_prefix, inner_prefix, header, body))
-
-
-def _repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:
-    if not messages:
-        return b""
-    # The messages often have the same length, and then a single `join` is enough.
-    first = len(messages[0])
-    if all(len(message) == first for message in messages):
-        prefix = tag + encode_varint(first)
-        return prefix + prefix.join(messages)
-    prefixes = {length: tag + encode_varint(length) for length in set(map(len, messages))}
-    parts = [b""] * (2 * len(messages))
-    parts[::2] = map(prefixes.__getitem__, map(len, messages))
-    parts[1::2] = messages
-    return b"".join(parts)

@@ -26,6 +26,7 @@ from kvstore.backend.backend import SLICE
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import KeyspaceWriter, KeyValue, RangeQuery, ReadView, decode_key_value
+from kvstore.mvcc.selection import CREATE, LEASE, MOD, NUMBER_MAX, NUMBER_MIN, VERSION, Selection
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import varint_field
 
@@ -39,6 +40,13 @@ _TXN: Final = 4
 _EMPTY_HEADER: Final = b"\x0a\x00"
 
 _Compare = rpc_pb2.Compare
+_FIELDS: Final[dict[int, int]] = {
+    _Compare.VERSION: VERSION,
+    _Compare.CREATE: CREATE,
+    _Compare.MOD: MOD,
+    _Compare.LEASE: LEASE,
+}
+_RESULTS: Final = (_Compare.EQUAL, _Compare.NOT_EQUAL, _Compare.GREATER, _Compare.LESS)
 _Operand = TypeVar("_Operand", int, bytes)
 _Keyspace = KeyspaceWriter | ReadView
 
@@ -137,6 +145,8 @@ def _choose(request: rpc_pb2.TxnRequest, keyspace: _Keyspace, meter: SliceMeter)
 
 def _holds(compare: rpc_pb2.Compare, keyspace: _Keyspace, meter: SliceMeter) -> Sliced[bool]:
     """Whether a compare holds for every key in its range; the scan stops at the first failure."""
+    if compare.range_end and compare.target in _FIELDS and compare.result in _RESULTS:
+        return (yield from _holds_in_headers(compare, keyspace, meter))
     has_keys, holds = False, True
     for key_values in _compared(compare, keyspace):
         for key_value in key_values:
@@ -153,6 +163,24 @@ def _holds(compare: rpc_pb2.Compare, keyspace: _Keyspace, meter: SliceMeter) -> 
         yield
     # As in etcd, every value comparison on a missing key fails.
     return compare.target != _Compare.VALUE and _relates(compare, 0, _number(compare))
+
+
+def _holds_in_headers(
+    compare: rpc_pb2.Compare, keyspace: _Keyspace, meter: SliceMeter
+) -> Sliced[bool]:
+    """Search a range for a key that fails the compare of a number."""
+    number = _number(compare)
+    low = NUMBER_MIN if compare.result == _Compare.GREATER else number
+    high = NUMBER_MAX if compare.result == _Compare.LESS else number
+    failing = Selection()
+    failing.conditions = ((_FIELDS[compare.target], low, high, compare.result != _Compare.EQUAL),)
+    failing.wanted, failing.is_counting = 0, False
+    for _ in keyspace.tally(KeyRange.of(compare.key, compare.range_end), failing):
+        if meter.is_full(SLICE):
+            yield
+    if meter.is_full():
+        yield
+    return not failing.has_more if failing.counted else _relates(compare, 0, number)
 
 
 def _compared(compare: rpc_pb2.Compare, keyspace: _Keyspace) -> Iterator[list[bytes]]:

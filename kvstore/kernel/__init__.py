@@ -6,6 +6,7 @@ absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file
 * `kernel.h` has the rules and the shared declarations, and `module.c` collects the functions.
 * `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
 * `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
+* `select.c` executes ranges, and `hash.c` HashKV, on the records that `layout.h` describes.
 """
 
 from array import array
@@ -72,6 +73,35 @@ class Native(Protocol):
         self, file: File, tree: TreeState, keys: tuple[bytes, ...], value_bytes_max: int, /
     ) -> list[bytes | None]:
         """Return the values of as many of `keys` as make one slice, and at least of the first."""
+        ...
+
+    def select(  # noqa: PLR0913, PLR0917
+        self,
+        file: File,
+        heads: TreeState,
+        history: TreeState,
+        selection: tuple[object, ...],
+        position: tuple[bytes, bytes | None, bytes, int],
+        output: tuple[int, bool],
+        work_max: int,
+        /,
+    ) -> tuple[list[bytes], int, int, int, bytes, bytes | None, bytes, bool]:
+        """Do one step of `mvcc.scan.select`, which names the parts of each tuple."""
+        ...
+
+    def hash(  # noqa: PLR0913, PLR0917
+        self,
+        file: File,
+        trees: tuple[TreeState, TreeState, TreeState],
+        start: bytes,
+        end: bytes,
+        compacted: int,
+        replaced: bytes,
+        crc: int,
+        work_max: int,
+        /,
+    ) -> tuple[int, bytes | None]:
+        """Extend a HashKV by some records; `trees` are REVISIONS, KEYS and LONG_KEYS."""
         ...
 
 

@@ -157,6 +157,6 @@ PyObject *cursor_rest(const Cursor *cursor);
 
 /* --- the functions that each file exports to Python, which module.c collects */
 
-extern PyMethodDef page_functions[], slice_functions[];
+extern PyMethodDef page_functions[], slice_functions[], select_functions[], hash_functions[];
 
 #endif

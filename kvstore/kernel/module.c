@@ -5,6 +5,8 @@
 static PyMethodDef *const functions[] = {
     page_functions,
     slice_functions,
+    select_functions,
+    hash_functions,
 };
 
 static struct PyModuleDef definition = {

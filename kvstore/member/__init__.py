@@ -5,7 +5,8 @@ threads, so the simulation runs the same code as the server.
 
 * **The loop.** `member` is the interface for the services and runs the iterations. `loop.ready`
   decides what each iteration does; the rest of `loop` carries it out.
-* **Reading.** `keyspace` is the only way to read keys, leases, alarms and users.
+* **Reading.** `keyspace` is the only way to read keys, leases, alarms and users. `scans` moves
+  long reads to another core.
 * **Leases.** `lease_keeper` renews and expires them on the leader.
 * **Membership.** `cluster` tracks the members, `changes` has the rules for changing them, and
   `reconfiguration` proposes changes. `versions` raises the cluster version.

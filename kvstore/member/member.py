@@ -41,6 +41,7 @@ from kvstore.member.loop.ready import ReadyPoller
 from kvstore.member.loop.stalls import StallDetector
 from kvstore.member.loop.syncer import Syncer
 from kvstore.member.metrics import MemberMetrics
+from kvstore.member.scans import ScanWorker
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
@@ -70,6 +71,7 @@ class Member(ConsensusHost):
         links: PeerLinks,
         scheduler: Scheduler,
         log_worker: Worker,
+        scan_worker: Worker,
         clock: Clock,
         stopped: Callable[[BaseException], None],
         publish: Callable[[Iterable[Changes]], None],
@@ -86,6 +88,7 @@ class Member(ConsensusHost):
         self.incarnation = incarnation
         self.links = links
         self.scheduler: Scheduler = FailStopScheduler(scheduler, self)
+        self.scans = ScanWorker(FailStopWorker(scan_worker, self))
         self._wal = wal
         self._stopped = stopped
         self._failure: BaseException | None = None

@@ -73,6 +73,7 @@ class Node:
         log_worker: Worker,
         disk_worker: Worker,
         copy_worker: Worker | None = None,
+        scan_worker: Worker | None = None,
         clock: Clock,
         entropy: Entropy,
         header: Callable[[int, int], bytes],
@@ -83,7 +84,7 @@ class Node:
     ) -> None:
         """Build the member, the watch hub and the maintenance services.
 
-        * `copy_worker` runs long jobs; by default `disk_worker` does.
+        * `copy_worker` runs long jobs, and `scan_worker` long scans; by default `disk_worker` does.
         * `header` returns the header field of a response at (store revision, term).
         * `stopped` is called once, with the exception that stopped the member.
         * `flush_responses` writes responses to the sockets without waiting for the event loop.
@@ -102,6 +103,7 @@ class Node:
             links=links,
             scheduler=scheduler,
             log_worker=log_worker,
+            scan_worker=scan_worker or disk_worker,
             clock=clock,
             stopped=stopped,
             publish=publish or self._publish,

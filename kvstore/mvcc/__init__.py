@@ -18,6 +18,8 @@ Modules:
   changes for watchers, and `counts` the counters for metrics. Fast paths are in `fast`.
 - Reading: `read_view`, which uses `range`, `history` and `changes`; `hash` lets members compare
   their state.
+- Scanning keys: `scan` executes a `selection`, in the C kernel or in `selection_model`. `handoff`
+  lets another thread make the kernel's calls.
 - Removing old versions: `compaction`.
 
 Reading order: `revision`, `layout`, `store`, `write_txn`, `read_view`, then the rest.
@@ -26,6 +28,7 @@ Reading order: `revision`, `layout`, `store`, `write_txn`, `read_view`, then the
 from kvstore.mvcc.compaction import Removal
 from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Event, Previous
+from kvstore.mvcc.handoff import Handoff
 from kvstore.mvcc.hash import HashResult, HashSlices
 from kvstore.mvcc.key_value import KeyValue, decode_key_value
 from kvstore.mvcc.range import RangeQuery, RangeResult, RangeSlices, RangeTail
@@ -37,6 +40,7 @@ __all__ = [
     "Changes",
     "Counts",
     "Event",
+    "Handoff",
     "HashResult",
     "HashSlices",
     "KeyValue",

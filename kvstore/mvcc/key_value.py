@@ -4,6 +4,7 @@ Fields are in ascending order and zero values are omitted, exactly as etcd store
 HashKV covers these bytes. Source: kv.proto KeyValue.
 """
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from kvstore.wire.protobuf import decode_varint, encode_varint, to_int64
@@ -118,3 +119,19 @@ def without_value(data: bytes) -> bytes:
         return data
     size, following = decode_varint(data, position + 1)
     return data[:position] + data[following + size :]
+
+
+def repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:
+    """Return KeyValues as a repeated field, each after `tag` and its size."""
+    if not messages:
+        return b""
+    # The messages often have the same length, and then a single `join` is enough.
+    first = len(messages[0])
+    if all(len(message) == first for message in messages):
+        prefix = tag + encode_varint(first)
+        return prefix + prefix.join(messages)
+    prefixes = {length: tag + encode_varint(length) for length in set(map(len, messages))}
+    parts = [b""] * (2 * len(messages))
+    parts[::2] = map(prefixes.__getitem__, map(len, messages))
+    parts[1::2] = messages
+    return b"".join(parts)

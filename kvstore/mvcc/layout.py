@@ -62,6 +62,11 @@ class HeadLocation(NamedTuple):
     key: bytes
 
 
+def place_in(data: bytes) -> bytes:
+    """Return the REVISIONS key of a head's own version, or of the previous version of a record."""
+    return b"".join((data[1:9], b"\x00\x00\x00\x00", data[9:13]))
+
+
 def find_location(txn: Reader, key: bytes) -> HeadLocation | None:
     """Return the location of the head of `key`, or None if one of its directories is missing."""
     tree, prefix, depth = KEYS, b"", 0
@@ -127,13 +132,17 @@ def delete_head(txn: WriteTxn, key: bytes) -> None:
         txn.delete(*place)
 
 
-def scan_heads(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
+def scan_heads(
+    txn: Reader, start: bytes, end: bytes | None, *, reverse: bool = False
+) -> Iterator[list[bytes]]:
     """Yield the heads of the keys in [start, end), including tombstones, in ordered slices."""
-    if txn.count(Tree.LONG_KEYS) == 0 and len(start) < CHUNK_BYTES:
-        # Without long keys there are no directories, so record kinds need no check.
+    if txn.count(Tree.LONG_KEYS) or len(start) >= CHUNK_BYTES:
+        yield from _scan_directories(txn, start, end, reverse=reverse)
+    elif reverse:  # without long keys there are no directories, so record kinds need no check
+        for _keys, heads in txn.scan_slices(KEYS, start, end, reverse=True):
+            yield heads
+    else:
         yield from txn.scan_values(KEYS, start, end)
-        return
-    yield from _scan_directories(txn, start, end)
 
 
 class _Level(NamedTuple):
@@ -150,9 +159,11 @@ class _Level(NamedTuple):
     """The end of the range; None if all keys here are before it."""
 
 
-def _scan_directories(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
+def _scan_directories(
+    txn: Reader, start: bytes, end: bytes | None, *, reverse: bool
+) -> Iterator[list[bytes]]:
     # Use an explicit stack, because a 1 MB key is thousands of directories deep.
-    levels = [_open_level(txn, b"", 0, start, end)]
+    levels = [_open_level(txn, b"", 0, start, end, reverse=reverse)]
     found: list[bytes] = []
     found_bytes = 0
     while levels:
@@ -163,7 +174,7 @@ def _scan_directories(txn: Reader, start: bytes, end: bytes | None) -> Iterator[
                 below = slice(level.depth, level.depth + CHUNK_BYTES)
                 start = level.start if level.start[below] == chunk else b""
                 end = level.end if level.end is not None and level.end[below] == chunk else None
-                levels.append(_open_level(txn, record[1:], below.stop, start, end))
+                levels.append(_open_level(txn, record[1:], below.stop, start, end, reverse=reverse))
                 break
             found.append(record)
             found_bytes += len(record)
@@ -176,7 +187,9 @@ def _scan_directories(txn: Reader, start: bytes, end: bytes | None) -> Iterator[
         yield found
 
 
-def _open_level(txn: Reader, prefix: bytes, depth: int, start: bytes, end: bytes | None) -> _Level:
+def _open_level(  # noqa: PLR0913
+    txn: Reader, prefix: bytes, depth: int, start: bytes, end: bytes | None, *, reverse: bool
+) -> _Level:
     below = slice(depth, depth + CHUNK_BYTES)
     if end is None:
         tree_end = _directory_end(prefix) if prefix else None
@@ -186,7 +199,9 @@ def _open_level(txn: Reader, prefix: bytes, depth: int, start: bytes, end: bytes
         # The end is inside this chunk's directory, so the scan must include the chunk.
         tree_end = prefix + end[below] + b"\x00"
     tree = Tree.LONG_KEYS if prefix else KEYS
-    return _Level(txn.scan(tree, prefix + start[below], tree_end), len(prefix), depth, start, end)
+    first = prefix + start[below]
+    records = txn.scan_back(tree, tree_end, first) if reverse else txn.scan(tree, first, tree_end)
+    return _Level(records, len(prefix), depth, start, end)
 
 
 def _next_directory(txn: Reader) -> int:

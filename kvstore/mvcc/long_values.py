@@ -25,10 +25,8 @@ from kvstore.mvcc.layout import (
     HEAD_BYTES,
     HISTORY_BYTES,
     LIVE,
-    SLICE_BYTES,
     TOMBSTONE,
     get_head,
-    scan_heads,
 )
 
 HEAD_BYTES_MAX: Final = 512
@@ -103,33 +101,6 @@ def live_key_values(txn: Reader, keys: list[bytes]) -> list[bytes | None]:
     if len(keys) == 1 or max(map(len, keys)) >= CHUNK_BYTES:
         return [key_value_of(txn, get_head(txn, key)) for key in keys]
     return [key_value_of(txn, head) for head in txn.get_many(KEYS, keys)]
-
-
-def scan_whole_heads(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
-    """Yield the same heads as `scan_heads`, with their values, in lists of bounded size."""
-    for heads in scan_heads(txn, start, end):
-        yield from _with_values(txn, heads)
-
-
-def scan_live_key_values(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
-    """Yield the KeyValues of the live keys in [start, end), in order, in lists of bounded size."""
-    for heads in scan_whole_heads(txn, start, end):
-        yield [head[HEAD_BYTES:] for head in heads if head[0] == LIVE]
-
-
-def _with_values(txn: Reader, heads: list[bytes]) -> Iterator[list[bytes]]:
-    if not any(head[0] == ABRIDGED for head in heads):
-        yield heads
-        return
-    found: list[bytes] = []
-    found_bytes = 0
-    for head in heads:
-        found.append(whole(txn, head))
-        found_bytes += len(found[-1])
-        if found_bytes >= SLICE_BYTES:
-            yield found
-            found, found_bytes = [], 0
-    yield found
 
 
 def items_of_format_1(txn: Reader, tree: Tree) -> Iterator[tuple[bytes, bytes]]:

@@ -11,12 +11,27 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from kvstore.backend.backend import SLICE, Reader
+from kvstore.backend.backend import SLICE, SLICE_BYTES, Reader
 from kvstore.base.key_range import KeyRange
-from kvstore.mvcc.history import ALL_CHANGES, key_values_at
-from kvstore.mvcc.key_value import KeyValue, decode_key_value, without_value
-from kvstore.mvcc.layout import HEAD_BYTES, LIVE, SLICE_BYTES, TOMBSTONE, scan_heads
-from kvstore.mvcc.long_values import scan_live_key_values, whole_head
+from kvstore.mvcc.history import ALL_CHANGES
+from kvstore.mvcc.key_value import value_of, without_value
+from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, get_head
+from kvstore.mvcc.long_values import key_value_of
+from kvstore.mvcc.scan import select
+from kvstore.mvcc.selection import (
+    ALL_KEYS,
+    CREATE,
+    MOD,
+    NO_FIELD,
+    NOW,
+    NUMBER_MAX,
+    RANK_BYTES,
+    VERSION,
+    Condition,
+    Output,
+    Selection,
+)
+from kvstore.mvcc.selection_model import load
 
 
 class SortOrder(IntEnum):
@@ -37,14 +52,12 @@ class SortTarget(IntEnum):
     VALUE = 4
 
 
-_SORT_KEYS: dict[int, Callable[[KeyValue], bytes | int]] = {
-    SortTarget.KEY: lambda fields: fields.key,
-    SortTarget.VERSION: lambda fields: fields.version,
-    SortTarget.CREATE: lambda fields: fields.create_revision,
-    SortTarget.MOD: lambda fields: fields.mod_revision,
-    SortTarget.VALUE: lambda fields: fields.value,
+_RANKS: Final[dict[int, int]] = {
+    SortTarget.VERSION: VERSION,
+    SortTarget.CREATE: CREATE,
+    SortTarget.MOD: MOD,
 }
-_SORT_KEY: Final = itemgetter(0)
+_RANK_OF: Final[Callable[[bytes], bytes]] = itemgetter(slice(RANK_BYTES))
 _RUN: Final = 16 * SLICE
 """How many keys are sorted in one step."""
 
@@ -87,13 +100,6 @@ class RangeQuery:
             return self.sort_order == SortOrder.DESCEND
         return True
 
-    @property
-    def needs_values(self) -> bool:
-        """Whether the result includes the values, or is sorted by them."""
-        if self.is_sorted and self.sort_target == SortTarget.VALUE:
-            return True
-        return not (self.keys_only or self.count_only)
-
 
 class RangeResult(NamedTuple):
     """A page of encoded KeyValues; `count` covers the whole range, regardless of the limit."""
@@ -116,16 +122,17 @@ RangeSlices = Generator[list[bytes], None, RangeTail]
 """Yields lists of encoded KeyValues, which may be empty; returns the tail."""
 
 
-def range_slices(txn: Reader, query: RangeQuery, current: int) -> RangeSlices:
+def range_slices(
+    txn: Reader, query: RangeQuery, current: int, output: Output | None = None
+) -> RangeSlices:
     """Execute `query`, whose revision is readable, on a store at revision `current`."""
-    found = _live_key_values(txn, query, current)
-    if query.count_only:
-        return _count(found)
-    if query.is_sorted:
-        return _sorted(found, query)
-    if query.has_filters:
-        return _filtered(found, query)
-    return _in_key_order(found, query)
+    output = output or Output()
+    if query.keys.is_single and not (_is_past(query, current) or query.has_filters):
+        return _single(txn, query, output)
+    selection = selection_of(query, current)
+    if query.count_only or query.sort_target == SortTarget.KEY:
+        return _in_key_order(txn, query, selection, output)
+    return _sorted(txn, query, selection, output)
 
 
 def run_range(txn: Reader, query: RangeQuery, current: int) -> RangeResult:
@@ -144,112 +151,110 @@ def joined_range(slices: RangeSlices, current: int) -> RangeResult:
             return RangeResult(kvs, tail.count, tail.more, current)
 
 
-def _live_key_values(txn: Reader, query: RangeQuery, current: int) -> Iterator[list[bytes]]:
-    keys, revision = query.keys, query.revision
-    if keys.is_empty:
-        return
-    if 0 < revision < current or query.changes_seen != ALL_CHANGES:
-        yield from key_values_at(txn, keys, revision, query.changes_seen)
-    elif keys.is_single:
-        head = whole_head(txn, keys.start)
-        if head is not None and head[0] == LIVE:
-            yield [head[HEAD_BYTES:]]
-    elif query.needs_values:
-        yield from scan_live_key_values(txn, keys.start, keys.end)
-    else:
-        for heads in scan_heads(txn, keys.start, keys.end):
-            yield [head[HEAD_BYTES:] for head in heads if head[0] != TOMBSTONE]
+def selection_of(query: RangeQuery, current: int) -> Selection:
+    """Return the selection of a query, as if it were sorted by key."""
+    selection = Selection(query.revision if _is_past(query, current) else NOW, query.changes_seen)
+    if query.count_only:
+        selection.wanted = 0
+        return selection
+    selection.reverse = query.sort_target == SortTarget.KEY and query.is_sorted
+    selection.keys_only = query.keys_only
+    if query.limit > 0:
+        selection.wanted = min(query.limit, ALL_KEYS)
+    if query.has_filters:
+        by_mod = _between(MOD, query.min_mod_revision, query.max_mod_revision)
+        by_create = _between(CREATE, query.min_create_revision, query.max_create_revision)
+        selection.conditions = tuple(by_mod + by_create)
+    return selection
 
 
-def _count(found: Iterator[list[bytes]]) -> RangeSlices:
-    count = 0
-    for kvs in found:
-        count += len(kvs)
+def _in_key_order(
+    txn: Reader, query: RangeQuery, selection: Selection, output: Output
+) -> RangeSlices:
+    """Execute a query that is sorted by key, in either direction, or that only counts."""
+    yield from select(txn, query.keys, selection, output)
+    return RangeTail(selection.counted, more=selection.has_more and not query.count_only)
+
+
+def _is_past(query: RangeQuery, current: int) -> bool:
+    return 0 < query.revision < current or query.changes_seen != ALL_CHANGES
+
+
+def _between(field: int, low: int, high: int) -> list[Condition]:
+    return [(field, low, high or NUMBER_MAX, True)] if low or high else []
+
+
+def _single(txn: Reader, query: RangeQuery, output: Output) -> RangeSlices:
+    """Read the latest version of one key, which is cheaper without a scan."""
+    head = get_head(txn, query.keys.start)
+    if head is None or head[0] == TOMBSTONE:
+        return RangeTail(0, more=False)
+    if query.count_only:
         yield []
-    return RangeTail(count, more=False)
+    elif query.keys_only:
+        yield output.framed([without_value(head[HEAD_BYTES:])])
+    else:
+        yield output.framed([key_value_of(txn, head) or b""])
+    return RangeTail(1, more=False)
 
 
-def _in_key_order(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
-    count = 0
-    limit = max(query.limit, 0)
-    left = limit
-    for kvs in found:
-        count += len(kvs)
-        page = kvs
-        if limit:
-            page = kvs[:left]
-            left -= len(page)
-        yield [without_value(kv) for kv in page] if query.keys_only else page
-    return RangeTail(count, more=0 < limit < count)
-
-
-def _filtered(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
-    count = passed = 0
-    limit = max(query.limit, 0)
-    for kvs in found:
-        count += len(kvs)
-        page: list[bytes] = []
-        if not 0 < limit < passed:
-            passing = [kv for kv in kvs if _passes(decode_key_value(kv), query)]
-            page = passing[: limit - passed] if limit else passing
-            passed += len(passing)
-        yield [without_value(kv) for kv in page] if query.keys_only else page
-    return RangeTail(count, more=0 < limit < passed)
-
-
-def _sorted(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
-    """Filter, sort in runs, and merge the runs. The sort is stable: ties stay in key order.
-
-    If the limit is shorter than a run, only one run is kept in memory; otherwise all keys are.
-    """
-    count = passed = 0
-    limit = max(query.limit, 0)
-    sort_key = _SORT_KEYS[query.sort_target]
-    descending = query.sort_order == SortOrder.DESCEND
+def _sorted(txn: Reader, query: RangeQuery, selection: Selection, output: Output) -> RangeSlices:
+    """Sort the candidates, and read values only for those within the limit."""
+    limit = selection.wanted
     # Without a sort order or a filter, etcd reads only limit + 1 keys, and then sorts them if a
     # target is set. Clients can observe this quirk.
-    fetch_max = limit + 1 if limit and not query.sort_order and not query.has_filters else None
-    runs: list[list[tuple[bytes | int, bytes]]] = []
-    run: list[tuple[bytes | int, bytes]] = []
-    for kvs in found:
-        count += len(kvs)
-        for kv in kvs if fetch_max is None else kvs[: max(fetch_max - passed, 0)]:
-            fields = decode_key_value(kv)
-            if _passes(fields, query):
-                passed += 1
-                run.append((sort_key(fields), without_value(kv) if query.keys_only else kv))
-        if 0 < limit < _RUN and len(run) > 2 * limit:
-            run.sort(key=_SORT_KEY, reverse=descending)
+    selection.wanted = ALL_KEYS if query.sort_order or query.has_filters else limit + 1
+    selection.rank = _RANKS.get(query.sort_target, NO_FIELD)
+    selection.keys_only = query.keys_only and selection.rank != NO_FIELD
+    found = select(txn, query.keys, selection, Output(0, output.handoff))
+    sort_key = _RANK_OF if selection.rank else value_of
+    ordered = yield from _sort(found, sort_key, limit, query.sort_order == SortOrder.DESCEND)
+    for page in _pages(ordered):
+        if selection.rank:
+            items = [candidate[RANK_BYTES:] for candidate in page]
+            for key_values in load(txn, items, keys_only=query.keys_only):
+                yield output.framed(key_values)
+        else:
+            yield output.framed([without_value(kv) for kv in page] if query.keys_only else page)
+    return RangeTail(selection.counted, more=limit < selection.passed)
+
+
+def _sort(
+    found: Iterator[list[bytes]],
+    sort_key: Callable[[bytes], bytes],
+    limit: int,
+    descending: bool,  # noqa: FBT001
+) -> Generator[list[bytes], None, Iterator[bytes]]:
+    """Sort in runs, and return their merge. The sort is stable: ties stay in key order.
+
+    If the limit is shorter than a run, only one run is kept in memory; otherwise all items are.
+    """
+    runs: list[list[bytes]] = []
+    run: list[bytes] = []
+    for items in found:
+        run += items
+        if limit == 1 and run:
+            run = [max(run, key=sort_key) if descending else min(run, key=sort_key)]
+        elif limit < _RUN and len(run) > 2 * limit:
+            run.sort(key=sort_key, reverse=descending)
             del run[limit:]
-        elif len(run) >= _RUN and not 0 < limit < _RUN:
-            run.sort(key=_SORT_KEY, reverse=descending)
+        elif len(run) >= _RUN and limit >= _RUN:
+            run.sort(key=sort_key, reverse=descending)
             runs.append(run)
             run = []
         yield []
-    run.sort(key=_SORT_KEY, reverse=descending)
-    ordered = merge(*runs, run, key=_SORT_KEY, reverse=descending)
-    yield from _pages(islice(ordered, limit or None))
-    return RangeTail(count, more=0 < limit < passed)
+    run.sort(key=sort_key, reverse=descending)
+    return islice(merge(*runs, run, key=sort_key, reverse=descending), limit)
 
 
-def _pages(ordered: Iterable[tuple[bytes | int, bytes]]) -> Iterator[list[bytes]]:
+def _pages(ordered: Iterable[bytes]) -> Iterator[list[bytes]]:
     page: list[bytes] = []
     page_bytes = 0
-    for _sort_key, kv in ordered:
-        page.append(kv)
-        page_bytes += len(kv)
+    for item in ordered:
+        page.append(item)
+        page_bytes += len(item)
         if len(page) >= SLICE or page_bytes >= SLICE_BYTES:
             yield page
             page, page_bytes = [], 0
     if page:
         yield page
-
-
-def _passes(fields: KeyValue, query: RangeQuery) -> bool:
-    mod, create = fields.mod_revision, fields.create_revision
-    return not (
-        (query.max_mod_revision and mod > query.max_mod_revision)
-        or (query.min_mod_revision and mod < query.min_mod_revision)
-        or (query.max_create_revision and create > query.max_create_revision)
-        or (query.min_create_revision and create < query.min_create_revision)
-    )

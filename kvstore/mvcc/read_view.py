@@ -1,6 +1,6 @@
 """Reads the keyspace as it was at one commit."""
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Final
 
 from kvstore.backend.backend import ReadTxn
@@ -13,6 +13,7 @@ from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.fast.plan import Plan, PlanResult, execute
 from kvstore.mvcc.fast.range_counts import RangeCounts, counted_slices
 from kvstore.mvcc.fast.read_cache import ReadCache
+from kvstore.mvcc.handoff import Handoff
 from kvstore.mvcc.hash import HashSlices, hash_all, hash_slices
 from kvstore.mvcc.history import point_read
 from kvstore.mvcc.long_values import live_key_values
@@ -24,6 +25,8 @@ from kvstore.mvcc.range import (
     joined_range,
     range_slices,
 )
+from kvstore.mvcc.scan import select
+from kvstore.mvcc.selection import Output, Selection
 
 _SHORT_SLICES: Final = 16
 """The most slices read in one step: a few thousand keys, in about a millisecond."""
@@ -98,7 +101,7 @@ class ReadView:
         slices.close()
         return None
 
-    def range_slices(self, query: RangeQuery) -> RangeSlices:
+    def range_slices(self, query: RangeQuery, output: Output | None = None) -> RangeSlices:
         """Execute a range in steps of well under 10 ms. Keep the view open in between.
 
         Raises:
@@ -106,16 +109,22 @@ class ReadView:
         """
         self._check(query.revision)
         if self._counts is None:
-            return range_slices(self._txn, query, self.revision)
-        return counted_slices(self._txn, query, self.revision, self._counts, self.compact_revision)
+            return range_slices(self._txn, query, self.revision, output)
+        return counted_slices(
+            self._txn, query, self.revision, output, self._counts, self.compact_revision
+        )
 
-    def checked_range_slices(self, query: RangeQuery) -> RangeSlices:
+    def checked_range_slices(self, query: RangeQuery, output: Output | None = None) -> RangeSlices:
         """Execute a range whose revision was checked when its request was applied.
 
         A later request in the same transaction may have compacted that revision. Its records still
         exist if this view was opened before the next slice of removal.
         """
-        return range_slices(self._txn, query, self.revision)
+        return range_slices(self._txn, query, self.revision, output)
+
+    def tally(self, keys: KeyRange, selection: Selection) -> Iterator[list[bytes]]:
+        """Scan `keys` in slices, for the tallies of `selection`."""
+        return select(self._txn, keys, selection, Output())
 
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
@@ -139,7 +148,7 @@ class ReadView:
             compacted=self.compact_revision,
         )
 
-    def hash_kv(self, revision: int = 0) -> HashSlices:
+    def hash_kv(self, revision: int = 0, handoff: Handoff | None = None) -> HashSlices:
         """Hash the keyspace at `revision` (0 for the view's revision), in slices.
 
         Raises:
@@ -150,6 +159,7 @@ class ReadView:
             self._txn,
             revision=revision or self.revision,
             compact_revision=self.compact_revision,
+            handoff=handoff,
         )
 
     def hash_all(self) -> Generator[None, None, int]:

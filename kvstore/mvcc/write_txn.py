@@ -30,6 +30,8 @@ from kvstore.mvcc.layout import (
 from kvstore.mvcc.long_values import abridged
 from kvstore.mvcc.range import RangeQuery, RangeResult, RangeSlices, range_slices, run_range
 from kvstore.mvcc.revision import encode_revision
+from kvstore.mvcc.scan import select
+from kvstore.mvcc.selection import Output, Selection
 from kvstore.wire.protobuf import encode_varint
 
 _HELD_BYTES_MAX: Final = 512
@@ -201,6 +203,11 @@ class KeyspaceWriter:
         """Execute a range in slices; nothing may be written between them."""
         self.counts.ranges += 1
         return range_slices(self._txn, query, self.revision)
+
+    def tally(self, keys: KeyRange, selection: Selection) -> Iterator[list[bytes]]:
+        """Scan `keys` in slices, for the tallies of `selection`; write nothing in between."""
+        self.counts.ranges += 1
+        return select(self._txn, keys, selection, Output())
 
     def as_of_now(self, query: RangeQuery) -> RangeQuery:
         """Return a query that gives, in a later view, the result that `query` would give now."""

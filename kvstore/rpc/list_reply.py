@@ -2,7 +2,7 @@
 
 A short response is read in one step from the shared view, without taking an LMDB reader slot. A
 long one is read in slices from a pinned view: once to measure it and, unless it is small enough to
-buffer, a second time at the client's pace.
+buffer, a second time at the client's pace. The scan worker does the reading, if the C kernel can.
 """
 
 from collections.abc import Callable, Generator
@@ -15,7 +15,7 @@ from kvstore.apply.slicing import Sliced
 from kvstore.base.errors import Code, OutcomeUnknown, RpcError, TooManyRequests
 from kvstore.base.limits import KIB, MIB
 from kvstore.member import Member
-from kvstore.mvcc import ReadView
+from kvstore.mvcc import Handoff, ReadView
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.slow_clients import STALL_CHECK_INTERVAL_S, ClientStalled, StallDetector
@@ -215,7 +215,9 @@ class _LongReply:
         self._pinned: _PinnedView | None = pinned
         self._started = member.clock.monotonic()
         is_quiet = member.keyspace.readers <= _KEEPING_READERS_MAX and pinned.users == 1
-        self._measured = MeasuredBody(pinned.view, KEPT_BYTES_MAX if is_quiet else _KEPT_BYTES_MIN)
+        kept_bytes_max = KEPT_BYTES_MAX if is_quiet else _KEPT_BYTES_MIN
+        self._handoff = Handoff()
+        self._measured = MeasuredBody(pinned.view, kept_bytes_max, self._handoff)
         self._measuring: Generator[None, None, int] | None = None
         self._pieces: Generator[bytes, None, None] | None = None
         self._body: Body | None = None
@@ -240,13 +242,17 @@ class _LongReply:
         try:
             for _ in range(EMPTY_SLICES_MAX):
                 next(self._measuring)
-                if self._measured.size_bytes > before or not self._queue.has_time:
+                has_grown = self._measured.size_bytes > before
+                if has_grown or self._handoff.call is not None or not self._queue.has_time:
                     break
                 self._queue.spend()
         except StopIteration as end:
             self._begin_sending(end.value)
             return
-        self._queue.soon(self._measure, self._fail)
+        self._continue(self._measure)
+
+    def _continue(self, step: Callable[[], None]) -> None:
+        self._member.scans.then(self._handoff, partial(self._queue.soon, step, self._fail))
 
     def _begin_sending(self, revision: int) -> None:
         self._member.metrics.ranges.observe(self._member.clock.monotonic() - self._started)
@@ -272,6 +278,7 @@ class _LongReply:
         """Send one slice, then pause if the client is not keeping up."""
         body, pieces = self._body, self._pieces
         if body is None or pieces is None:
+            self._release()
             return
         piece = next(pieces, None)
         if piece is None:
@@ -284,7 +291,7 @@ class _LongReply:
             self._is_waiting = True
             self._schedule_stall_check()
         else:
-            self._queue.soon(self._send, self._fail)
+            self._continue(self._send)
 
     def _schedule_stall_check(self) -> None:
         """Schedule a check that the blocked client is still reading."""
@@ -308,7 +315,7 @@ class _LongReply:
         """Resume sending now that the client has caught up."""
         if self._is_waiting:
             self._is_waiting = False
-            self._queue.soon(self._send, self._fail)
+            self._continue(self._send)
 
     def closed(self) -> None:
         """Stop sending and release the view."""
@@ -321,6 +328,7 @@ class _LongReply:
         self._call.fail(error.code, error.message)
 
     def _release(self) -> None:
+        self._handoff.finish(None)  # again, if the worker's result has arrived since
         pinned, self._pinned = self._pinned, None
         if pinned is None:
             return

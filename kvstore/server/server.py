@@ -154,6 +154,7 @@ class Server:
         self._log_worker = ThreadWorker(self._loop, "wal")
         self._disk_worker = ThreadWorker(self._loop, "disk")
         self._copy_worker = ThreadWorker(self._loop, "copy")
+        self._scan_worker = ThreadWorker(self._loop, "scans")
         self._auth_worker = ThreadWorker(self._loop, "passwords")
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = self._clock.monotonic()
@@ -244,6 +245,7 @@ class Server:
             log_worker=self._log_worker,
             disk_worker=self._disk_worker,
             copy_worker=self._copy_worker,
+            scan_worker=self._scan_worker,
             clock=self._clock,
             entropy=self._entropy,
             header=headers.field,
@@ -272,6 +274,7 @@ class Server:
             self._auth_worker.close,
             self._disk_worker.close,
             self._copy_worker.close,
+            self._scan_worker.close,
             self._log_worker.close,
             self._node.stop,
         ]

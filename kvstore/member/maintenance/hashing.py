@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex
 from kvstore.member.member import Member
-from kvstore.mvcc import HashResult, HashSlices, ReadView
+from kvstore.mvcc import Handoff, HashResult, HashSlices, ReadView
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,13 +41,14 @@ class Hasher:
         """Hash the keyspace as it was at `revision`; 0 is the current one."""
         keyspace = self._member.keyspace
         view = keyspace.open_view(is_for_client=False)
+        handoff = Handoff()
         try:
-            slices = view.hash_kv(revision)
+            slices = view.hash_kv(revision, handoff)
         except RpcError:
             job.hashed(HashResponse(None, view.revision, view.compact_revision))
             keyspace.close(view)
             return
-        self._member.scheduler.soon(partial(self._slice, view, slices, job))
+        self._continue(view, slices, handoff, job)
 
     def at_index(self, index: LogIndex, job: Job) -> None:
         """Hash the keyspace when exactly `index` is applied; too late if a later entry has been.
@@ -70,7 +71,8 @@ class Hasher:
         elif applied == index:
             self._waiting = None
             view = self._member.keyspace.open_applied_view()
-            self._member.scheduler.soon(partial(self._slice, view, view.hash_kv(), job))
+            handoff = Handoff()
+            self._continue(view, view.hash_kv(0, handoff), handoff, job)
 
     def _give_up(self) -> None:
         if self._waiting is not None:
@@ -79,7 +81,11 @@ class Hasher:
                 store = self._member.machine.store
                 job.hashed(HashResponse(None, store.revision, store.compact_revision))
 
-    def _slice(self, view: ReadView, slices: HashSlices, job: Job) -> None:
+    def _continue(self, view: ReadView, slices: HashSlices, handoff: Handoff, job: Job) -> None:
+        step = partial(self._slice, view, slices, handoff, job)
+        self._member.scans.then(handoff, partial(self._member.scheduler.soon, step))
+
+    def _slice(self, view: ReadView, slices: HashSlices, handoff: Handoff, job: Job) -> None:
         keyspace = self._member.keyspace
         if not job.is_wanted():
             keyspace.close(view)
@@ -90,4 +96,4 @@ class Hasher:
             job.hashed(HashResponse(end.value, view.revision, view.compact_revision))
             keyspace.close(view)
         else:
-            self._member.scheduler.soon(partial(self._slice, view, slices, job))
+            self._continue(view, slices, handoff, job)

@@ -14,14 +14,24 @@ from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB, MIB
 from kvstore.mvcc.key_value import create_revision_of, decode_key_value, key_of
 from kvstore.mvcc.layout import HISTORY_BYTES, LIVE
-from kvstore.mvcc.range import RangeQuery, RangeSlices, RangeTail, range_slices
+from kvstore.mvcc.range import (
+    RangeQuery,
+    RangeSlices,
+    RangeTail,
+    SortTarget,
+    range_slices,
+    selection_of,
+)
 from kvstore.mvcc.revision import Revision, encode_revision
+from kvstore.mvcc.scan import select
+from kvstore.mvcc.selection import Output
 
 COUNTS_MAX: Final = 1024
 """The number of cached counts; the oldest is evicted first."""
 _KEY_BYTES_MAX: Final = 4 * KIB
 """Ranges with longer bounds are not cached, which limits the cache to a few MiB."""
 _KEYS_PER_CHANGE: Final = 8
+_KEYS_PER_CHANGE_IN_KERNEL: Final = 64
 """Processing one change takes about as long as counting this many keys."""
 _CHANGES_BYTES_MAX: Final = 4 * MIB
 
@@ -65,6 +75,10 @@ class RangeCounts:
         if first < compacted:
             return None
         count = self._counts[keys, cached]
+        is_slow = txn.kernel_tree(REVISIONS) is None
+        seen_max = (count + SLICE) // (_KEYS_PER_CHANGE if is_slow else _KEYS_PER_CHANGE_IN_KERNEL)
+        if last - first > seen_max:
+            return None
         seen = seen_bytes = change = 0
         start, end = keys
         for place, record in txn.scan(
@@ -72,7 +86,7 @@ class RangeCounts:
         ):
             seen += 1
             seen_bytes += len(record)
-            if seen * _KEYS_PER_CHANGE > count + SLICE or seen_bytes > _CHANGES_BYTES_MAX:
+            if seen > seen_max or seen_bytes > _CHANGES_BYTES_MAX:
                 return None
             if seen % SLICE == 0:
                 yield []
@@ -90,33 +104,41 @@ class RangeCounts:
         return count + change if cached < revision else count - change
 
 
-def counted_slices(
-    txn: Reader, query: RangeQuery, current: int, counts: RangeCounts, compacted: int
+def counted_slices(  # noqa: PLR0913, PLR0917
+    txn: Reader,
+    query: RangeQuery,
+    current: int,
+    output: Output | None,
+    counts: RangeCounts,
+    compacted: int,
 ) -> RangeSlices:
     """Execute `query` like `range_slices`, but use a cached count if there is one."""
-    slices = range_slices(txn, query, current)
-    if query.keys.is_single or query.is_sorted or query.has_filters:
-        return (yield from slices)
-    if query.limit <= 0 and not query.count_only:
-        return (yield from slices)
-    revision = query.revision if 0 < query.revision < current else current
-    count = yield from counts.find(txn, query.keys, revision, compacted)
-    wanted = 0 if query.count_only else query.limit
-    read, last = 0, b""
-    while count is None or read < min(wanted, count):
-        try:
-            found = next(slices)
-        except StopIteration as stop:
-            tail: RangeTail = stop.value
-            count = tail.count
-            break
-        if found:
-            read, last = read + len(found), found[-1]
-        yield found
-    slices.close()
-    counts.remember(query.keys, revision, count)
-    is_more = 0 < wanted < count
+    is_page = query.limit > 0 and query.sort_target == SortTarget.KEY and not query.has_filters
+    if query.keys.is_single or not (is_page or query.count_only):
+        return range_slices(txn, query, current, output)
+    return _page(txn, query, current, output or Output(), counts, compacted)
+
+
+def _page(  # noqa: PLR0913, PLR0917
+    txn: Reader,
+    query: RangeQuery,
+    current: int,
+    output: Output,
+    counts: RangeCounts,
+    compacted: int,
+) -> RangeSlices:
+    keys, selection = query.keys, selection_of(query, current)
+    revision = min(selection.at, current)
+    count = yield from counts.find(txn, keys, revision, compacted)
+    selection.is_counting = count is None
+    if count is None or not query.count_only:
+        yield from select(txn, keys, selection, output)
+    if count is None:
+        count = selection.counted
+    counts.remember(keys, revision, count)
+    is_more = 0 < selection.wanted < count
     if is_more:
-        remaining = KeyRange(key_of(last) + b"\x00", query.keys.end)
-        counts.remember(remaining, revision, count - read)
+        last = selection.last_key
+        rest = (keys.start, last) if selection.reverse else (last + b"\x00", keys.end)
+        counts.remember(KeyRange(*rest), revision, count - selection.wanted)
     return RangeTail(count, is_more)

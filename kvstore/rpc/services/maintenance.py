@@ -22,7 +22,7 @@ from kvstore.base.limits import MIB
 from kvstore.base.version import ETCD_SERIES, ETCD_VERSION, STORAGE_VERSION
 from kvstore.member import Member
 from kvstore.member.maintenance.defragmentation import Defragmentation
-from kvstore.mvcc import HashResult, ReadView
+from kvstore.mvcc import Handoff, HashResult, ReadView
 from kvstore.rpc.access import AccessControl, Need
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
@@ -92,7 +92,10 @@ class MaintenanceService:
             )
             call.reply(self._header() + body.SerializeToString())
 
-        _HashJob(self._member, call, lambda view: view.hash_kv(request.revision), done).begin()
+        def slices(view: ReadView, handoff: Handoff) -> Generator[None, None, HashResult]:
+            return view.hash_kv(request.revision, handoff)
+
+        _HashJob(self._member, call, slices, done).begin()
 
     def _hash(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.HashRequest, raw)
@@ -101,7 +104,7 @@ class MaintenanceService:
             self._member.metrics.hash.observe(seconds)
             call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
 
-        _HashJob(self._member, call, ReadView.hash_all, done).begin()
+        _HashJob(self._member, call, lambda view, _handoff: view.hash_all(), done).begin()
 
     def _defragment(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.DefragmentRequest, raw)
@@ -183,7 +186,7 @@ class _HashJob(Generic[_Hash]):
         self,
         member: Member,
         call: UnaryCall,
-        hash_: Callable[[ReadView], Generator[None, None, _Hash]],
+        hash_: Callable[[ReadView, Handoff], Generator[None, None, _Hash]],
         done: Callable[[_Hash, float], None],
     ) -> None:
         """`done` receives the hash and the elapsed seconds."""
@@ -193,6 +196,7 @@ class _HashJob(Generic[_Hash]):
         self._done = done
         self._view: ReadView | None = None
         self._slices: Generator[None, None, _Hash] | None = None
+        self._handoff = Handoff()
         self._started = 0.0
 
     def begin(self) -> None:
@@ -202,7 +206,7 @@ class _HashJob(Generic[_Hash]):
     def _open(self) -> None:
         self._started = self._member.clock.monotonic()
         self._view = self._member.keyspace.open_view()
-        self._slices = self._hash(self._view)
+        self._slices = self._hash(self._view, self._handoff)
         self._step()
 
     def _step(self) -> None:
@@ -216,7 +220,8 @@ class _HashJob(Generic[_Hash]):
             self._done(end.value, self._member.clock.monotonic() - self._started)
             self._release()
         else:
-            step_soon(self._member.scheduler, self._step, self._fail)
+            resume = partial(step_soon, self._member.scheduler, self._step, self._fail)
+            self._member.scans.then(self._handoff, resume)
 
     def _fail(self, error: RpcError) -> None:
         self._release()

@@ -10,6 +10,7 @@ import pytest
 
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.member import keyspace
+from kvstore.mvcc import handoff
 from kvstore.rpc import list_reply
 from kvstore.rpc.services import kv
 from kvstore.wire.http2.frames import rst_stream_frame, window_update_frame
@@ -235,6 +236,7 @@ def test_counting_many_keys_does_not_block_other_requests(
     run: Run, fields: dict[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kv, "SHORT_SLICES", 2)
+    monkeypatch.setattr(handoff, "WORK_MAX", 256)
     monkeypatch.setattr(list_reply, "EMPTY_SLICES_MAX", 1)
     page = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", serializable=True, **fields)  # type: ignore[arg-type]
     key = rpc_pb2.RangeRequest(key=b"000001", serializable=True)

@@ -1,0 +1,99 @@
+/* One step of HashKV. mvcc/hash.py is the model, and describes what is hashed. */
+
+#include "layout.h"
+
+#define DIRECTORY_BYTES 8
+
+typedef struct {
+    Call call;
+    Tree history, heads, long_heads;
+    Cursor cursor;
+    Span start, end;
+    unsigned long long compacted;
+    Span replaced; /* places, in ascending order */
+    unsigned int crc;
+    Py_ssize_t work_max;
+} Hash;
+
+static bool is_replaced(const Hash *hash, const uint8_t *place) {
+    size_t low = 0, high = hash->replaced.size / PLACE_BYTES;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        int order = memcmp(hash->replaced.data + middle * PLACE_BYTES, place, PLACE_BYTES);
+        if (!order) return true;
+        if (order < 0) low = middle + 1;
+        else high = middle;
+    }
+    return false;
+}
+
+/* Whether `place` is the latest version of `key`, which may be long. */
+static bool is_head(Hash *hash, const uint8_t *place, Span key) {
+    Call *call = &hash->call;
+    Tree *tree = &hash->heads;
+    uint8_t tree_key[DIRECTORY_BYTES + CHUNK_BYTES];
+    for (size_t prefix_bytes = 0;; prefix_bytes = DIRECTORY_BYTES, tree = &hash->long_heads) {
+        Span chunk = take(call, &key, Py_MIN(key.size, CHUNK_BYTES));
+        memcpy(tree_key + prefix_bytes, chunk.data, chunk.size);
+        Record record;
+        if (!tree_get(tree, (Span){tree_key, prefix_bytes + chunk.size}, &record)) return false;
+        Span value = value_of(tree, &record, HISTORY_BYTES);
+        if (chunk.size < CHUNK_BYTES) {
+            uint8_t latest[PLACE_BYTES];
+            place_in(latest, take(call, &value, HISTORY_BYTES).data);
+            return !memcmp(latest, place, PLACE_BYTES);
+        }
+        memcpy(tree_key, take(call, &value, 1 + DIRECTORY_BYTES).data + 1, DIRECTORY_BYTES);
+    }
+}
+
+static void add_record(Hash *hash, const Record *record) {
+    Call *call = &hash->call;
+    const uint8_t *place = record->key.data;
+    if (record->key.size != PLACE_BYTES) fail(call, MALFORMED);
+    Span key_value = value_of(&hash->history, record, SIZE_MAX);
+    bool is_live = take(call, &key_value, HISTORY_BYTES).data[0] == LIVE;
+    Span after_key = key_value, key = take_key(call, &after_key);
+    if (big64(place) <= hash->compacted &&
+        !(is_live && (is_replaced(hash, place) || is_head(hash, place, key)))) {
+        return;
+    }
+    uint8_t name[PLACE_BYTES + 2] = {[8] = '_', [PLACE_BYTES + 1] = 't'};
+    memcpy(name, place, 8);
+    memcpy(name + 9, place + 8, 8);
+    uint32_t crc = crc32c(hash->crc, name, sizeof name - is_live);
+    hash->crc = crc32c(crc, key_value.data, key_value.size - (is_live ? 0 : after_key.size));
+}
+
+static void hash_step(void *argument) {
+    Hash *hash = argument;
+    Record record;
+    cursor_open(&hash->cursor, &hash->history, hash->start, hash->end, false);
+    for (bool is_first = true; cursor_next(&hash->cursor, &record); is_first = false) {
+        if (!is_first && hash->call.work >= (size_t)hash->work_max) {
+            cursor_pause(&hash->cursor, record.key, false);
+            return;
+        }
+        add_record(hash, &record);
+    }
+}
+
+static PyObject *hash_records(PyObject *Py_UNUSED(module), PyObject *arguments) {
+    Hash hash = {0};
+    Call *call = &hash.call;
+    PyObject *file, *history, *heads, *long_heads, *result = NULL;
+    if (PyArg_ParseTuple(arguments, "O(OOO)O&O&KO&In", &file, &history, &heads, &long_heads,
+                         to_span, &hash.start, to_span, &hash.end, &hash.compacted, to_span,
+                         &hash.replaced, &hash.crc, &hash.work_max) &&
+        call_open(call, file) && tree_open(&hash.history, call, history) &&
+        tree_open(&hash.heads, call, heads) && tree_open(&hash.long_heads, call, long_heads) &&
+        call_run(call, hash_step, &hash)) {
+        result = Py_BuildValue("IN", hash.crc, cursor_rest(&hash.cursor));
+    }
+    return call_close(call, result);
+}
+
+PyMethodDef hash_functions[] = {
+    {"hash", hash_records, METH_VARARGS, NULL},
+    {0},
+};
