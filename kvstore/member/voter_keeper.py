@@ -28,6 +28,8 @@ logger = logging.getLogger(__name__)
 _STOPS, _LEAVES, _RELEASE = b"s", b"l", b"r"
 _HANDOVER_ELECTIONS: Final = 4
 """For how many election timeouts a member waits to be released."""
+_HANDOVER_S_MAX: Final = 9.0
+"""Less than supervisors give a process to stop."""
 _NEWS_HEARTBEATS: Final = 2
 """How long a new leader listens for retirements before it changes anything."""
 
@@ -123,7 +125,7 @@ class VoterKeeper:
 
     def _retire(self, message: bytes, done: Callable[[], None]) -> None:
         member, now = self._member, self._member.clock.monotonic()
-        until = now + _HANDOVER_ELECTIONS * member.config.election_timeout_s
+        until = now + min(_HANDOVER_ELECTIONS * member.config.election_timeout_s, _HANDOVER_S_MAX)
         earlier = [] if self._own is None else self._own.waiting
         message = _LEAVES if self.is_leaving else message
         ends_at = until + member.config.request_timeout_s

@@ -23,19 +23,19 @@ from kvstore.member.config import PeersConfig
 from kvstore.member.repair.founding import (
     Candidate,
     Enter,
+    Leaderless,
     Mistakes,
     Refuse,
     Silence,
     Survey,
     WaitFor,
     check_cluster,
-    of_cluster,
     survey_request,
     urls_of,
     waiting_response,
 )
 from kvstore.member.repair.messages import Request, Response
-from kvstore.member.repair.requester import Join, new_member_id, on_removal
+from kvstore.member.repair.requester import Join, new_member_id
 from kvstore.raft.consensus import Membership
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.net.sockets import ListeningSockets
@@ -49,9 +49,10 @@ from kvstore.transport.discovery import ContextFor
 logger = logging.getLogger(__name__)
 
 _CLOCK: Final = SystemClock()
-_EAGER_S: Final = 10.0
-_EAGER_PAUSE_S: Final = 0.2
+_EAGER_S: Final = 4.0
+_EAGER_PAUSE_S: Final = 0.25
 _PAUSE_S: Final = 1.0
+_LEADERLESS_PAUSE_S: Final = 2.0
 _LOG_INTERVAL_S: Final = 30.0
 _JOINS: Final = "the node has no data"
 
@@ -142,32 +143,20 @@ async def _check_cluster(
 
 
 async def watch_isolation(member: Member, peers: PeersConfig, context_for: ContextFor) -> NoReturn:
-    """Whenever a running member has no leader, find out why, and log for whom it waits.
-
-    Raises:
-        PeersDisagree: it has never had a leader or a link, since the peers reject its certificate.
-    """
-    patience_s = 2 * member.config.election_timeout_s
+    """Whenever a running member has no leader, log for whom it waits; stop it if it is wrong."""
+    interval_s = 2 * member.config.election_timeout_s
     while True:
-        await asyncio.sleep(_PAUSE_S)
-        mistakes, pacing, contacts = Mistakes(peers), _Pacing(), set(peers.others)
-        while member.seconds_without_leader() > patience_s and member.failure is None:
-            membership = member.consensus.membership
-            contacts |= urls_of(membership, membership.voters - {member.id})
-            survey = await _survey(contacts, survey_request(peers), context_for)
-            ours = of_cluster(member.config.cluster_id, survey)
-            # The voters that this member knows may all have left, so that none refuses it.
-            if any(got.is_confirmed and member.id in got.membership.removed for got in ours):
-                member.stop(on_removal(has_entries=True))
-            for got in ours:
-                contacts |= urls_of(got.membership, got.membership.voters) - {peers.url}
-            refusal = mistakes.refusal(survey, _CLOCK.monotonic())
-            if refusal and not (ours or member.leader_changes or member.cluster.linked_since):
-                raise PeersDisagree(refusal.why)
-            absent = membership.voters - member.cluster.linked_since.keys() - {member.id}
-            why = "a leader needs a majority of the voters"
-            pacing.log(WaitFor(sorted(urls_of(membership, absent)), why), survey)
-            await asyncio.sleep(_PAUSE_S)
+        await asyncio.sleep(interval_s)
+        period, pacing = Leaderless(peers, member.config.cluster_id, member.id), _Pacing()
+        while member.seconds_without_leader() > interval_s and member.failure is None:
+            membership, linked = member.consensus.membership, member.cluster.linked_since
+            absent = urls_of(membership, membership.voters - linked.keys() - {member.id})
+            survey = await _survey(period.contacts | absent, survey_request(peers), context_for)
+            has_met = bool(linked or member.metrics.lost_links)
+            if failure := period.failure(survey, _CLOCK.monotonic(), has_met=has_met):
+                member.stop(failure)
+            pacing.log(WaitFor(sorted(absent), "a leader needs a majority of the voters"), survey)
+            await asyncio.sleep(_LEADERLESS_PAUSE_S)
 
 
 class _Pacing:
@@ -200,9 +189,11 @@ async def _survey(urls: Iterable[str], request: Request, context_for: ContextFor
         if isinstance(result, Response):
             return result
         # A peer that rejects a client certificate may close the connection without an alert.
-        if url.startswith("https:") and isinstance(result, EOFError | ConnectionResetError):
+        if url.startswith("https:") and isinstance(result, EOFError):
             return Silence("closed the connection without a response", is_rejection=True)
-        return Silence(problem_text(result), is_rejection=isinstance(result, ssl.SSLError))
+        # A proxy whose backend is down closes the connection during the handshake.
+        is_rejection = isinstance(result, ssl.SSLError) and not isinstance(result, ssl.SSLEOFError)
+        return Silence(problem_text(result), is_rejection)
 
     asked = sorted(urls)
     return dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))

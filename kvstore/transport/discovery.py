@@ -143,7 +143,10 @@ async def _exchange(
 ) -> bytes:
     async with _connected(url, context_for, connect_s) as (transport, reader):
         transport.write(control_frame(request) + _END_OF_HTTP_HEADERS)
-        return await read_response(reader, response_kind)
+        try:
+            return await read_response(reader, response_kind)
+        except ConnectionError as problem:  # unlike one while connecting, this came from the peer
+            raise EOFError(str(problem)) from problem
 
 
 @asynccontextmanager

@@ -1,4 +1,4 @@
-"""The decisions of a node that is started with `--peers`, before it runs a member. No I/O.
+"""The decisions of a node that is started with `--peers`, while it has no leader. No I/O.
 
 A node without data is a *candidate*. It stores a random member ID, and surveys its peers until it
 finds their cluster, or until all of them are candidates too. docs/internals/founding.md has the
@@ -9,11 +9,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from kvstore.base.errors import ForeignDataDirectory, MemberFailed, PeersDisagree
 from kvstore.base.etcd_ids import cluster_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.member.config import PeersConfig
 from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
-from kvstore.member.repair.requester import Join
+from kvstore.member.repair.requester import Join, on_removal
 from kvstore.raft.consensus import Membership
 
 PATIENCE_S: Final = 5.0
@@ -62,14 +63,18 @@ class Mistakes:
         self._config = config
         self._recent: dict[str, tuple[float, Response | Silence]] = {}
         """Kept for a while, since a peer that has seen the same mistake exits."""
+        self._rejecting: set[str] = set()
         self._since: float | None = None
 
     def refusal(self, survey: Survey, now: float) -> Refuse | None:
         """Take in a survey; return the refusal once a mistake has lasted."""
-        for url in self._config.others & survey.keys():
-            result = survey[url]
-            if isinstance(result, Response) or result.is_rejection:
-                self._recent[url] = (now, result)
+        rejecting = {
+            url for url, got in survey.items() if isinstance(got, Silence) and got.is_rejection
+        }
+        # A peer that is killed closes a connection too, but only once.
+        informative = _responses(survey).keys() | rejecting & self._rejecting
+        self._recent |= {url: (now, survey[url]) for url in informative & self._config.others}
+        self._rejecting = rejecting
         recent = {
             url: result
             for url, (at, result) in sorted(self._recent.items())
@@ -189,7 +194,7 @@ class Candidate:
         if why := _two_clusters(listed or members):
             return WaitFor(sorted(listed or members), why)
         cluster = next(iter((listed or members).values())).cluster_id
-        ours = of_cluster(cluster, members)
+        ours = _of_cluster(cluster, members)
         best = max(ours, key=lambda got: (got.is_confirmed, len(got.membership.members)))
         if best.verdict is Verdict.GRANTED:  # the founder has named this node
             return Join(cluster, self._id, best.membership, best.cluster_version)
@@ -233,6 +238,38 @@ class Candidate:
         return Join(cluster_id(peer_urls), self._id, membership)
 
 
+class Leaderless:
+    """A period in which a running member has no leader, and surveys its peers to learn why."""
+
+    def __init__(self, config: PeersConfig, cluster: ClusterId, member: MemberId) -> None:
+        self._config = config
+        self._cluster = cluster
+        self._member = member
+        self._mistakes = Mistakes(config)
+        self._foreign_since: float | None = None
+        self.contacts = set(config.others)
+
+    def failure(self, survey: Survey, now: float, *, has_met: bool) -> MemberFailed | None:
+        """Return why the member must stop, if it must. `has_met`: it has had a link to a peer."""
+        ours = _of_cluster(self._cluster, survey)
+        for got in ours:
+            self.contacts |= urls_of(got.membership, got.membership.voters) - {self._config.url}
+        # The voters that this member knows may all have left, so that none of them refuses it.
+        if any(got.is_confirmed and self._member in got.membership.removed for got in ours):
+            return on_removal(has_entries=True)
+        if ours or has_met:
+            self._foreign_since = None
+            return None
+        leaders = {url: got for url, got in _responses(survey).items() if got.is_confirmed}
+        if foreign := _foreign(self._cluster, leaders):
+            self._foreign_since = now if self._foreign_since is None else self._foreign_since
+            is_final = now - self._foreign_since >= PATIENCE_S
+            return ForeignDataDirectory(foreign.why) if is_final else None
+        self._foreign_since = None
+        refusal = self._mistakes.refusal(survey, now)
+        return None if refusal is None else PeersDisagree(refusal.why)
+
+
 def survey_request(config: PeersConfig, candidate: MemberId = NOBODY) -> Request:
     """Return the request that asks a peer which cluster it is of."""
     return Request(cluster_id=ClusterId(0), peer_urls=(config.url,), new=candidate, surveys=True)
@@ -251,24 +288,14 @@ def check_cluster(own: ClusterId, survey: Survey, *, is_alone: bool) -> WaitFor 
     `is_alone`: it knows no other member, so it could serve without ever meeting the listed peers.
     """
     responses = _responses(survey)
-    clusters = {url: got.cluster_id for url, got in responses.items() if got.cluster_id}
-    if own in clusters.values():
+    if _of_cluster(own, survey):
         return None
-    if clusters:
-        url = min(clusters)
-        return Refuse(
-            f"the data directory is of cluster {own:x}, but {url} is of cluster {clusters[url]:x}. "
-            "Nothing was changed. To join that cluster, move the data directory away"
-        )
+    if foreign := _foreign(own, responses):
+        return foreign
     missing = survey.keys() - _with_verdict(responses, Verdict.CANDIDATE)
     if is_alone and missing:
         return WaitFor(sorted(missing), "newly listed peers may be of another cluster")
     return None
-
-
-def of_cluster(cluster: ClusterId, survey: Survey) -> list[Response]:
-    """Return the responses from the nodes of a cluster."""
-    return [got for got in _responses(survey).values() if got.cluster_id == cluster]
 
 
 def urls_of(membership: Membership, members: Collection[MemberId]) -> set[str]:
@@ -278,6 +305,21 @@ def urls_of(membership: Membership, members: Collection[MemberId]) -> set[str]:
 
 def _responses(survey: Survey) -> dict[str, Response]:
     return {url: got for url, got in survey.items() if isinstance(got, Response)}
+
+
+def _of_cluster(cluster: ClusterId, survey: Survey) -> list[Response]:
+    return [got for got in _responses(survey).values() if got.cluster_id == cluster]
+
+
+def _foreign(own: ClusterId, responses: Mapping[str, Response]) -> Refuse | None:
+    for url, got in responses.items():
+        if got.cluster_id not in {0, own}:
+            return Refuse(
+                f"the data directory is of cluster {own:x}, but {url} is of cluster "
+                f"{got.cluster_id:x}. Nothing was deleted. To join that cluster, move the data "
+                "directory away"
+            )
+    return None
 
 
 def _with_verdict(responses: Mapping[str, Response], verdict: Verdict) -> set[str]:

@@ -278,7 +278,8 @@ class Requester:
             self.request = replace(request, cluster_id=leader.cluster_id, new=new)
             return Store(self.request)
         self.request = replace(request, replaces=leader.holder)
-        return Wait(_SOON_S, "" if leader.holder else _why_not_added(leader))
+        why = "" if leader.holder else _why_not_added(leader)
+        return Wait(_PAUSE_S / 2, why) if why else Wait(_SOON_S)
 
 
 def _why_not_added(leader: Response) -> str:

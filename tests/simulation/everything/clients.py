@@ -1,7 +1,7 @@
 """Root's requests: writes, reads and snapshots through every host, each checked as it returns."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
@@ -47,12 +47,12 @@ class Root:
         self._numbers = count()
         self.snapshots: list[Snapshot] = []
 
-    def begin(self) -> None:
-        """Send requests in the background from now on."""
+    def begin(self, per_s: float = 4.0, weights: Sequence[int] = (8, 4, 20, 1)) -> None:
+        """Send writes, reads, peeks and saves in the background from now on."""
         site, rng = self._site, self._site.rng
-        self._sim.after(rng.expovariate(4.0), self.begin)
+        self._sim.after(rng.expovariate(per_s), self.begin, per_s, weights)
         if listening := [host for host in site.hosts if host.is_alive]:
-            (send,) = rng.choices((self.write, self.read, self.peek, self.save), (8, 4, 20, 1))
+            (send,) = rng.choices((self.write, self.read, self.peek, self.save), weights)
             send(rng.choice(listening))
 
     def call(self, host: Host, rpc: str, request: Message) -> "asyncio.Future[CallResult]":

@@ -26,8 +26,10 @@ class Fleet(Site):
         super().__init__(loop, oracle, directory, hosts=_HOSTS)
         self.rng.shuffle(self.hosts)  # the lowest URL founds, and may be that of any host
         self.forgets = self.rng.random() < 0.5
+        heartbeat_ms = self.rng.choice((300, *[1000] * 7))  # ticks are much of a seed's cost
         self.flags = [
-            *("--heartbeat-interval=400", "--election-timeout=2000"),
+            f"--heartbeat-interval={heartbeat_ms}",
+            f"--election-timeout={5 * heartbeat_ms}",
             *("--backup-target=", "--scrub-interval=0s", "--corrupt-check-time=0s"),
             f"--replace-voter-after={_REPLACE_AFTER_S}s",
             f"--forget-after={_FORGET_AFTER_S if self.forgets else 0}s",
@@ -75,7 +77,7 @@ class Fleet(Site):
         await asyncio.gather(*starts, self._disturb_founding())
         await self.settle()
         await self.add_users()
-        self.root.begin()
+        self.root.begin(per_s=6.0, weights=(2, 1, 20, 0))
 
     async def settle(self) -> None:
         """Expect that all members serve, that three of them vote, and that no other host does."""
@@ -151,6 +153,14 @@ async def scale_down(fleet: Fleet) -> None:
         fleet.oracle.record("only voters go")
     fleet.members = [host for host in fleet.members if host not in going]
     await asyncio.gather(*(_retire(fleet, host) for host in going))
+    # No timeout has passed yet, so only a handover can have brought this about.
+    await asyncio.sleep(0.5)
+    staying = [host.process.node.member for host in fleet.members]
+    leader = next((member for member in staying if member.is_leader), None)
+    if leader is None or not leader.consensus.membership.voters <= {
+        member.id for member in staying
+    }:
+        fleet.oracle.fail("a_member_hands_over", f"{going} took a vote or the leadership along")
 
 
 async def _retire(fleet: Fleet, host: Host) -> None:
