@@ -169,6 +169,7 @@ sim: $(READY) ## Run deterministic fault simulations of servers, members and Raf
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.members --seeds 0:$(SEEDS) --jobs $(JOBS)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.everything --seeds 0:$(SEEDS) --jobs $(JOBS)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.everything --founding --seeds 0:$(SEEDS) --jobs $(JOBS)
 	@$(BIN)/python -m tests.simulation --seeds 0:$(SEEDS) --jobs $(JOBS)
 
 sim-soak: $(READY) ## Run the simulations with fresh seeds (MINUTES=1)

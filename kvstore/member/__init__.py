@@ -9,7 +9,8 @@ threads, so the simulation runs the same code as the server.
   long reads to another core.
 * **Leases.** `lease_keeper` renews and expires them on the leader.
 * **Membership.** `cluster` tracks the members, `changes` has the rules for changing them, and
-  `reconfiguration` proposes changes. `versions` raises the cluster version.
+  `reconfiguration` proposes changes. `versions` raises the cluster version. With `--peers`,
+  `voter_keeper` promotes and demotes members by the rules in `voters`.
 * **Repair.** `repair` has a member replaced whose data is damaged or gone. `recovery` keeps one
   that starts without data from serving until it has caught up.
 * **Background work** is in `maintenance`.

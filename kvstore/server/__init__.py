@@ -10,6 +10,7 @@ read `server`.
   `http_guards` checks origins and hosts; `cluster_overview` queries the members for the web UI.
 * `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.
 * `identity`: which member this is. `discovery`: finding the initial members, or joining a cluster.
+  `founding` does both for `--peers`.
 * `repair`: the files and sockets with which a damaged member has itself replaced.
 * `metrics` and `logs`: observability. `continuous_backup` runs the agent of `kvstore.backup`.
 * `restore`: data directories from backups. `data_directory` keeps a member from starting on etcd's

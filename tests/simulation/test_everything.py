@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from tests.simulation.everything import fleets
 from tests.simulation.everything.episodes import EPISODES
 from tests.simulation.everything.restores import restore_with_stale_member
 from tests.simulation.everything.seeds import run_seed
@@ -57,3 +58,23 @@ def test_a_member_that_stops_before_its_log_is_replayed_opens_no_client_port() -
             host.start()
 
     assert not run_seed(0, episodes=[stop_during_the_replay]).detail
+
+
+@pytest.mark.parametrize("episode", fleets.EPISODES, ids=lambda episode: episode.__name__)
+def test_hosts_with_peers_stay_one_cluster(episode) -> None:
+    seed = fleets.EPISODES.index(episode)
+    outcome = run_seed(seed, episodes=[episode], is_founding=True)
+    assert not outcome.guarantee, outcome.detail
+    assert outcome.counts["converged"]
+
+
+def test_two_voters_of_five_nodes_can_stop_at_once() -> None:
+    async def stop_two_voters(fleet) -> None:
+        await fleet.calm()
+        await fleet.settle()
+        going = fleet.voters()[:2]
+        fleet.members = [host for host in fleet.members if host not in going]
+        await asyncio.gather(*(host.stop(is_graceful=True) for host in going))
+
+    outcome = run_seed(0, episodes=[fleets.scale_up, stop_two_voters], is_founding=True)
+    assert not outcome.guarantee, outcome.detail

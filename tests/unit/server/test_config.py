@@ -337,3 +337,25 @@ def test_a_configuration_can_be_shown_as_json() -> None:
     assert shown["listen"]["client_urls"] == ["http://localhost:2379"]
     assert shown["cluster"]["initial_members"] == {"a": ["http://localhost:2380"]}
     assert shown["wal_dir"] is None
+
+
+@pytest.mark.parametrize(
+    ("flag", "text"),
+    [
+        (
+            "--initial-cluster=default=http://localhost:2380",
+            "cannot be used with --initial-cluster",
+        ),
+        ("--initial-advertise-peer-urls=http://a:1,http://b:1", "exactly one URL"),
+        ("--auto-repair=false", "needs --auto-repair"),
+        ("--voters=0", "at least 1"),
+        ("--forget-after=-1s", "must not be negative"),
+    ],
+)
+def test_a_flag_that_does_not_go_with_peers_is_refused(flag: str, text: str) -> None:
+    (problem,) = problems("--peers=http://localhost:2380", flag)
+    assert text in problem
+
+
+def test_voters_are_kept_only_with_peers() -> None:
+    assert problems("--voters=5") == ["--voters needs --peers"]

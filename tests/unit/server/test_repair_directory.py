@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import os
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 
@@ -209,3 +211,25 @@ def test_a_fetch_without_space_logs_the_size_of_the_whole_keyspace(tmp_path, mon
     assert logged["damaged"] == str(files.keyspace(3))
     assert logged["bytes"] >= 100_000
     assert logged["reserve-bytes"] == config.limits.reserve_bytes
+
+
+@pytest.mark.parametrize("has_wal_dir", [False, True])
+def test_a_node_that_joins_again_and_again_keeps_its_damaged_and_its_newest_files(
+    tmp_path: Path, *, has_wal_dir: bool
+) -> None:
+    config, files = damaged(tmp_path, *(["--wal-dir", str(tmp_path / "wal")] * has_wal_dir))
+    for age, number in enumerate((2, 9, 8, 7, 6, 5, 4)):
+        files.store_request(replace(REQUEST, was_removed=bool(age)))
+        os.utime(files.record, (age, age))
+        files.start_over(replace(NEW, member_id=number), MEMBERS, LIMITS, SystemEntropy())
+    assert [path.name for path in files.copies()] == ["2"]
+    files.prune_former_members()
+    parent = config.wal_directory if has_wal_dir else files.member
+    assert sorted(path.name for path in parent.glob("set-aside/*")) == ["2", "4", "5"]
+
+
+def test_with_peers_an_identity_without_data_is_damage(tmp_path: Path) -> None:
+    config = load(["--data-dir", str(tmp_path), "--peers=http://localhost:2380"], {})
+    store_identity(tmp_path, OLD)
+    with pytest.raises(DamagedDataDirectory):
+        check_files(config)

@@ -1,0 +1,109 @@
+"""The rules by which a leader keeps the voters."""
+
+from dataclasses import replace
+from random import Random
+
+from kvstore.member.changes import ChangeKind, changed
+from kvstore.member.voters import Roster, next_change
+from kvstore.raft.consensus import Membership
+
+PROMOTE, DEMOTE, REMOVE = ChangeKind.PROMOTE, ChangeKind.DEMOTE, ChangeKind.REMOVE
+
+
+def roster(voters, replicas=(), *, absent=(), wanted=3, can_demote=True, **sets) -> Roster:
+    replicas = frozenset(replicas)
+    return Roster(
+        membership=Membership(voters=frozenset(voters), learners=replicas, read_replicas=replicas),
+        leader=1,
+        wanted=wanted,
+        live=frozenset({*voters, *replicas}) - {*absent},
+        current=replicas,
+        can_demote=can_demote,
+        **{name: frozenset(members) for name, members in sets.items()},
+    )
+
+
+def steps(now: Roster):
+    """Yield each change with the roster after it, until there is nothing left to do."""
+    for _ in range(20):
+        if (change := next_change(now)) is None:
+            return
+        membership = changed(now.membership, change, learners_max=0)
+        now = replace(
+            now,
+            membership=membership,
+            current=membership.read_replicas,
+            gone=now.gone & membership.members,
+            forgotten=now.forgotten & membership.members,
+        )
+        yield change, now
+    raise AssertionError("the changes do not end")
+
+
+def changes(now: Roster) -> list[tuple[ChangeKind, int]]:
+    return [(change.kind, change.member) for change, _ in steps(now)]
+
+
+def spare_failures(now: Roster) -> int:
+    voters = now.membership.voters
+    return len(voters & now.live) - (len(voters) // 2 + 1)
+
+
+def test_a_replica_is_promoted_before_the_voter_that_is_gone_is_demoted() -> None:
+    assert changes(roster({1, 2, 3}, {4}, absent={3})) == []
+    assert changes(roster({1, 2, 3}, {4}, absent={3}, gone={3})) == [(PROMOTE, 4), (DEMOTE, 3)]
+
+
+def test_a_voter_that_is_gone_keeps_its_vote_if_no_replica_can_take_it() -> None:
+    assert changes(roster({1, 2, 3}, {4}, absent={3, 4}, gone={3})) == []
+    lagging = replace(roster({1, 2, 3}, {4}, absent={3}, gone={3}), current=frozenset())
+    assert changes(lagging) == []
+
+
+def test_nothing_changes_without_a_quorum() -> None:
+    assert changes(roster({1, 2, 3}, {4, 5}, absent={2, 3}, gone={2, 3}, forgotten={3})) == []
+
+
+def test_retiring_voters_hand_over_to_replicas_that_stay() -> None:
+    found = changes(roster({1, 2, 3}, {4, 5}, retiring={2, 4}))
+    assert found == [(PROMOTE, 5), (DEMOTE, 2)]
+
+
+def test_one_voter_grows_to_three_but_not_to_two_unless_it_leaves() -> None:
+    assert changes(roster({1}, {2})) == []
+    assert changes(roster({1}, {2, 3})) == [(PROMOTE, 2), (PROMOTE, 3)]
+    assert changes(roster({1}, {2}, retiring={1}, leaving={1})) == [(PROMOTE, 2)]
+
+
+def test_a_member_is_forgotten_after_its_vote_has_moved() -> None:
+    found = changes(roster({1, 2, 3}, {4}, absent={3}, gone={3}, forgotten={3}))
+    assert found == [(PROMOTE, 4), (DEMOTE, 3), (REMOVE, 3)]
+
+
+def test_before_the_version_has_risen_only_a_voter_that_is_gone_makes_room() -> None:
+    assert changes(roster({1, 2, 3, 4}, can_demote=False)) == []
+    assert changes(roster({1, 2, 3, 4}, absent={3}, gone={3}, can_demote=False)) == [(REMOVE, 3)]
+
+
+def test_no_change_costs_availability_and_the_changes_end() -> None:
+    rng = Random(0)
+    for _ in range(1000):
+        members = range(1, rng.randint(2, 8))
+        voters = set(members[: rng.randint(1, len(members))])
+        absent = {member for member in members[1:] if rng.random() < 0.3}
+        gone = {member for member in absent if rng.random() < 0.7}
+        before = roster(
+            voters,
+            set(members) - voters,
+            absent=absent,
+            wanted=rng.choice((1, 3, 5)),
+            gone=gone,
+            forgotten={member for member in absent if rng.random() < 0.3},
+        )
+        for _change, after in steps(before):
+            wanted_spare = (after.wanted - 1) // 2
+            assert spare_failures(after) >= min(spare_failures(before), wanted_spare) >= 0
+            before = after
+        left = before.membership
+        if spare_failures(before) >= 0 and len(left.members & before.live) >= before.wanted:
+            assert len(left.voters - before.gone) == len(left.voters) == before.wanted
