@@ -7,11 +7,13 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
+from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.everything.hosts import Host
 from tests.simulation.everything.runtime import Loop
 from tests.simulation.everything.site import Site
+from tests.simulation.outcome import VIRTUAL_MIN_S
 
 VOTERS = 3
 _HOSTS = 5
@@ -77,7 +79,7 @@ class Fleet(Site):
         await asyncio.gather(*starts, self._disturb_founding())
         await self.settle()
         await self.add_users()
-        self.root.begin(per_s=6.0, weights=(2, 1, 20, 0))
+        self.root.begin(per_s=5.0, weights=(2, 1, 20, 0))
 
     async def settle(self) -> None:
         """Expect that all members serve, that three of them vote, and that no other host does."""
@@ -247,6 +249,11 @@ async def missing_volumes(fleet: Fleet) -> None:
         host.wipe()
         (fleet.directory / f"volume-{host}").rename(host.data_dir)
         host.start()
+
+
+async def rest(fleet: Fleet) -> None:
+    """Leave the hosts alone for as long as the seed needs to count."""
+    await asyncio.sleep(max(START + VIRTUAL_MIN_S - fleet.sim.now, 5.0))
 
 
 EPISODES = (

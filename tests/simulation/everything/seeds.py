@@ -36,7 +36,7 @@ def run_seed(
     loop, outcome = Loop(sim, failures.append), Outcome(seed, counts=oracle.counts)
     with TemporaryDirectory(prefix="kvstore-sim-", dir=_parent()) as place, simulated(loop, seed):
         site = (fleets.Fleet if is_founding else Site)(loop, oracle, Path(place))
-        drawn = _drawn(site, fleets.EPISODES if is_founding else EPISODES)
+        drawn = _drawn_for_fleet(site) if is_founding else _drawn(site, EPISODES)
         story = loop.create_task(_story(site, episodes or drawn))
         try:
             _run(loop, story, failures)
@@ -73,7 +73,8 @@ def _parent() -> Path | None:
 async def _story(site: Site, episodes: Iterable) -> None:
     await site.found()
     for episode in episodes:
-        site.fault(episode.__name__)
+        if episode is not fleets.rest:
+            site.fault(episode.__name__)
         site.troubles.brew()
         await episode(site)
         await site.settle()
@@ -90,6 +91,12 @@ def _drawn(site: Site, episodes: Sequence):
         or site.sim.now < START + VIRTUAL_MIN_S
     ):
         yield site.rng.choice(episodes)
+
+
+def _drawn_for_fleet(site: Site):
+    """Yield few episodes, since every seed is another founding, and starts are expensive."""
+    yield from site.rng.choices(fleets.EPISODES, k=2)
+    yield from _drawn(site, [fleets.rest])
 
 
 def _shut_down(site: Site) -> None:
