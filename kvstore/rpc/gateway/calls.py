@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 from kvstore.base.errors import Code, RpcError
 from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.call import BufferedBody, StreamHandler, StreamMethod
-from kvstore.rpc.gateway.protojson import json_of, json_text
+from kvstore.rpc.gateway.message_text import json_of
+from kvstore.rpc.gateway.protojson import json_text
 from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
 from kvstore.rpc.gateway.routes import GatewayRoute
 from kvstore.rpc.steps import step_soon

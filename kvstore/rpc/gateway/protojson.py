@@ -74,11 +74,6 @@ def read_message(text: str, position: int, message: Message) -> Generator[int, N
     return end
 
 
-def json_of(message: Message) -> str:
-    """Encode a message as compact proto3 JSON, with the original field names."""
-    return json_text(dict_of(message))
-
-
 def dict_of(message: Message) -> dict[str, object]:
     """Return the fields that are set in `message`, as proto3 JSON values."""
     return json_format.MessageToDict(message, preserving_proto_field_name=True)

@@ -14,7 +14,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.base.limits import KIB, Limits
 from kvstore.member.interfaces import Scheduler
-from kvstore.rpc.gateway.protojson import dict_of, json_text
+from kvstore.rpc.gateway.message_text import MEMBERS
 from kvstore.rpc.steps import Failed, step_soon
 from kvstore.wire.http import Body
 from kvstore.wire.pb.pool import is_repeated
@@ -209,9 +209,9 @@ def _object(source: _Input, kind: type[Message], size: int) -> Pieces:
             window += yield from source.take(max(0, whole - len(window)))
         source.put_back(window[whole:])
         size -= whole
-        for name, value in dict_of(kind.FromString(window[:whole])).items():
-            text, is_list = json_text(value), isinstance(value, list)
-            yield members.before(name, is_list=is_list) + (text[1:-1] if is_list else text)
+        for field, value in kind.FromString(window[:whole]).ListFields():
+            member = MEMBERS[field]
+            yield members.before(member.name, is_list=member.is_list) + member.encode(value)
     yield members.end()
 
 

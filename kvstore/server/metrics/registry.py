@@ -1,10 +1,9 @@
 """Assembles `/metrics`, with the metric names that etcd's dashboards expect."""
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
@@ -18,6 +17,7 @@ from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.rpc.services.maintenance import ALARM_NAMES
 from kvstore.server.metrics.backup import BackupCollector
 from kvstore.server.metrics.constants import FixedCollector
+from kvstore.server.metrics.exposition import text_of
 from kvstore.server.metrics.families import counter, gauge, labelled
 from kvstore.server.metrics.member import WorkCollector
 from kvstore.server.metrics.peers import PeerCollector
@@ -28,8 +28,6 @@ from kvstore.watch import WatchHub
 if TYPE_CHECKING:
     from kvstore.backup.agent import BackupAgent
 
-_WHOLE_VALUE = re.compile(rb" (-?\d+)\.0$", re.MULTILINE)
-_WHOLE_BOUND = re.compile(rb'\ble="(\d+)\.0"')
 _KEYS_COUNTED_MAX = 10_000
 """Up to this many keys are counted exactly, which takes a few milliseconds."""
 
@@ -234,10 +232,4 @@ class MetricsText:
 
     def __call__(self) -> bytes:
         """Return the metrics in the Prometheus text format."""
-        return as_go_writes(generate_latest(self._registry)) + self._rpcs.rows()
-
-
-def as_go_writes(text: bytes) -> bytes:
-    """Format as Go's client does: `1` for `1.0`, and type counter for untyped families."""
-    text = _WHOLE_VALUE.sub(rb" \1", text)
-    return _WHOLE_BOUND.sub(rb'le="\1"', text).replace(b" untyped\n", b" counter\n")
+        return text_of(self._registry.collect()) + self._rpcs.rows()

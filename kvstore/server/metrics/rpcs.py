@@ -53,6 +53,8 @@ class RpcCollector(Collector):
             path: ",".join(f'{name}="{value}"' for name, value in labels.items())
             for path, labels in self._labels.items()
         }
+        self._unused = {path: _handled(labels, []) for path, labels in self._label_texts.items()}
+        """The rows of each method while it has not been called, which is true of most."""
 
     def rows(self) -> bytes:
         """Return the counters of calls and messages in the Prometheus text format."""
@@ -71,13 +73,7 @@ class RpcCollector(Collector):
                 lines.append(f"grpc_server_{name}_total{{{labels}}} {count}\n")
         lines += _header("grpc_server_handled_total", "Number of RPCs completed, by status code.")
         for path, labels in self._label_texts.items():
-            ended: Counter[int] = Counter()
-            for tally in found.get(path, ()):
-                ended.update(dict(tally.by_code()))
-            lines += [
-                f'grpc_server_handled_total{{grpc_code="{name}",{labels}}} {ended[code]}\n'
-                for code, name in _CODES.items()
-            ]
+            lines.append(_handled(labels, found[path]) if path in found else self._unused[path])
         return "".join(lines).encode()
 
     def collect(self) -> Iterable[Metric]:
@@ -131,6 +127,17 @@ class RpcCollector(Collector):
 
 def _header(name: str, help_text: str) -> tuple[str, str]:
     return f"# HELP {name} {help_text}\n", f"# TYPE {name} counter\n"
+
+
+def _handled(labels: str, tallies: list[Tally]) -> str:
+    ended = dict.fromkeys(_CODES, 0)
+    for tally in tallies:
+        for code, count in tally.by_code():
+            ended[code] = ended.get(code, 0) + count
+    return "".join(
+        f'grpc_server_handled_total{{grpc_code="{name}",{labels}}} {ended[code]}\n'
+        for code, name in _CODES.items()
+    )
 
 
 def _labels(path: str, method: Method) -> dict[str, str]:

@@ -9,7 +9,7 @@ import pytest
 from kvstore.base.errors import Code
 from kvstore.rpc.call import Method, StreamCall, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.rpc.gateway.handler import Gateway
-from kvstore.rpc.gateway.protojson import json_of
+from kvstore.rpc.gateway.message_text import json_of
 from kvstore.wire.grpc.tallies import SlowCalls, Tallies, Tally
 from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse
 from kvstore.wire.pb import kv_pb2, rpc_pb2

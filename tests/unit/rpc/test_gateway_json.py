@@ -10,7 +10,8 @@ from google.protobuf.message import Message
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvstore.rpc.gateway.protojson import json_of, read_message
+from kvstore.rpc.gateway.message_text import json_of
+from kvstore.rpc.gateway.protojson import read_message
 from kvstore.rpc.gateway.routes import ROUTES
 from kvstore.wire.pb import rpc_pb2
 

@@ -6,9 +6,12 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.base.errors import RpcError
-from kvstore.rpc.gateway.protojson import json_of
+from kvstore.rpc.gateway.message_text import json_of
+from kvstore.rpc.gateway.protojson import dict_of, json_text
 from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
+from kvstore.rpc.gateway.routes import ROUTES
 from kvstore.wire.pb import kv_pb2, rpc_pb2
+from kvstore.wire.pb.pool import is_repeated
 from tests.support.manual_scheduler import ManualScheduler
 
 HEADER = rpc_pb2.ResponseHeader(revision=7, member_id=2**64 - 1)
@@ -80,6 +83,39 @@ def test_the_json_is_the_same_however_the_input_is_split(
     writer.end()
     scheduler.settle()
     assert (b"".join(client.pieces).decode(), client.has_ended) == (json_of(message), True)
+    assert json_of(message) == json_text(dict_of(message))
+
+
+def fill(message, depth=0):
+    """Set every field; of a oneof, the one that `depth` selects."""
+    for field in message.DESCRIPTOR.fields:
+        choice = field.containing_oneof
+        if choice is not None and field is not choice.fields[depth % len(choice.fields)]:
+            continue
+        if field.message_type is not None:
+            part = getattr(message, field.name)
+            if depth < 6:
+                fill(part.add() if is_repeated(field) else part, depth + 1)
+            continue
+        values = {
+            field.TYPE_BYTES: [b"\xfb\xff", b""],
+            field.TYPE_STRING: ['é"\n', ""],
+            field.TYPE_BOOL: [True, False],
+            field.TYPE_INT64: [-(2**63), 0],
+            field.TYPE_ENUM: [(1, 99)[depth % 2], 0],
+        }.get(field.type, [1, 0])
+        if is_repeated(field):
+            getattr(message, field.name).extend(values)
+        else:
+            setattr(message, field.name, values[0])
+
+
+def test_every_field_of_every_response_is_encoded_as_the_protobuf_library_does():
+    for route in ROUTES.values():
+        for depth in range(4):
+            message = route.reply()
+            fill(message, depth)
+            assert json_of(message) == json_text(dict_of(message))
 
 
 def test_a_client_that_does_not_read_pauses_the_encoder_and_its_producer() -> None:

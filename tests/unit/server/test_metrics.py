@@ -2,9 +2,13 @@
 
 import asyncio
 
+from prometheus_client.parser import text_string_to_metric_families
+
 from kvstore.base.errors import Code
+from kvstore.base.histogram import Histogram
 from kvstore.rpc.call import StreamMethod, UnaryMethod
-from kvstore.server.metrics.registry import as_go_writes
+from kvstore.server.metrics.exposition import text_of
+from kvstore.server.metrics.families import counter, gauge, histogram, labelled
 from kvstore.server.metrics.rpcs import RpcCollector
 from kvstore.wire.grpc.tallies import Tallies
 
@@ -12,16 +16,30 @@ UNARY = UnaryMethod(lambda call, _: call.fail(1, ""))
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
-def test_integer_values_and_bounds_have_no_decimal_point() -> None:
-    text = b'a 1.0\na -7.0\na 0.5\nb{le="1.0"} 2.0\nb{le="0.5"} 1.5e+06\n# TYPE a untyped\n'
-    assert as_go_writes(text) == (
-        b'a 1\na -7\na 0.5\nb{le="1"} 2\nb{le="0.5"} 1.5e+06\n# TYPE a counter\n'
-    )
+def test_numbers_and_types_are_written_as_go_writes_them() -> None:
+    seconds = Histogram((0.5, 1.0))
+    seconds.observe(0.75, 2)
+    families = [
+        gauge("a", "A.", -7),
+        counter("b_total", "B.", 1_500_000),
+        counter("c", "C.", float("inf")),
+        histogram("d", "D.", seconds),
+    ]
+    assert text_of(families).decode().splitlines() == [
+        *("# HELP a A.", "# TYPE a gauge", "a -7"),
+        *("# HELP b_total B.", "# TYPE b_total counter", "b_total 1.5e+06"),
+        *("# HELP c C.", "# TYPE c counter", "c +Inf"),
+        *("# HELP d D.", "# TYPE d histogram", 'd_bucket{le="0.5"} 0', 'd_bucket{le="1"} 2'),
+        *('d_bucket{le="+Inf"} 2', "d_count 2", "d_sum 1.5"),
+    ]
 
 
-def test_client_supplied_labels_are_not_reformatted() -> None:
-    text = b'a{client_api_version="3.0",x="le=\\"1.0\\" 2.0"} 1\n'
-    assert as_go_writes(text) == text
+def test_client_supplied_labels_are_escaped_but_not_reformatted() -> None:
+    labels = {"client_api_version": "3.0", "x": 'le="1.0"} 2.0\n\\n é'}
+    text = text_of([labelled("a", "Two\nlines.", labels, 1)]).decode()
+
+    (family,) = text_string_to_metric_families(text)
+    assert (family.documentation, family.samples[0].labels) == ("Two\nlines.", labels)
 
 
 def test_calls_are_added_up_by_method_and_the_others_are_zero() -> None:
