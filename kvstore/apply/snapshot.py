@@ -12,8 +12,10 @@ The builder writes into an empty backend in the directory of the next generation
 that directory until the backend is complete and durable; an incomplete one is removed at startup.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import accumulate, chain
 from struct import Struct
 
 from google_crc32c import extend
@@ -30,9 +32,9 @@ from kvstore.mvcc import meta as keyspace_meta
 from kvstore.mvcc.long_values import (
     HEADS,
     abridged,
-    abridged_items,
+    abridged_slices,
     head_bytes_max,
-    items_of_format_1,
+    slices_of_format_1,
 )
 
 VALUE_BYTES_MAX = 2 * GIB
@@ -91,33 +93,40 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHeader, *, chunk_bytes_max: int)
     assert chunk_bytes_max >= _CHUNK_BYTES_MIN
     capacity = chunk_bytes_max - _CHUNK.size
     version = meta.cluster_version(txn)
-    items_of = abridged_items if version >= VALUES_ONCE else items_of_format_1
+    slices_of = abridged_slices if version >= VALUES_ONCE else slices_of_format_1
     chunk, crc = _seal(_HEADER_CHUNK, _encode_header(txn, head, version), 0)
     yield chunk
     items = total = 0
-    parts: list[bytes] = []
-    size = 0
-    pack, head_bytes = _ITEM.pack, _ITEM.size  # looked up once: this loop is most of the work
+    rest = b""
     for tree in Tree:
-        for key, value in items_of(txn, tree):
-            items += 1
-            key_bytes, value_bytes = len(key), len(value)
-            parts += (pack(key_bytes, value_bytes), key, value)
-            size += head_bytes + key_bytes + value_bytes
-            if size < capacity:
-                continue
-            pending = b"".join(parts)
-            offset = 0
-            while size - offset >= capacity:
-                chunk, crc = _seal(_ITEMS_CHUNK, pending[offset : offset + capacity], crc)
+        for keys, values in slices_of(txn, tree):
+            items += len(keys)
+            lengths = map(_ITEM.pack, map(len, keys), map(len, values))
+            parts: list[bytes | memoryview] = [rest]
+            parts += chain.from_iterable(zip(lengths, keys, values, strict=True))
+            values.clear()  # so that they are freed before the next slice is read
+            for body in _bodies(parts, capacity):
+                chunk, crc = _seal(_ITEMS_CHUNK, body, crc)
                 yield chunk
-                offset += capacity
-            total += offset
-            parts, size = [pending[offset:]], size - offset
-    if size:
-        chunk, crc = _seal(_ITEMS_CHUNK, b"".join(parts), crc)
+                total += capacity
+            rest = b"".join(parts)
+    if rest:
+        chunk, crc = _seal(_ITEMS_CHUNK, rest, crc)
         yield chunk
-    yield _seal(_END_CHUNK, _END.pack(items, total + size), crc)[0]
+    yield _seal(_END_CHUNK, _END.pack(items, total + len(rest)), crc)[0]
+
+
+def _bodies(parts: list[bytes | memoryview], size: int) -> Iterator[bytes]:
+    """Yield the joined `parts` in pieces of `size` bytes, and leave only the remainder in them."""
+    ends = list(accumulate(map(len, parts)))
+    first = 0
+    for end in range(size, ends[-1] + 1, size):
+        last = bisect_left(ends, end, first)
+        part = memoryview(parts[last])
+        split = len(part) - (ends[last] - end)
+        yield b"".join([*parts[first:last], part[:split]])
+        parts[last], first = part[split:], last
+    del parts[:first]
 
 
 def index_of(start: bytes) -> int | None:

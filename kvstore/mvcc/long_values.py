@@ -14,8 +14,9 @@ that it writes from then on.
 from collections.abc import Iterator
 from typing import Final
 
-from kvstore.backend.backend import Reader
+from kvstore.backend.backend import WHOLE, Reader, Records
 from kvstore.backend.schema import KEYS, REVISIONS, Tree
+from kvstore.backend.slices import record_slices
 from kvstore.base.errors import CorruptKeyspace
 from kvstore.mvcc import meta
 from kvstore.mvcc.key_value import without_value
@@ -115,10 +116,15 @@ def items_of_format_1(txn: Reader, tree: Tree) -> Iterator[tuple[bytes, bytes]]:
         yield from txn.scan(tree)
 
 
-def abridged_items(txn: Reader, tree: Tree) -> Iterator[tuple[bytes, bytes]]:
-    """Yield all (key, record) pairs of `tree`, with every long head abridged."""
-    if tree in HEADS:
-        for key, head in txn.scan(tree):
-            yield key, abridged(head, HEAD_BYTES_MAX)
-    else:
-        yield from txn.scan(tree)
+def slices_of_format_1(txn: Reader, tree: Tree) -> Iterator[Records]:
+    """Yield `items_of_format_1` in slices."""
+    return record_slices(items_of_format_1(txn, tree), WHOLE)
+
+
+def abridged_slices(txn: Reader, tree: Tree) -> Iterator[Records]:
+    """Yield all records of `tree` in slices, with every long head abridged."""
+    for keys, records in txn.scan_slices(tree):
+        if tree in HEADS:
+            yield keys, [abridged(head, HEAD_BYTES_MAX) for head in records]
+        else:
+            yield keys, records

@@ -18,10 +18,14 @@ from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.slow_clients import ClientStalled, StallDetector
 from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.protobuf import WireType, bytes_field, encode_varint, tag, varint_field
 
 _BLOB_BYTES = 32 * KIB
 """The chunk size that etcd uses."""
 _FRAME_BYTES = 64
+_BLOB_TAG = tag(3, WireType.LENGTH_DELIMITED)
+_VERSION = bytes_field(4, STORAGE_VERSION.encode())
+"""Fields of SnapshotResponse, which the protobuf library would encode with two more copies."""
 _UNSENT_BYTES_MAX = 1 * MIB
 _SLICE_S = 0.002
 _PAUSE_S = 0.024
@@ -117,10 +121,8 @@ class _Backup:
             is_digest = len(piece) == DIGEST_BYTES
             # The exact size is unknown until the end, so estimate it; only the last chunk has 0.
             left = 0 if is_digest else max(self._expected - self._sent, _BLOB_BYTES)
-            message = rpc_pb2.SnapshotResponse(
-                remaining_bytes=left, blob=piece, version=STORAGE_VERSION
-            )
-            call.send(message.SerializeToString())
+            fields = (varint_field(2, left), _BLOB_TAG, encode_varint(len(piece)), piece, _VERSION)
+            call.send(b"".join(fields))
             if member.clock.monotonic() >= deadline or call.unsent_bytes > _UNSENT_BYTES_MAX:
                 step_later(member.scheduler, self._pause_s(), self._send_slice, self._fail)
                 return
