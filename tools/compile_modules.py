@@ -46,7 +46,7 @@ MODULES = {
     "server/net": "listener",
     "transport": "connection link session transport",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
-    "watch": "encoding hub range_index stream",
+    "watch": "catch_up encoding hub range_index stream",
     "wire": "protobuf",
     "wire/grpc": "calls dispatch fast framing metadata replies tallies",
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"

@@ -8,7 +8,6 @@ from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import MemberFailed, Stopped, StorageFull
 from kvstore.base.ids import LogIndex
-from kvstore.base.key_range import KeyRange
 from kvstore.member.bootstrap import OpenedMember
 from kvstore.member.config import MemberConfig
 from kvstore.member.failures import FailStopWorker, request_failed, run_or_stop
@@ -30,7 +29,7 @@ from kvstore.member.voter_keeper import VoterKeeper
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost
 from kvstore.raft.raft import Raft
-from kvstore.watch import WatchHub
+from kvstore.watch import Wanted, WatchHub
 
 logger = logging.getLogger(__name__)
 
@@ -52,10 +51,17 @@ class KeyspaceHistory:
         return self._keyspace.machine.store.compact_revision
 
     def changes(
-        self, keys: KeyRange, since: int, until: int, revisions_max: int
+        self, wanted: Wanted, since: int, until: int, revisions_max: int
     ) -> tuple[list[Changes], int]:
         """Return a slice of changes, and the revision to continue from."""
-        return self._keyspace.applied_view().changes(keys, since, until, revisions_max)
+        return self._keyspace.applied_view().changes(
+            wanted.keys,
+            since,
+            until,
+            revisions_max,
+            with_previous=wanted.with_previous,
+            is_wanted=wanted.has_key,
+        )
 
 
 class Node:

@@ -4,16 +4,41 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 
-class Event(NamedTuple):
-    """One change of one key. `key_value` and `previous` are encoded `mvccpb.KeyValue`s."""
+class Event:
+    """One change of one key. `key_value` and `previous` are encoded `mvccpb.KeyValue`s.
 
-    is_delete: bool
-    key: bytes
-    key_value: bytes
-    """For a delete, only the key and the revision of the deletion."""
-    previous: bytes | None
-    """The previous version; None for a create, or if that version is compacted."""
-    is_create: bool
+    It is a plain class, because compiled code creates those ten times faster than named tuples.
+    """
+
+    __slots__ = ("is_create", "is_delete", "key", "key_value", "previous")
+
+    def __init__(
+        self,
+        is_delete: bool,  # noqa: FBT001
+        key: bytes,
+        key_value: bytes,
+        previous: bytes | None,
+        is_create: bool,  # noqa: FBT001
+    ) -> None:
+        self.is_delete = is_delete
+        self.key = key
+        self.key_value = key_value
+        """For a delete, only the key and the revision of the deletion."""
+        self.previous = previous
+        """The previous version; None for a create, or if that version is compacted."""
+        self.is_create = is_create
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Event) and self._fields() == other._fields()
+
+    def __hash__(self) -> int:
+        return hash(self.key_value)
+
+    def __repr__(self) -> str:
+        return f"Event{self._fields()}"
+
+    def _fields(self) -> tuple[bool, bytes, bytes, bytes | None, bool]:
+        return self.is_delete, self.key, self.key_value, self.previous, self.is_create
 
 
 class LazyEvent:

@@ -52,7 +52,7 @@ def encode_key_value(  # noqa: PLR0913, PLR0917  # positional arguments, for the
 
 def encode_tombstone(key: bytes, mod: bytes) -> bytes:
     """Encode the KeyValue of a delete event; `mod` is its revision as a varint."""
-    return b"\x0a%b%b\x18%b" % (encode_varint(len(key)), key, mod)
+    return b"".join((b"\x0a", encode_varint(len(key)), key, b"\x18", mod))
 
 
 def decode_key_value(data: bytes) -> KeyValue:
@@ -82,10 +82,15 @@ def decode_key_value(data: bytes) -> KeyValue:
     return KeyValue(key, create, mod, version, value, lease)
 
 
-def key_of(data: bytes) -> bytes:
-    """Return the key of a stored KeyValue."""
-    size, position = decode_varint(data, 1)
+def key_of(data: bytes, start: int = 0) -> bytes:
+    """Return the key of the stored KeyValue at the offset `start`."""
+    size, position = decode_varint(data, start + 1)
     return data[position : position + size]
+
+
+def key_bytes_of(data: bytes, start: int) -> int:
+    """Return the length of `key_of`, which only takes the first six bytes of the KeyValue."""
+    return decode_varint(data, start + 1)[0]
 
 
 def key_field_of(data: bytes) -> bytes:

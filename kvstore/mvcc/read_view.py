@@ -1,6 +1,6 @@
 """Reads the keyspace as it was at one commit."""
 
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
 from kvstore.backend.backend import ReadTxn
@@ -126,14 +126,22 @@ class ReadView:
         """Scan `keys` in slices, for the tallies of `selection`."""
         return select(self._txn, keys, selection, Output())
 
-    def changes(
-        self, keys: KeyRange, since: int, until: int, revisions_max: int
+    def changes(  # noqa: PLR0913
+        self,
+        keys: KeyRange,
+        since: int,
+        until: int,
+        revisions_max: int,
+        *,
+        with_previous: bool = True,
+        is_wanted: Callable[[bytes], bool] | None = None,
     ) -> tuple[list[Changes], int]:
         """Return the changes to `keys` in [since, until], and the revision to resume from.
 
         At most `revisions_max` whole revisions are scanned. The list is empty if none of them
         changed a key in `keys`, but the second value still advances, up to `until + 1`. `until` is
-        capped at the view's revision.
+        capped at the view's revision. `is_wanted` narrows `keys` down further. Previous versions
+        are read only `with_previous`.
 
         Raises:
             Compacted: the history from `since` on is no longer complete.
@@ -145,7 +153,8 @@ class ReadView:
             keys,
             range(max(since, 0), min(until, self.revision) + 1),
             revisions_max=revisions_max,
-            compacted=self.compact_revision,
+            previous_above=self.compact_revision if with_previous else until,
+            is_wanted=is_wanted,
         )
 
     def hash_kv(self, revision: int = 0, handoff: Handoff | None = None) -> HashSlices:

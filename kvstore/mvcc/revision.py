@@ -15,6 +15,16 @@ encode_revision: Final = _CODEC.pack
 """Return (main, sub) as 16 bytes that sort like the revisions."""
 
 
+def main_of(data: bytes, start: int) -> int:
+    """Return the main revision that is encoded at the offset `start`."""
+    return int.from_bytes(data[start : start + 8], "big")
+
+
+def mains_of(places: list[bytes]) -> tuple[int, ...]:
+    """Return the main revision of each encoded revision, in one call."""
+    return struct.unpack(f">{2 * len(places)}Q", b"".join(places))[::2]
+
+
 class Revision(NamedTuple):
     """`main` counts the requests that changed something, and `sub` the changes within one."""
 

@@ -25,7 +25,7 @@ Reading order: `interfaces`, `encoding`, `range_index`, `stream`, `progress`, `c
 """
 
 from kvstore.watch.hub import WatchHub
-from kvstore.watch.interfaces import Change, History, Sink
+from kvstore.watch.interfaces import Change, History, Sink, Wanted
 from kvstore.watch.stream import WatchSpec, WatchStream
 
-__all__ = ["Change", "History", "Sink", "WatchHub", "WatchSpec", "WatchStream"]
+__all__ = ["Change", "History", "Sink", "Wanted", "WatchHub", "WatchSpec", "WatchStream"]

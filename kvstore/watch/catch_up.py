@@ -11,8 +11,8 @@ from itertools import islice
 from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
-from kvstore.watch.encoding import EncodedEvent, event_fields, response_end, wanted
-from kvstore.watch.interfaces import ChangeBatch
+from kvstore.watch.encoding import WITH_PREVIOUS, EncodedEvent, event_fields, response_end, wanted
+from kvstore.watch.interfaces import History, Wanted
 from kvstore.watch.range_index import RangeIndex
 from kvstore.watch.stream import Watcher
 
@@ -65,20 +65,35 @@ class Replay:
     would make it exceed `response_bytes`; the rest is left for a later slice.
     """
 
-    def __init__(
-        self, watchers: Iterable[Watcher], revisions: ChangeBatch, reached: int, response_bytes: int
-    ) -> None:
-        self._reached = reached
+    def __init__(self, watchers: list[Watcher], response_bytes: int) -> None:
+        self._watchers = watchers
+        self._reached = 0
         self._response_bytes = response_bytes
         self._ready: dict[tuple[KeyRange, int, int], Response] = {}
         self._events: RangeIndex[list[EncodedEvent]] = RangeIndex()
         for watcher in watchers:
             if self._events.get(watcher.keys) is None:
                 self._events.add(watcher.keys, [])
+
+    def read(self, history: History, until: int, revisions_max: int) -> None:
+        """Read the slice, which begins with the watcher that is furthest behind."""
+        watchers, index = self._watchers, self._events
+        since = min(watcher.next_revision for watcher in watchers)
+        needed = Wanted(
+            _covering(watchers),
+            self._is_watched if len(index) > 1 else None,
+            any(watcher.style & WITH_PREVIOUS for watcher in watchers),
+        )
+        revisions, self._reached = history.changes(needed, since, until, revisions_max)
+        assert since < self._reached <= until + 1
+        only = None if len(index) > 1 else index.get(needed.keys)
         for revision, changes in revisions:
             for change in changes:
                 encoded = EncodedEvent(revision, change)
-                for events in self._events.matching(change.key):
+                if only is not None:
+                    only.append(encoded)
+                    continue
+                for events in index.matching(change.key):
                     events.append(encoded)
 
     def response(self, watcher: Watcher) -> Response:
@@ -88,6 +103,9 @@ class Replay:
         if response is None:
             response = self._ready[address] = self._build(*address)
         return response
+
+    def _is_watched(self, key: bytes) -> bool:
+        return len(self._events.matching(key)) > 0
 
     def _build(self, keys: KeyRange, style: int, next_revision: int) -> Response:
         reached = max(self._reached, next_revision)
@@ -102,7 +120,7 @@ class Replay:
         return Response(fields, reached)
 
 
-def covering(watchers: Iterable[Watcher]) -> KeyRange:
+def _covering(watchers: Iterable[Watcher]) -> KeyRange:
     """Return the smallest key range that covers the ranges of all `watchers`."""
     start: bytes | None = None
     end: bytes | None = b""

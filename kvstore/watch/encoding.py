@@ -19,7 +19,8 @@ NO_WATCHER: Final = -1
 _EVENT_TAG: Final = b"\x5a"
 _KV_TAG: Final = b"\x12"
 _PREV_KV_TAG: Final = b"\x1a"
-_DELETE_TYPE: Final = b"\x08\x01"
+_DELETE_START: Final = b"\x08\x01" + _KV_TAG
+"""The type of a delete event; that of a put is 0, and omitted."""
 
 WITH_PREVIOUS: Final = 1
 NO_PUT: Final = 2
@@ -59,12 +60,11 @@ class EncodedEvent:
 def event_field(change: Change, previous: bytes) -> bytes:
     """Return one `events` field of a response; an empty `previous` omits `prev_kv`."""
     key_value = change.key_value
-    body = _KV_TAG + encode_varint(len(key_value)) + key_value
-    if change.is_delete:
-        body = _DELETE_TYPE + body
-    if previous:
-        body += _PREV_KV_TAG + encode_varint(len(previous)) + previous
-    return _EVENT_TAG + encode_varint(len(body)) + body
+    start = _DELETE_START if change.is_delete else _KV_TAG
+    length = encode_varint(len(key_value))
+    between = _PREV_KV_TAG + encode_varint(len(previous)) if previous else b""
+    size = len(start) + len(length) + len(key_value) + len(between) + len(previous)
+    return b"".join((_EVENT_TAG, encode_varint(size), start, length, key_value, between, previous))
 
 
 def wanted(events: Sequence[EncodedEvent], style: int) -> Sequence[EncodedEvent]:

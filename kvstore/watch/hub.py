@@ -6,7 +6,7 @@ from typing import Final, assert_never
 
 from kvstore.base.entropy import Entropy
 from kvstore.base.limits import Limits
-from kvstore.watch.catch_up import Backlog, Replay, covering
+from kvstore.watch.catch_up import Backlog, Replay
 from kvstore.watch.encoding import EncodedEvent, event_fields, fragments, response_end, wanted
 from kvstore.watch.interfaces import Changes, HeaderField, History, Sink
 from kvstore.watch.progress import ProgressTimers
@@ -245,12 +245,8 @@ class WatchHub:
         batch = self._servable(self._backlog.batch())
         if not batch:
             return
-        since = min(watcher.next_revision for watcher in batch)
-        revisions, reached = self._history.changes(
-            covering(batch), since, self._revision, self._limits.catch_up_revisions_max
-        )
-        assert since < reached <= self._revision + 1
-        replay = Replay(batch, revisions, reached, self._limits.watch_response_bytes_max)
+        replay = Replay(batch, self._limits.watch_response_bytes_max)
+        replay.read(self._history, self._revision, self._limits.catch_up_revisions_max)
         head = self._header(self._revision)
         sent_bytes = 0
         for watcher in batch:

@@ -1,7 +1,7 @@
 """The interfaces through which the hub reads the keyspace and writes to clients."""
 
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from kvstore.base.key_range import KeyRange
 
@@ -33,6 +33,16 @@ ChangeBatch = Sequence[Changes]
 """The changes of one apply transaction or one slice of history, in revision order."""
 
 
+class Wanted(NamedTuple):
+    """What some watchers need from history. The rest need not be read."""
+
+    keys: KeyRange
+    """The smallest range that covers theirs."""
+    has_key: Callable[[bytes], bool] | None
+    """Whether a key in `keys` is watched; None if all are."""
+    with_previous: bool
+
+
 class History(Protocol):
     """The uncompacted changes of the keyspace."""
 
@@ -45,9 +55,9 @@ class History(Protocol):
         ...
 
     def changes(
-        self, keys: KeyRange, since: int, until: int, revisions_max: int
+        self, wanted: Wanted, since: int, until: int, revisions_max: int
     ) -> tuple[ChangeBatch, int]:
-        """Return the events for `keys` in [since, until], and the revision to resume from.
+        """Return the wanted events in [since, until], and the revision to resume from.
 
         Scans at most about `revisions_max` revisions. The second value is the first revision not
         scanned, which is `until + 1` at the end.

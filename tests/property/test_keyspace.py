@@ -260,6 +260,19 @@ class KeyspaceMachine(RuleBasedStateMachine):
                 at = following
             assert found == model.changes(keys, since, model.revision)
 
+            def is_wanted(key: bytes) -> bool:
+                return sum(key) % 2 == 0
+
+            some, _ = view.changes(
+                keys, since, model.revision, at, with_previous=False, is_wanted=is_wanted
+            )
+            assert [(main, e.key_value, e.previous) for main, events in some for e in events] == [
+                (main, e.key_value, None)
+                for main, events in found
+                for e in events
+                if is_wanted(e.key)
+            ]
+
     @rule(back=BACK, which=BACK)
     def hash_all(self, back: int, which: int) -> None:
         with self._a_view(which) as (view, model):

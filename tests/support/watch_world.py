@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from kvstore.base.key_range import KeyRange
 from kvstore.mvcc.event import Event
-from kvstore.watch import WatchHub
+from kvstore.watch import Wanted, WatchHub
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from kvstore.wire.protobuf import message_field, varint_field
 
@@ -96,7 +95,7 @@ class ListHistory:
         self.compact_revision = revision
 
     def changes(
-        self, keys: KeyRange, since: int, until: int, revisions_max: int
+        self, wanted: Wanted, since: int, until: int, revisions_max: int
     ) -> tuple[list[tuple[int, list[Event]]], int]:
         assert since >= self.compact_revision, "compacted history was requested"
         assert until <= self.revision
@@ -104,13 +103,21 @@ class ListHistory:
         self.reads.append((since, reached))
         batch = []
         for revision, events in self.log[max(since - _FIRST, 0) : max(reached - _FIRST, 0)]:
-            found = [self._aged(revision, event) for event in events if event.key in keys]
+            has_previous = wanted.with_previous and revision > self.compact_revision
+            found = [
+                Event(
+                    e.is_delete,
+                    e.key,
+                    e.key_value,
+                    e.previous if has_previous else None,
+                    e.is_create,
+                )
+                for e in events
+                if e.key in wanted.keys and (wanted.has_key is None or wanted.has_key(e.key))
+            ]
             if found:
                 batch.append((revision, found))
         return batch, reached
-
-    def _aged(self, revision: int, event: Event) -> Event:
-        return event if revision > self.compact_revision else event._replace(previous=None)
 
 
 @dataclass

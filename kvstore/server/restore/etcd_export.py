@@ -119,9 +119,8 @@ def _history(txn: Reader, store: Store, progress: Progress) -> Iterator[Item]:
     """Yield every stored version of every key, in revision order."""
     start, end = 0, store.revision + 1
     while start < end:
-        # With everything declared compacted, the events do not load their previous versions.
         found, start = changes(
-            txn, _EVERYTHING, range(start, end), revisions_max=SLICE, compacted=end
+            txn, _EVERYTHING, range(start, end), revisions_max=SLICE, previous_above=end
         )
         size = 0
         for main, events in found:
