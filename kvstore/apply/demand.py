@@ -73,7 +73,7 @@ class Demand:
             for heads in scan_heads(txn, keys.start, keys.end):
                 live = [head for head in heads if head[0] != TOMBSTONE]
                 self.deletes += len(live)
-                self.size += _tombstone_bytes([len(key_of(head[HEAD_BYTES:])) for head in live])
+                self.size += _tombstone_bytes([len(key_of(head, HEAD_BYTES)) for head in live])
                 yield sum(map(len, heads))
             yield HEAD_BYTES
         for lease in self._leases:

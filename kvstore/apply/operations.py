@@ -129,11 +129,16 @@ class Operations:
     def delete(self, keys: KeyRange) -> Iterator[int]:
         """Delete the live keys of `keys`, and detach leases; yield how many each slice deleted."""
         for some in self.writer.delete_slices(keys):
-            for key, lease in some:
-                self.meter.add(0, len(key))
-                if lease:
-                    self.lessor.detach(self.txn, LeaseId(lease), key)
+            self._detach(some)
             yield len(some)
+
+    def delete_leased(self, lease: LeaseId) -> Sliced[None]:
+        """Delete the keys that are attached to a lease."""
+        for keys in self.lessor.key_slices(self.txn, lease):
+            for some in self.writer.delete_each(keys):
+                self._detach(some)
+                yield
+            yield
 
     def range(self, query: RangeQuery) -> bytes | DeferredRead:
         """Return RangeResponse without its header; it includes this request's earlier writes."""
@@ -143,6 +148,11 @@ class Operations:
         if not self.is_awaited:
             return b""
         return DeferredRead(self.writer.as_of_now(query), KVS_FIELD, has_tail=True, is_checked=True)
+
+    def _detach(self, deleted: list[tuple[bytes, int]]) -> None:
+        """Detach deleted keys from their leases; 0 means no lease."""
+        self.meter.add(0, sum([len(key) for key, _ in deleted]))
+        self.lessor.detach_all(self.txn, deleted)
 
     def _previous(self, keys: KeyRange, field: int) -> bytes | DeferredRead:
         """Return the live keys of `keys`, which are about to change, as a field of the response."""

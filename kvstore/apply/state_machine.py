@@ -38,7 +38,6 @@ from kvstore.base import fast_paths
 from kvstore.base.cluster_version import VALUES_ONCE
 from kvstore.base.errors import Corrupt, LeaseNotFound, RequestRefused, SpaceExceeded
 from kvstore.base.ids import LeaseId, LogIndex, MemberId, Term
-from kvstore.base.key_range import KeyRange
 from kvstore.lease import Lessor
 from kvstore.mvcc import Changes, Counts, Store
 from kvstore.wire.pb import raft_pb2, rpc_pb2
@@ -299,11 +298,7 @@ class ApplyTxn:
         lessor = self._machine.lessor
         if not lessor.exists(lease):
             raise LeaseNotFound
-        for keys in lessor.key_slices(self._txn, lease):
-            for key in keys:
-                for _ in self._operations.delete(KeyRange.single(key)):
-                    yield
-            yield
+        yield from self._operations.delete_leased(lease)
         lessor.revoke(self._txn, lease)
         self._writer.counts.leases_revoked += 1
         return Reply(self._writer.end_request(), b"")

@@ -122,6 +122,10 @@ class WriteTxn(Reader, Protocol):
         """Remove `key`; return whether it existed."""
         ...
 
+    def delete_many(self, tree: Tree, keys: list[bytes]) -> None:
+        """Remove those of `keys` that exist, in one call."""
+        ...
+
     def commit(self) -> None:
         """Make the changes visible to new readers. They are not yet durable: see `Checkpoint`."""
         ...

@@ -300,20 +300,12 @@ class LmdbWriteTxn(_LmdbReader):
 
     def delete(self, tree: Tree, key: bytes) -> bool:
         """Remove `key`."""
-        self.changes += 1
-        self._tally(tree).deletes += 1
-        try:
-            existed = self._txn.delete(key, db=self._trees[tree])
-        except lmdb.Error as error:
-            self._blame(error)
-            raise
-        if self._checked is not None:
-            checked = self._checked.trees[tree]
-            if existed:
-                checked.changes[key] = None
-            elif checked.get(key) is not None:  # LMDB has copied no page that a commit would verify
-                raise self._checked.damage.found(f"LMDB misses a key of the tree {tree.name}")
-        return existed
+        return self._delete(tree, [key]) > 0
+
+    def delete_many(self, tree: Tree, keys: list[bytes]) -> None:
+        """Remove each key."""
+        if keys:
+            self._delete(tree, keys)
 
     def commit(self) -> None:
         """Make the changes visible to readers, without syncing them.
@@ -328,6 +320,28 @@ class LmdbWriteTxn(_LmdbReader):
         """Discard the changes."""
         self.is_aborted = True
         self._ended()
+
+    def _delete(self, tree: Tree, keys: list[bytes]) -> int:
+        """Return how many of `keys` existed."""
+        self.changes += len(keys)
+        self._tally(tree).deletes += len(keys)
+        delete, database = self._txn.delete, self._trees[tree]
+        checked = None if self._checked is None else self._checked.trees[tree]
+        deleted = 0
+        try:
+            for key in keys:
+                if delete(key, b"", database):
+                    deleted += 1
+                    if checked is not None:
+                        checked.changes[key] = None
+                elif checked is not None and checked.get(key) is not None:
+                    # LMDB has copied no page that a commit would verify.
+                    assert self._checked is not None
+                    raise self._checked.damage.found(f"LMDB misses a key of the tree {tree.name}")
+        except lmdb.Error as error:
+            self._blame(error)
+            raise
+        return deleted
 
     def _blame(self, error: lmdb.Error) -> None:
         if self._checked is not None:

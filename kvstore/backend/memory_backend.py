@@ -232,6 +232,11 @@ class MemoryWriteTxn(_MemoryReader):
         """Remove `key`."""
         return self._changed(tree).delete(key)
 
+    def delete_many(self, tree: Tree, keys: list[bytes]) -> None:
+        """Remove each key."""
+        for key in keys:
+            self.delete(tree, key)
+
     def commit(self) -> None:
         """Publish the changes."""
         self._backend.end_write(self._trees)

@@ -11,21 +11,22 @@ with the sign bit flipped, so that they sort numerically.
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 from heapq import merge
-from itertools import islice
+from itertools import chain, islice
 from struct import Struct
+from typing import Final
 
-from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, Reader, WriteTxn
+from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, Reader, Records, WriteTxn
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import CorruptKeyspace
 from kvstore.base.ids import LeaseId
 
-_UNSIGNED = Struct(">Q")
-_TTL = Struct(">q")
-_SIGN = 1 << 63
-_ID_BYTES = 8
-_INLINE = b"\x00"
-_HASHED = b"\x01"
-INLINE_KEY_BYTES_MAX = KEY_BYTES_MAX - _ID_BYTES - 1
+_UNSIGNED: Final = Struct(">Q")
+_TTL: Final = Struct(">q")
+_SIGN: Final = 1 << 63
+_ID_BYTES: Final = 8
+_INLINE: Final = b"\x00"
+_HASHED: Final = b"\x01"
+INLINE_KEY_BYTES_MAX: Final = KEY_BYTES_MAX - _ID_BYTES - 1
 """The longest key that is stored inline in its address."""
 
 
@@ -63,18 +64,25 @@ def stored_leases(txn: Reader) -> Iterator[tuple[LeaseId, int]]:
 
 def attach(txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
     """Attach `key` to a lease; idempotent."""
-    if len(key) <= INLINE_KEY_BYTES_MAX:
-        txn.put(Tree.LEASE_KEYS, encode_id(lease_id) + _INLINE + key, b"")
-    else:
-        txn.put(Tree.LEASE_KEYS, _hashed_address(lease_id, key), key)
+    value = b"" if len(key) <= INLINE_KEY_BYTES_MAX else key
+    txn.put(Tree.LEASE_KEYS, _address(encode_id(lease_id), key), value)
 
 
 def detach(txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
     """Undo `attach`, if the key was attached."""
-    if len(key) <= INLINE_KEY_BYTES_MAX:
-        txn.delete(Tree.LEASE_KEYS, encode_id(lease_id) + _INLINE + key)
-    else:
-        txn.delete(Tree.LEASE_KEYS, _hashed_address(lease_id, key))
+    txn.delete(Tree.LEASE_KEYS, _address(encode_id(lease_id), key))
+
+
+def detach_all(txn: WriteTxn, keys: list[tuple[bytes, int]]) -> None:
+    """Detach each key from the lease that it is paired with, unless that is 0."""
+    addresses = []
+    current, prefix = 0, b""
+    for key, lease in keys:
+        if lease:
+            if lease != current:
+                current, prefix = lease, encode_id(LeaseId(lease))
+            addresses.append(_address(prefix, key))
+    txn.delete_many(Tree.LEASE_KEYS, addresses)
 
 
 def held_keys(txn: Reader, lease_id: LeaseId) -> list[bytes]:
@@ -96,10 +104,27 @@ def held_key_slices(txn: Reader, lease_id: LeaseId) -> Iterator[list[bytes]]:
         long_keys.append(key)
         if count % SLICE == 0:
             yield []
+    inline = _inline_slices(txn, encode_id(lease_id))
+    if not long_keys:
+        yield from inline
+        return
     long_keys.sort()
-    keys = merge(_inline_keys(txn, encode_id(lease_id)), long_keys)
+    keys = merge(chain.from_iterable(inline), long_keys)
     while found := list(islice(keys, SLICE)):
         yield found
+
+
+def few_keys(txn: Reader, lease_ids: list[LeaseId], count_max: int) -> list[bytes] | None:
+    """Return the keys attached to these leases; None if there are more, or if one is long."""
+    keys: list[bytes] = []
+    for lease_id in lease_ids:
+        for addresses, long_keys in txn.scan_slices(
+            Tree.LEASE_KEYS, encode_id(lease_id), _end_of(lease_id), value_bytes_max=1
+        ):
+            keys += [address[_ID_BYTES + 1 :] for address in addresses]
+            if len(keys) > count_max or any(long_keys):
+                return None
+    return keys
 
 
 def sampled_keys(
@@ -136,26 +161,35 @@ def _end_of(lease_id: LeaseId) -> bytes | None:
 
 def _long_keys(txn: Reader, lease_id: LeaseId) -> Iterator[bytes]:
     """Yield the keys that are not stored inline, in the order of their hashes."""
-    for address, key in _entries(txn, encode_id(lease_id) + _HASHED, _end_of(lease_id)):
-        if address != _hashed_address(lease_id, key):
-            raise CorruptKeyspace(f"key of a lease {address.hex()}")
-        yield key
+    prefix = encode_id(lease_id)
+    for addresses, keys in _entry_slices(txn, prefix + _HASHED, _end_of(lease_id)):
+        for address, key in zip(addresses, keys, strict=True):
+            if address != _hashed_address(prefix, key):
+                raise CorruptKeyspace(f"key of a lease {address.hex()}")
+            yield key
 
 
-def _inline_keys(txn: Reader, prefix: bytes) -> Iterator[bytes]:
-    for address, _ in _entries(txn, prefix, prefix + _HASHED):
-        if address == prefix:
-            raise CorruptKeyspace(f"key of a lease {address.hex()}")
-        yield address[_ID_BYTES + 1 :]
+def _inline_slices(txn: Reader, prefix: bytes) -> Iterator[list[bytes]]:
+    for addresses, _ in _entry_slices(txn, prefix, prefix + _HASHED):
+        if addresses[0] == prefix:
+            raise CorruptKeyspace(f"key of a lease {prefix.hex()}")
+        yield [address[_ID_BYTES + 1 :] for address in addresses]
 
 
-def _entries(txn: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+def _entry_slices(txn: Reader, start: bytes, end: bytes | None) -> Iterator[Records]:
     """Scan LEASE_KEYS without keeping a cursor open, so the tree may change during the scan."""
-    while found := list(islice(txn.scan(Tree.LEASE_KEYS, start, end), SLICE)):
+    is_last = False
+    while not is_last:
+        found: list[Records] = []
+        count = 0
+        is_last = True
+        for records in txn.scan_slices(Tree.LEASE_KEYS, start, end):
+            found.append(records)
+            count += len(records[0])
+            if count >= SLICE:
+                start, is_last = _successor(records[0][-1]), False
+                break
         yield from found
-        if len(found) < SLICE:
-            return
-        start = _successor(found[-1][0])
 
 
 def _successor(address: bytes) -> bytes:
@@ -166,5 +200,12 @@ def _successor(address: bytes) -> bytes:
     return stem[:-1] + bytes((stem[-1] + 1,))
 
 
-def _hashed_address(lease_id: LeaseId, key: bytes) -> bytes:
-    return encode_id(lease_id) + _HASHED + sha256(key).digest()
+def _address(prefix: bytes, key: bytes) -> bytes:
+    """Return the address of `key` in the lease with the encoded ID `prefix`."""
+    if len(key) <= INLINE_KEY_BYTES_MAX:
+        return b"".join((prefix, _INLINE, key))
+    return _hashed_address(prefix, key)
+
+
+def _hashed_address(prefix: bytes, key: bytes) -> bytes:
+    return prefix + _HASHED + sha256(key).digest()

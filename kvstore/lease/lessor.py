@@ -109,6 +109,10 @@ class Lessor:
         """Detach `key` from the lease."""
         lease_keys.detach(txn, lease_id, key)
 
+    def detach_all(self, txn: WriteTxn, keys: list[tuple[bytes, int]]) -> None:
+        """Detach each key from the lease that it is paired with, unless that is 0."""
+        lease_keys.detach_all(txn, keys)
+
     def revoke(self, txn: WriteTxn, lease_id: LeaseId) -> None:
         """Remove a lease whose keys have been deleted; `settle` completes pending renewals.
 

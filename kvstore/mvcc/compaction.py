@@ -14,30 +14,36 @@ resumes at that revision, inclusive.
 
 import struct
 from heapq import heappop, heappush
+from itertools import chain
 from typing import Final
 
 from kvstore.backend.backend import Reader, WriteTxn
-from kvstore.backend.schema import REVISIONS, Tree
+from kvstore.backend.schema import KEYS, REVISIONS, Tree
 from kvstore.mvcc import meta
-from kvstore.mvcc.key_value import key_of
+from kvstore.mvcc.key_value import key_bytes_of, key_of
 from kvstore.mvcc.layout import (
     CHUNK_BYTES,
-    HEAD,
+    HEAD_BYTES,
     HISTORY,
     HISTORY_BYTES,
     LIVE,
     delete_head,
     get_head,
+    place_in,
 )
-from kvstore.mvcc.revision import NEVER_COMPACTED, Revision, encode_revision
+from kvstore.mvcc.revision import NEVER_COMPACTED, encode_revision, main_of
 
 _GARBAGE_MAX: Final = 1 << 17
 """Records that one round collects: 8 MB of memory."""
-_BYTES_PER_RECORD: Final = 4096
-"""A long record counts as several, because reading it copies its value."""
 _PLACE_BYTES: Final = len(encode_revision(0, 0))
+_START_BYTES: Final = HISTORY_BYTES + 6
+"""The start of a record, up to the length of its key. The scan reads no more."""
+_FIRST_PLACE: Final = encode_revision(1, 0)
+"""A record without a previous version refers to a revision below this."""
 _TOMBSTONE_MARK: Final = b"t"
 """Marks a tombstone in the garbage heap, because its key may have to be deleted with it."""
+_LONG_TOMBSTONE_MARK: Final = b"l"
+"""Marks one whose key is long, so that deleting it can take many steps through directories."""
 
 _OLD_PROGRESS: Final = struct.Struct(">qQQQQ")
 """The format of `meta.REMOVAL`, written by earlier releases that walked down each key's chain.
@@ -82,35 +88,51 @@ class Removal:
         """Scan up to `left` records; return how many more this step may process."""
         assert self._next is not None
         target, garbage = self._target, self._garbage
-        for place, record in txn.scan(REVISIONS, self._next, encode_revision(target + 1, 0)):
-            if left <= 0 or len(garbage) >= self._garbage_max:
-                self._next = place
-                self._is_deleting = len(garbage) >= self._garbage_max
+        end, target_start = encode_revision(target + 1, 0), encode_revision(max(target, 0), 0)
+        for places, records in txn.scan_slices(
+            REVISIONS, self._next, end, value_bytes_max=_START_BYTES
+        ):
+            for index in range(len(places)):
+                place, record = places[index], records[index]
+                if len(garbage) >= self._garbage_max:
+                    self._next, self._is_deleting = place, True
+                    return left - index
+                if _FIRST_PLACE <= (previous := place_in(record)) < target_start:
+                    heappush(garbage, previous)
+                if record[0] != LIVE and place < target_start:
+                    is_short = key_bytes_of(record, HISTORY_BYTES) < CHUNK_BYTES
+                    heappush(
+                        garbage, place + (_TOMBSTONE_MARK if is_short else _LONG_TOMBSTONE_MARK)
+                    )
+            left -= len(places)
+            if left <= 0:
+                self._next = places[-1] + b"\x00"
                 return left
-            left -= 1 + len(record) // _BYTES_PER_RECORD
-            kind, previous_main, previous_sub = HISTORY.unpack_from(record)
-            if 0 < previous_main < target:
-                heappush(garbage, encode_revision(previous_main, previous_sub))
-            if kind != LIVE and Revision.decode(place).main < target:
-                heappush(garbage, place + _TOMBSTONE_MARK)
         self._next, self._is_deleting = None, True
         return left
 
     def _delete(self, txn: WriteTxn, left: int) -> None:
         garbage = self._garbage
+        places: list[bytes] = []
+        tombstones: list[bytes] = []
         while garbage and left > 0:
             left -= 1
             place = heappop(garbage)
-            if len(place) > _PLACE_BYTES:
-                left -= _delete_tombstone(txn, place[:_PLACE_BYTES]) // CHUNK_BYTES
+            if len(place) == _PLACE_BYTES:
+                places.append(place)
+            elif place.endswith(_TOMBSTONE_MARK):
+                tombstones.append(place[:_PLACE_BYTES])
             else:
-                txn.delete(REVISIONS, place)
+                left -= _delete_long_tombstone(txn, place[:_PLACE_BYTES]) // CHUNK_BYTES
+        if tombstones:
+            places = sorted({*places, *_delete_heads(txn, tombstones)})
+        txn.delete_many(REVISIONS, places)
         if garbage:
             return
         self._is_deleting = False
         removed = self._target
         if self._next is not None:
-            removed = min(Revision.decode(self._next).main, removed - 1)
+            removed = min(main_of(self._next, 0), removed - 1)
         meta.put(txn, meta.REMOVED_REVISION, removed)
 
 
@@ -120,17 +142,32 @@ def has_garbage(txn: Reader) -> bool:
     return meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED) < compacted
 
 
-def _delete_tombstone(txn: WriteTxn, place: bytes) -> int:
+def _delete_heads(txn: WriteTxn, tombstones: list[bytes]) -> list[bytes]:
+    """Delete the short keys whose latest versions are these tombstones; return those that exist."""
+    places, keys = [], []
+    records = chain.from_iterable(txn.get_slices(REVISIONS, tombstones))
+    for place, record in zip(tombstones, records, strict=True):
+        if record is not None:  # or it was deleted as the predecessor of a later version
+            places.append(place)
+            keys.append(key_of(record, HISTORY_BYTES))
+    heads = list(chain.from_iterable(txn.get_slices(KEYS, keys, value_bytes_max=HEAD_BYTES)))
+    txn.delete_many(KEYS, [key for at, key in enumerate(keys) if _is_at(heads[at], places[at])])
+    return places
+
+
+def _is_at(head: bytes | None, place: bytes) -> bool:
+    assert head is not None, "a tombstone without a head"
+    return place_in(head) == place
+
+
+def _delete_long_tombstone(txn: WriteTxn, place: bytes) -> int:
     """Delete a tombstone, and its key if it is the latest version; return the key's length."""
     record = txn.get(REVISIONS, place)
     if record is None:
         return 0  # already deleted as the predecessor of a later version
     txn.delete(REVISIONS, place)
-    key = key_of(record[HISTORY_BYTES:])
-    head = get_head(txn, key)
-    assert head is not None, "a tombstone without a head"
-    _kind, main, sub, *_ = HEAD.unpack_from(head)
-    if encode_revision(main, sub) == place:
+    key = key_of(record, HISTORY_BYTES)
+    if _is_at(get_head(txn, key), place):
         delete_head(txn, key)
     return len(key)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 from kvstore.backend.backend import SLICE, WriteTxn
-from kvstore.backend.schema import REVISIONS
+from kvstore.backend.schema import KEYS, REVISIONS
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import meta
@@ -16,6 +16,7 @@ from kvstore.mvcc.history import find_key_value, point_read
 from kvstore.mvcc.key_value import encode_key_value, encode_tombstone, key_of
 from kvstore.mvcc.layout import (
     ABRIDGED,
+    CHUNK_BYTES,
     HEAD_BYTES,
     LIVE,
     SLICE_BYTES,
@@ -172,7 +173,7 @@ class KeyspaceWriter:
         if keys.is_single:
             head = get_head(self._txn, start)
             if head is not None and head[0] != TOMBSTONE:
-                yield [self._delete(head)]
+                yield self._delete([head])
             return
         is_last = False
         while not is_last and not KeyRange(start, end).is_empty:
@@ -187,8 +188,21 @@ class KeyspaceWriter:
                     break
             if not heads:
                 return
-            start = key_of(heads[-1][HEAD_BYTES:]) + b"\x00"
-            yield [self._delete(head) for head in heads if head[0] != TOMBSTONE]
+            start = key_of(heads[-1], HEAD_BYTES) + b"\x00"
+            yield self._delete(heads)
+
+    def delete_each(self, keys: list[bytes]) -> Iterator[list[tuple[bytes, int]]]:
+        """Do the same as `delete_slices` for each of these distinct keys, in their order."""
+        self.counts.deletes += len(keys)
+        has_long_keys = any(len(key) >= CHUNK_BYTES for key in keys)
+        done = 0
+        while done < len(keys):
+            if has_long_keys:
+                heads = [get_head(self._txn, keys[done])]
+            else:
+                heads = next(self._txn.get_slices(KEYS, keys[done:]))
+            done += len(heads)
+            yield self._delete([head for head in heads if head is not None])
 
     def get(self, key: bytes) -> Previous | None:
         """Return the live `key`, or None."""
@@ -246,26 +260,39 @@ class KeyspaceWriter:
         if self.revision != self._start[0]:
             meta.put(self._txn, meta.REVISION, self.revision)
 
-    def _delete(self, head: bytes) -> tuple[bytes, int]:
-        """Delete the key with this head, which may be abridged; return it with its lease."""
-        txn = self._txn
-        main, sub = self._main, self._sub
-        kind, old_main, old_sub, _create, _version, lease = unpack_head(head)
-        before = head[HEAD_BYTES:]
-        key = key_of(before)
-        key_value = encode_tombstone(key, self._main_varint)
-        event: Event | LazyEvent
-        if old_main == main:
-            committed = find_key_value(txn, old_main, old_sub, main - 1)
-            event = Event(True, key, key_value, committed, False)  # noqa: FBT003
-        elif kind == ABRIDGED or len(before) > _HELD_BYTES_MAX:
-            event = LazyEvent(key, key_value, (old_main, old_sub), self._load, is_delete=True)
-        else:
-            event = Event(True, key, key_value, before, False)  # noqa: FBT003
-        put_head(txn, key, pack_head(TOMBSTONE, main, sub, 0, 0, 0) + key_value)
-        record = pack_history(TOMBSTONE, old_main, old_sub) + key_value
-        txn.append(REVISIONS, encode_revision(main, sub), record)
-        self.changed.append((key, record))
-        self._events.append(event)
-        self._sub = sub + 1
-        return key, lease
+    def _delete(self, heads: list[bytes]) -> list[tuple[bytes, int]]:
+        """Delete the live keys with these heads, which may be abridged; return them with leases."""
+        txn, main = self._txn, self._main
+        deleted: list[tuple[bytes, int]] = []
+        new_heads: list[tuple[bytes, bytes]] = []
+        records: list[tuple[bytes, bytes]] = []
+        for head in heads:
+            kind, old_main, old_sub, _create, _version, lease = unpack_head(head)
+            if kind == TOMBSTONE:
+                continue
+            key = key_of(head, HEAD_BYTES)
+            key_value = encode_tombstone(key, self._main_varint)
+            event: Event | LazyEvent
+            if old_main == main:
+                committed = find_key_value(txn, old_main, old_sub, main - 1)
+                event = Event(True, key, key_value, committed, False)  # noqa: FBT003
+            elif kind == ABRIDGED or len(head) - HEAD_BYTES > _HELD_BYTES_MAX:
+                event = LazyEvent(key, key_value, (old_main, old_sub), self._load, is_delete=True)
+            else:
+                event = Event(True, key, key_value, head[HEAD_BYTES:], False)  # noqa: FBT003
+            new_head = pack_head(TOMBSTONE, main, self._sub, 0, 0, 0) + key_value
+            if len(key) < CHUNK_BYTES:
+                new_heads.append((key, new_head))
+            else:
+                put_head(txn, key, new_head)
+            record = pack_history(TOMBSTONE, old_main, old_sub) + key_value
+            records.append((encode_revision(main, self._sub), record))
+            self.changed.append((key, record))
+            self._events.append(event)
+            self._sub += 1
+            deleted.append((key, lease))
+        if new_heads:
+            txn.put_many(KEYS, new_heads)
+        if records:
+            txn.append_many(REVISIONS, records)
+        return deleted

@@ -66,6 +66,13 @@ class BackendMachine(RuleBasedStateMachine):
         txn.put_many(tree, items)
         self.written[tree] |= dict(items)
 
+    @rule(tree=TREES, first=st.integers(0, 400), number=st.integers(0, 400))
+    def delete_many(self, tree: Tree, first: int, number: int) -> None:
+        keys = [b"%03d" % index for index in range(first, first + number)]
+        self.writer().delete_many(tree, keys + keys[:1])
+        for key in keys:
+            self.written[tree].pop(key, None)
+
     @rule(tree=TREES, value=st.binary(max_size=5000))
     def append(self, tree: Tree, value: bytes) -> None:
         last = max(self.written[tree], default=b"") if self.txn else None

@@ -91,6 +91,10 @@ class _CountingTxn:
         self._work.add([None])
         return bool(self._txn.delete(tree, key))
 
+    def delete_many(self, tree: Tree, keys: list[bytes]) -> None:
+        self._work.count(len(keys), 0)
+        self._txn.delete_many(tree, keys)
+
     def _counted(self, items: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
         for item in items:
             self._work.add(item[1:])

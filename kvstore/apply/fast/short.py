@@ -1,8 +1,8 @@
 """Recognizes short entries: those that apply in one step and write little more than their size.
 
-Short entries share an LMDB transaction. Entries that may take long (range deletes, lease
-revocations, puts with `ignore_value`) are applied in slices, in a transaction of their own, and
-readers see the previous state in the meantime.
+Short entries share an LMDB transaction. Entries that may take long (range deletes, puts with
+`ignore_value`, revocations of leases with many keys) are applied in slices, in a transaction of
+their own, and readers see the previous state in the meantime.
 """
 
 from typing import Final, NamedTuple
@@ -10,12 +10,16 @@ from typing import Final, NamedTuple
 from kvstore.apply.command import BatchId, OperationKind, decode_entry
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.runs import Run, split_runs
+from kvstore.backend.backend import SLICE, Backend
+from kvstore.base.ids import LeaseId
+from kvstore.lease.lease_keys import few_keys
 from kvstore.wire.pb import rpc_pb2
 
 _TXN_STEPS_MAX: Final = 16
 """The limit for a transaction without a plan, in which each step may read a long value."""
+_REVOCATIONS: Final = frozenset({int(OperationKind.LEASE_REVOKE), int(OperationKind.LEASE_EXPIRE)})
 
-_ALWAYS_SHORT: Final = frozenset(
+_SHORT_KINDS: Final = frozenset(
     {
         int(kind)
         for kind in OperationKind
@@ -24,8 +28,6 @@ _ALWAYS_SHORT: Final = frozenset(
             OperationKind.PUT,
             OperationKind.DELETE_RANGE,
             OperationKind.TXN,
-            OperationKind.LEASE_REVOKE,
-            OperationKind.LEASE_EXPIRE,
             OperationKind.AS_USER,
             OperationKind.CLUSTER_VERSION,
             OperationKind.MAPPED_TXN,  # only version 0.1.0 writes it; its steps are not counted
@@ -39,13 +41,16 @@ class ShortEntry(NamedTuple):
 
     batches: list[tuple[BatchId, list[Run]]]
     changes: int
-    """An upper bound on the number of keys that the entry changes."""
+    """An upper bound on the number of keys that it changes, apart from those of `revoked`."""
+    revoked: list[LeaseId]
+    """The leases that it ends. It is short only if they have few keys: see `short_demand`."""
 
 
 def read_short(entry: bytes) -> ShortEntry | None:
     """Decode an entry that has few operations; return None if it is not short."""
     batches = []
     changes = 0
+    revoked: list[LeaseId] = []
     for batch in decode_entry(entry):
         runs = list(split_runs(batch))
         batches.append((batch.id, runs))
@@ -53,12 +58,35 @@ def read_short(entry: bytes) -> ShortEntry | None:
             if run.are_simple_puts:
                 changes += len(run.requests)
                 continue
+            if run.kind in _REVOCATIONS:
+                parse = rpc_pb2.LeaseRevokeRequest.FromString
+                revoked += [LeaseId(parse(request).ID) for request in run.requests]
             for index, plan in enumerate(run.plans):
                 most = _changes_max(run.kind, run.requests[index]) if plan is None else plan.longest
                 if most is None:
                     return None
                 changes += most
-    return ShortEntry(batches, changes)
+    return ShortEntry(batches, changes, revoked)
+
+
+def short_demand(backend: Backend, entries: list[ShortEntry], size: int) -> tuple[int, int] | None:
+    """Bound the bytes and the number of keys that entries of `size` bytes write, if applied next.
+
+    Return None if they revoke leases that have more than a slice of keys.
+    """
+    changes = sum([entry.changes for entry in entries])
+    revoked = [lease for entry in entries for lease in entry.revoked]
+    if not revoked:
+        return size, changes
+    txn = backend.peek()
+    try:
+        keys = few_keys(txn, revoked, SLICE)
+    finally:
+        txn.close()
+    if keys is None:
+        return None
+    # The entries may also attach keys first. The tombstone of each is then stored twice.
+    return 3 * size + sum([len(key) for key in keys]), 2 * changes + len(keys)
 
 
 def _changes_max(kind: int, request: bytes) -> int | None:
@@ -71,7 +99,7 @@ def _changes_max(kind: int, request: bytes) -> int | None:
         txn = decode_txn(request)
         steps = max(len(txn.compare), len(txn.success), len(txn.failure))
         return steps if steps <= _TXN_STEPS_MAX and _is_short_txn(txn) else None
-    return 1 if kind in _ALWAYS_SHORT else None
+    return 1 if kind in _SHORT_KINDS else None
 
 
 def _is_short_txn(request: rpc_pb2.TxnRequest) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 
 from kvstore.apply import ApplyResult, ApplyTxn, StateMachine, meta
 from kvstore.apply.command import BatchId, count_operations
-from kvstore.apply.fast.short import ShortEntry, read_short
+from kvstore.apply.fast.short import ShortEntry, read_short, short_demand
 from kvstore.backend.backend import Backend
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
@@ -99,7 +99,10 @@ class Applier:
         self, machine: StateMachine, size: int, read: Mapping[LogIndex, ShortEntry]
     ) -> ApplyTxn | None:
         """Begin a single-step transaction; None if it could take too much time or space."""
-        changes = sum([entry.changes for entry in read.values()])
+        demand = short_demand(machine.backend, list(read.values()), size)
+        if demand is None:
+            return None
+        size, changes = demand
         if changes > _SHORT_CHANGES_MAX:
             return None
         try:

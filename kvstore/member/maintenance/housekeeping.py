@@ -18,7 +18,7 @@ from kvstore.wal import MaintenanceJob, WriteAheadLog
 logger = logging.getLogger(__name__)
 
 _RETRY_S = 0.05
-_REMOVED_PER_STEP = 50
+_REMOVED_PER_STEP = 125
 """The number of records removed between two checks of the clock."""
 _REMOVAL_SLICE_MIN_S = 0.001
 _REMOVAL_PAUSE_S = 0.003

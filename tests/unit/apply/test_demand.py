@@ -17,7 +17,7 @@ from kvstore.apply.command import (
     encode_entry,
 )
 from kvstore.apply.demand import Demand
-from kvstore.apply.fast.short import read_short
+from kvstore.apply.fast.short import read_short, short_demand
 from kvstore.backend.file_space import FileSpace
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.ids import LogIndex, MemberId, Term
@@ -43,12 +43,13 @@ def put(key: bytes, value: bytes = b"", lease: int = 0, *, keeps: bool = False) 
 def apply(machine: StateMachine, entry: bytes) -> int:
     """Apply `entry`; return the bound on the file's size that was known before the commit."""
     backend, read = machine.backend, read_short(entry)
-    changes = count_operations(entry) if read is None else read.changes
-    applying = machine.begin_apply(len(entry), changes, is_short=read is not None)
+    short = None if read is None else short_demand(backend, [read], len(entry))
+    size, changes = short or (len(entry), count_operations(entry))
+    applying = machine.begin_apply(size, changes, is_short=short is not None)
     space = space_of(backend)
     for _ in applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry):
         pass
-    if read is None:
+    if short is None:
         space._peak = 0
         backend.reserve_written()
     applying.commit()
@@ -133,6 +134,18 @@ def test_apply_grows_the_file_by_no_more_than_was_reserved_and_admitted(
         assert grown > 100 * 4096, "the case is hard"
         assert grown <= reserved <= 4 * grown
         assert grown <= admitted <= 5 * grown
+
+
+def test_a_short_revoke_reserves_space_for_stored_keys_and_for_those_of_its_entry(tmp_path):
+    puts = [put(key + b"." * 3000, lease=LEASES[1]) for key in KEYS[:200:4]]
+    revokes = [(OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=id_)) for id_ in LEASES]
+    with full_keyspace(tmp_path, 400, 250) as machine:
+        backend, entry = machine.backend, entry_of(*puts, *revokes)
+        assert short_demand(backend, [read_short(entry)], len(entry)) is not None
+        before = backend.size_bytes
+        space_of(backend)._peak = 0
+        reserved = apply(machine, entry) - before
+        assert 100 * 4096 < backend.size_bytes - before <= reserved
 
 
 def test_deletes_that_match_nothing_reserve_almost_nothing(tmp_path: Path) -> None:

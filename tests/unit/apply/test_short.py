@@ -4,9 +4,11 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.apply.command import BatchId, OperationKind, as_user, encode_entry
-from kvstore.apply.fast.short import read_short
+from kvstore.apply.fast.short import read_short, short_demand
 from kvstore.auth import Identity
+from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.ids import MemberId
+from kvstore.lease.lease_keys import attach
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of
 
@@ -39,6 +41,8 @@ SHORT = {
     "a delete": (OperationKind.DELETE_RANGE, DELETE.SerializeToString()),
     "a transaction": (OperationKind.TXN, txn_of(PUT, DELETE)),
     "a compaction": (OperationKind.COMPACT, b""),
+    "the end of a lease": (OperationKind.LEASE_REVOKE, b""),
+    "the end of a lease's time": (OperationKind.LEASE_EXPIRE, b""),
 }
 LONG = {
     "a put that keeps its value": (
@@ -48,8 +52,6 @@ LONG = {
     "a delete of a range": (OperationKind.DELETE_RANGE, DELETE_ALL.SerializeToString()),
     "a transaction that deletes a range": (OperationKind.TXN, txn_of(PUT, DELETE_ALL)),
     "a transaction in a transaction": (OperationKind.TXN, txn_of(PUT, rpc_pb2.TxnRequest())),
-    "the end of a lease": (OperationKind.LEASE_REVOKE, b""),
-    "the end of a lease's time": (OperationKind.LEASE_EXPIRE, b""),
 }
 
 
@@ -67,3 +69,28 @@ def test_an_entry_that_may_take_long_is_not_short(name: str, *, is_of_user: bool
 def test_an_entry_without_operations_is_short() -> None:
     assert read_short(encode_entry([])) is not None
     assert read_short(entry_of()) is not None
+
+
+@pytest.mark.parametrize("kind", [OperationKind.LEASE_REVOKE, OperationKind.LEASE_EXPIRE])
+@pytest.mark.parametrize(
+    ("leases", "is_short"),
+    [([1], True), ([2], True), ([7], True), ([2, 3], False), ([4], False), ([2**63 - 1], False)],
+)
+def test_revocations_are_short_if_together_they_delete_few_keys(kind, leases, is_short):
+    held = {2: [3] * 200, 3: [3] * 200, 4: [3, 600], 7: [502], 2**63 - 1: [3] * 300}
+    backend = MemoryBackend()
+    txn = backend.begin_write()
+    for lease, sizes in held.items():
+        for number, size in enumerate(sizes):
+            attach(txn, lease, b"%0*d" % (size, number))
+    txn.commit()
+    requests = [(kind, rpc_pb2.LeaseRevokeRequest(ID=id_).SerializeToString()) for id_ in leases]
+    entry = encode_entry([batch_of(BatchId(MemberId(1), 1, 1), requests)])
+
+    demand = short_demand(backend, [read_short(entry)], len(entry))
+
+    assert (demand is not None) == is_short
+    if is_short:
+        sizes = held.get(leases[0], [])
+        assert demand[0] > sum(sizes)
+        assert demand[1] > len(sizes)

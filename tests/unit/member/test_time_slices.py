@@ -117,7 +117,7 @@ def test_compaction_pauses_between_slices_only_while_there_are_writes() -> None:
     request = rpc_pb2.CompactionRequest(revision=member.machine.store.revision)
     lab.submit(alone, "KV/Compact", request, [])
 
-    for _ in range(8):
+    for _ in range(3):
         lab.put(alone, b"k", b"v")
         lab.elapse(0.1)
     assert KEYS < member.metrics.removal_records < 5 * KEYS  # a third of the work
