@@ -110,9 +110,9 @@ def create_revision_of(data: bytes) -> int:
     return decode_varint(data, position + size + 1)[0]
 
 
-def without_value(data: bytes) -> bytes:
-    """Return the KeyValue without its value, for `keys_only`; the lease is kept."""
-    size, position = decode_varint(data, 1)
+def without_value(data: bytes, start: int = 0) -> bytes:
+    """Return the KeyValue at `start` without its value, for `keys_only`; the lease is kept."""
+    size, position = decode_varint(data, start + 1)
     position += size
     end = len(data)
     while position < end and data[position] != _VALUE:
@@ -121,9 +121,9 @@ def without_value(data: bytes) -> bytes:
             position += 1
         position += 1
     if position >= end:
-        return data
+        return data[start:]
     size, following = decode_varint(data, position + 1)
-    return data[:position] + data[following + size :]
+    return data[start:position] + data[following + size :]
 
 
 def repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:

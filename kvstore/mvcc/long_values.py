@@ -52,7 +52,14 @@ def abridged(head: bytes, bytes_max: int) -> bytes:
     """Return the stored form of a head: without its value if it is longer than `bytes_max`."""
     if len(head) <= bytes_max or head[0] != LIVE:
         return head
-    return _ABRIDGED + head[1:HEAD_BYTES] + without_value(head[HEAD_BYTES:])
+    return _ABRIDGED + head[1:HEAD_BYTES] + without_value(head, HEAD_BYTES)
+
+
+def head_of(fields: bytes, record: bytes, bytes_max: int) -> bytes:
+    """Return the stored head for a record of REVISIONS, without copying a long value."""
+    if HEAD_BYTES + len(record) - HISTORY_BYTES <= bytes_max or record[0] != LIVE:
+        return fields + record[HISTORY_BYTES:]
+    return _ABRIDGED + fields[1:] + without_value(record, HISTORY_BYTES)
 
 
 def whole(txn: Reader, head: bytes) -> bytes:

@@ -5,6 +5,7 @@ would certainly permit it, and leaves every other request to the slow path.
 """
 
 from collections.abc import Callable, Generator, Sequence
+from typing import Final
 
 from kvstore.apply.alarms import Alarms
 from kvstore.apply.command import OperationKind
@@ -15,11 +16,16 @@ from kvstore.apply.reply import Outcome, PutReplies
 from kvstore.apply.requests import split_simple_puts
 from kvstore.auth import AuthStore, Identity
 from kvstore.auth.permissions import UserPermissions
-from kvstore.backend.backend import SLICE
+from kvstore.backend.backend import SLICE, Reader
 from kvstore.base.errors import RequestRefused
+from kvstore.base.ids import LeaseId
+from kvstore.lease.lease_keys import sampled_keys
 from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.fast.plan import READ, Plan, PlanResult, execute
 from kvstore.mvcc.layout import SLICE_BYTES
+
+_LEASE_SAMPLES_MAX: Final = 8
+"""A lease whose check takes more lookups is left to the slow path, which can yield."""
 
 SlowPath = Callable[[Identity, int, bytes], Generator[None, None, Outcome]]
 """Applies one request, given its user, kind and payload."""
@@ -84,12 +90,14 @@ class FastOperations:
         batch = on.writer.begin_batch()
         has_lease = on.lessor.exists
         results = []
+        leases: set[LeaseId] = set()
         steps = read_bytes = 0
         for plan in plans:
-            is_slice_full = steps >= SLICE or batch.loaded_bytes >= SLICE_BYTES
+            work = steps + _LEASE_SAMPLES_MAX * len(leases)
+            is_slice_full = work >= SLICE or batch.loaded_bytes >= SLICE_BYTES
             if plan is None or is_slice_full or read_bytes >= on.spare_read_bytes:
                 break
-            if granted is not None and not _is_permitted(plan, granted):
+            if granted is not None and not _is_permitted(plan, granted, on.txn, leases):
                 break
             result = execute(plan, batch, has_lease)
             results.append(result)
@@ -107,18 +115,32 @@ class FastOperations:
             on.move_lease(key, old_lease, lease)
 
 
-def _is_permitted(plan: Plan, granted: UserPermissions) -> bool:
+def _is_permitted(
+    plan: Plan, granted: UserPermissions, stored: Reader, leases: set[LeaseId]
+) -> bool:
     """Whether `Permits` would pass the plan for a user who is not root.
 
-    A put with a lease needs permission on all keys of that lease, and is left to the slow path.
+    A put with a lease needs permission on all keys of that lease. The batch attaches only keys
+    that the user may write, so the `stored` ones decide. `leases` collects those that have passed.
     """
     for condition in plan.conditions:  # this also covers `reads_compared`
         if not granted.readable.holds(condition.key):
             return False
     for step in plan.steps + plan.otherwise:
         is_read = step.action == READ
-        if step.lease or not (is_read or granted.writable.holds(step.key)):
+        if not (is_read or granted.writable.holds(step.key)):
             return False
         if (is_read or step.wants_previous) and not granted.readable.holds(step.key):
+            return False
+        if step.lease and step.lease not in leases:
+            if not _may_write_lease(step.lease, granted, stored):
+                return False
+            leases.add(step.lease)
+    return True
+
+
+def _may_write_lease(lease: LeaseId, granted: UserPermissions, stored: Reader) -> bool:
+    for count, key in enumerate(sampled_keys(stored, lease, granted.writable.gap_from)):
+        if count == _LEASE_SAMPLES_MAX or not granted.writable.holds(key):
             return False
     return True

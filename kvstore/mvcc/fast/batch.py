@@ -25,7 +25,7 @@ from kvstore.mvcc.layout import (
     pack_history,
     unpack_head,
 )
-from kvstore.mvcc.long_values import HEAD_BYTES_MAX, abridged, key_value_of
+from kvstore.mvcc.long_values import HEAD_BYTES_MAX, abridged, head_of, key_value_of
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
 
@@ -181,7 +181,7 @@ class WriteBatch:
                 fields = pack_head(
                     record[0], state.main, state.sub, state.create, state.version, state.lease
                 )
-                heads.append((key, abridged(fields + record[HISTORY_BYTES:], head_bytes_max)))
+                heads.append((key, head_of(fields, record, head_bytes_max)))
         txn.append_many(REVISIONS, self._records)
         txn.put_many(KEYS, heads)
 

@@ -48,7 +48,10 @@ _DISPATCHER: Final[type[Dispatcher]] = FastDispatcher if fast_paths.ARE_ON else 
 
 TICK_S: Final = 1.0
 _PIECE_BYTES: Final = 2048
-"""Above this average size, buffers are written with `writelines` instead of being joined."""
+"""Above this average size, buffers are written with `writelines` instead of being joined.
+
+Not under TLS, where each buffer would become a record of its own.
+"""
 KEEPALIVE_INTERVAL_S: Final = 7200.0
 KEEPALIVE_TIMEOUT_S: Final = 20.0
 """etcd's --grpc-keepalive-interval and --grpc-keepalive-timeout."""
@@ -370,7 +373,7 @@ class Connection(asyncio.Protocol):
         if size := sum(map(len, pieces)):
             if self._speaks_grpc:
                 self._listener.bytes_sent += size
-            if size > _PIECE_BYTES * len(pieces):
+            if size > _PIECE_BYTES * len(pieces) and self._tls is None:
                 transport.writelines(pieces)
             else:
                 transport.write(b"".join(pieces))

@@ -46,14 +46,14 @@ def send_messages(
         return
     if not stream.has_headers:
         sender.headers(stream, RESPONSE)
-    if not body and len(heads) == 1:
-        (message,) = heads
-        prefix = PREFIX.pack(0, len(message))
-        if len(message) > sender.frame_bytes_max:  # avoid copying it just to prepend five bytes
+    if len(heads) == 1:
+        head, rest = (heads[0], body) if body else (b"", heads[0])
+        prefix = PREFIX.pack(0, len(head) + len(rest)) + head
+        if len(rest) > sender.frame_bytes_max:  # avoid copying it just to prepend a few bytes
             sender.data(stream, prefix)
-            sender.data(stream, message)
+            sender.data(stream, rest)
         else:
-            sender.data(stream, prefix + message)
+            sender.data(stream, prefix + rest)
         return
     if len(body) > sender.frame_bytes_max:  # the messages share it, instead of a copy each
         for head in heads:
