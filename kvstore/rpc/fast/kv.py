@@ -193,8 +193,13 @@ class FastKvService(KvService):
         self._propose_now(calls, OperationKind.SIMPLE_PUT, raw, len(raw))
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
+        self._planned_txn(call, raw, self._plan_of(raw))
+
+    def _plan_of(self, raw: bytes) -> Plan | None:
         ops_max = self._limits.txn_ops_max
-        plan = requests.checked_txn_plan(raw, ops_max) if self._fits(len(raw)) else None
+        return requests.checked_txn_plan(raw, ops_max) if self._fits(len(raw)) else None
+
+    def _planned_txn(self, call: UnaryCall, raw: bytes, plan: Plan | None) -> None:
         if plan is None:
             super()._txn(call, raw)
         elif plan.is_write:
@@ -219,11 +224,12 @@ class FastKvService(KvService):
 
     def _txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle transactions that arrived together; a plan needs no further validation."""
-        checked = None
-        if self._fits(max(map(len, raw))):
-            checked = requests.check_txns(raw, self._limits.txn_ops_max)
+        plans = [self._plan_of(request) for request in raw]
+        checked = requests.cost_of_txns(plans)
         if checked is None:
-            _one_by_one(calls, raw, self._txn)
+            for index, plan in enumerate(plans):
+                call = calls.one(index)
+                run_step(partial(self._planned_txn, call, raw[index], plan), partial(_fail, call))
             return
         cost, changes = checked
         self._check_quota(cost)

@@ -1,6 +1,5 @@
 """Recognizes requests that can be batched, and computes their cost against the quota."""
 
-from collections.abc import Iterable
 from typing import Final
 
 from google.protobuf.message import DecodeError, Message
@@ -45,15 +44,14 @@ def _decodes(message_type: type[Message], raw: bytes) -> bool:
     return True
 
 
-def check_txns(requests: Iterable[bytes], ops_max: int) -> tuple[int, int] | None:
+def cost_of_txns(plans: list[Plan | None]) -> tuple[int, int] | None:
     """Return the quota cost of write transactions, and the most keys that they change.
 
     Return None if one of them has no valid plan, or has no put: a lack of space must not refuse it
     together with the others.
     """
     cost = changes = 0
-    for raw in requests:
-        plan = checked_txn_plan(raw, ops_max)
+    for plan in plans:
         if plan is None or not (added := cost_of_plan(plan)):
             return None
         cost += added

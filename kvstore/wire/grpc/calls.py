@@ -48,7 +48,8 @@ class _Call:
     @property
     def timeout_s(self) -> float | None:
         """The client's `grpc-timeout` in seconds."""
-        return self._rpc.timeout_s
+        own = self._stream.timeout
+        return timeout_s(own) if own else self._rpc.timeout_s
 
     @property
     def is_open(self) -> bool:
@@ -193,7 +194,7 @@ def _now(tally: Tally) -> float:
 
 
 class UnaryCalls:
-    """A batch of unary RPCs that arrived together on one connection with identical headers."""
+    """A batch of unary RPCs that arrived together on one connection with identical metadata."""
 
     __slots__ = ("_rpc", "_sender", "_streams")
 

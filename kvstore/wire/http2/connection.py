@@ -332,7 +332,7 @@ class ServerConnection:
         if self.accepts_streams:
             self._ids.open(stream_id)
         try:
-            head = self._blocks.head(block)
+            head, timeout = self._blocks.head(block)
             if head.route is None:
                 self._requests.prepare(head)
             if is_end and head.content_length:
@@ -352,6 +352,7 @@ class ServerConnection:
             return
         stream = Stream(stream_id, self.sender.initial_window, is_remote_closed=is_end)
         stream.content_length = head.content_length
+        stream.timeout = timeout
         self._streams[stream_id] = stream
         self._begin(stream, head, is_end=is_end)
 

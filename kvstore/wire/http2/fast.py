@@ -1,8 +1,8 @@
-"""Fast path: batches requests that have a cached header block and a single-frame body.
+"""Fast path: batches requests that have the same head and a single-frame body.
 
-A client under load repeats the same call, so its header blocks are identical. Such requests skip
-header decoding and per-stream consumers. Any frame that fails a check here takes the slow path in
-`ServerConnection`, which reports the error.
+A client under load repeats the same call. Such requests need no per-stream consumers, and skip
+header decoding if their blocks are identical. Any frame that fails a check here takes the slow
+path in `ServerConnection`, which reports the error.
 """
 
 from collections.abc import Callable
@@ -85,30 +85,33 @@ class FastConnection(ServerConnection):
                     self._unacknowledged_bytes += stop - start
                     if first == headers_stop and stream_id == ids.last:
                         block = data[headers_start:first]
-                        position = self._receive_run(data, stop, end, block, head)
+                        position = self._receive_run(data, stop, end, block, head, stream.timeout)
                     if self._unacknowledged_bytes >= CONNECTION_WINDOW // 2:
                         self._acknowledge()
                     continue
-            elif kind == HEADERS and flags == END_HEADERS and not blocks.is_unfinished:
+            elif (
+                kind == HEADERS
+                and flags == END_HEADERS
+                and not blocks.is_unfinished
+                and stream_id > ids.last
+                and stream_id & 0x8000_0001 == 1
+                and self.is_ready
+                and self.accepts_streams
+                and len(streams) < self._streams_max
+                and sender.queued_bytes <= self._unsent_max
+            ):
                 known = heads.get(data[start:stop])
-                if (
-                    known is not None
-                    and known[0] == decoder.version
-                    and (head := known[1]).serve_batch is not None
-                    and stream_id > ids.last
-                    and stream_id & 0x8000_0001 == 1
-                    and self.accepts_streams
-                    and len(streams) < self._streams_max
-                    and sender.queued_bytes <= self._unsent_max
-                ):
+                if known is None or known[0] != decoder.version:
+                    self._open_beside_batch(stream_id, data[start:stop])
+                    continue
+                if (head := known[1]).serve_batch is not None:
                     if stream_id == ids.last + 2:  # no id was skipped
                         ids.last = stream_id
                     else:
                         ids.open(stream_id)
                     streams[stream_id] = stream = Stream(stream_id, sender.initial_window)
-                    if head.content_length is not None:
-                        stream.content_length = head.content_length
-                    stream.head = head
+                    stream.content_length = head.content_length
+                    stream.head, stream.timeout = head, known[2]
                     headers_start, headers_stop = start, stop
                     continue
             batch.serve()
@@ -116,8 +119,16 @@ class FastConnection(ServerConnection):
         batch.serve()
         return position
 
-    def _receive_run(
-        self, data: bytes, position: int, end: int, block: bytes, head: RequestHead
+    def _open_beside_batch(self, stream_id: int, block: bytes) -> None:
+        """Open a stream whose block is not cached. Its request may still join the batch."""
+        try:
+            self._open(stream_id, block, is_end=False)
+        except ConnectionFailed:
+            self._batch.serve()
+            raise
+
+    def _receive_run(  # noqa: PLR0913, PLR0917
+        self, data: bytes, position: int, end: int, block: bytes, head: RequestHead, timeout: str
     ) -> int:
         """Batch consecutive HEADERS and DATA pairs that repeat `block`; return the next position.
 
@@ -151,6 +162,7 @@ class FastConnection(ServerConnection):
                 break
             ids.last = stream_id
             streams[stream_id] = stream = Stream(stream_id, window, is_remote_closed=True)
+            stream.timeout = timeout
             position = body + length
             batch.streams.append(stream)
             batch.bodies.append(data[body:position])
@@ -159,6 +171,7 @@ class FastConnection(ServerConnection):
 
     def _begin(self, stream: Stream, head: RequestHead, *, is_end: bool) -> None:
         if head.serve_batch is None or is_end:
+            self._batch.serve()
             super()._begin(stream, head, is_end=is_end)
         else:
             stream.head = head  # no consumer until the body arrives

@@ -2,17 +2,29 @@
 
 A client that repeats a call sends an identical block once its fields are in the dynamic table. Each
 decoded head is cached with the table's version, and is valid only at that version. So an insertion
-(such as grpc-go's `grpc-timeout`) does not need to clear the cache; stale entries are evicted in
-FIFO order.
+does not need to clear the cache; stale entries are evicted in FIFO order.
+
+grpc-go sends the remaining time of each call in `grpc-timeout`, so blocks with a deadline seldom
+repeat. Such calls share the head of their other fields, and only their streams have the timeout.
 """
 
+import re
+from collections.abc import Callable
+from typing import Final
+
+from kvstore.base import fast_paths
 from kvstore.base.limits import Limits
 from kvstore.wire.http2.errors import ConnectionFailed, ErrorCode
-from kvstore.wire.http2.header_decoder import Field, HeaderDecoder
+from kvstore.wire.http2.header_decoder import REGULAR, Field, HeaderDecoder
 from kvstore.wire.http2.request_head import RequestHead, request_head
 
 _HEADS_MAX = 256
 _HEAD_BLOCK_BYTES_MAX = 1024
+_SHARED_HEADS_MAX: Final = 32
+_SHARED_HEAD_BYTES_MAX: Final = 4096
+_SHARES_HEADS: Final = fast_paths.ARE_ON
+_TIMEOUT: Final = "grpc-timeout"
+_match_timeout: Final[Callable[[str], object]] = re.compile(r"[0-9]{1,8}[HMSmun]").fullmatch
 
 
 class HeaderBlocks:
@@ -22,6 +34,7 @@ class HeaderBlocks:
         "_bytes_max",
         "_frames_max",
         "_parts",
+        "_shared",
         "_size",
         "decoder",
         "flags",
@@ -32,8 +45,10 @@ class HeaderBlocks:
 
     def __init__(self, limits: Limits) -> None:
         self.decoder = HeaderDecoder(list_bytes_max=limits.header_list_bytes_max)
-        self.heads: dict[bytes, tuple[int, RequestHead]] = {}
-        """Maps a block to (table version, head); an entry is valid only at that version."""
+        self.heads: dict[bytes, tuple[int, RequestHead, str]] = {}
+        """Maps a block to the table version at which it is valid, and the result of `head`."""
+        self._shared: dict[tuple[Field, ...], RequestHead] = {}
+        """The heads of calls that differ only in their timeouts, by the other fields."""
         self.is_unfinished = False
         """Whether a block is incomplete, so that only CONTINUATION may follow."""
         self.stream_id = 0
@@ -78,8 +93,10 @@ class HeaderBlocks:
         """Decode a block into fields; raises like `HeaderDecoder.decode`."""
         return self.decoder.decode(block)
 
-    def head(self, block: bytes) -> RequestHead:
-        """Decode `block` into a request head, using the cache if possible.
+    def head(self, block: bytes) -> tuple[RequestHead, str]:
+        """Decode `block` into a request head, using the caches if possible.
+
+        Also return the `grpc-timeout` if it is left out of the head, and otherwise "".
 
         Raises:
             MalformedRequest: see `request_head`. Also raises like `HeaderDecoder.decode`.
@@ -88,11 +105,37 @@ class HeaderBlocks:
         version = decoder.version
         known = self.heads.get(block)
         if known is not None and known[0] == version:
-            return known[1]
-        head = request_head(decoder.decode(block))
+            return known[1], known[2]
+        fields = decoder.decode(block)
+        if _SHARES_HEADS and (position := _position_of_timeout(fields)):
+            timeout = fields.pop(position)[2]
+            head = self._shared_head(tuple(fields))
+        else:
+            head, timeout = request_head(fields), ""
         if decoder.version == version and len(block) <= _HEAD_BLOCK_BYTES_MAX:
             self.heads.pop(block, None)  # move a refreshed entry to the back of the queue
             if len(self.heads) >= _HEADS_MAX:
                 del self.heads[next(iter(self.heads))]
-            self.heads[block] = (version, head)
+            self.heads[block] = (version, head, timeout)
+        return head, timeout
+
+    def _shared_head(self, fields: tuple[Field, ...]) -> RequestHead:
+        head = self._shared.get(fields)
+        if head is None:
+            head = request_head(fields)
+            if sum([field[3] for field in fields]) <= _SHARED_HEAD_BYTES_MAX:
+                if len(self._shared) >= _SHARED_HEADS_MAX:
+                    del self._shared[next(iter(self._shared))]
+                self._shared[fields] = head
         return head
+
+
+def _position_of_timeout(fields: list[Field]) -> int:
+    """Return where the only `grpc-timeout` is, or 0 if its removal could hide an error."""
+    position = 0
+    for index in range(len(fields)):
+        if fields[index][1] == _TIMEOUT:
+            if position or not index or fields[index - 1][0] != REGULAR:
+                return 0
+            position = index
+    return position if position and _match_timeout(fields[position][2]) else 0

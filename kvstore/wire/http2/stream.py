@@ -50,6 +50,8 @@ class Stream:
     """Whether the response headers have been sent."""
     head: RequestHead | None = None
     """The request head, while the fast path waits for the body without a consumer."""
+    timeout = ""
+    """The `grpc-timeout`, if the head is shared with calls that have another."""
     content_length: int | None = None
     received_bytes = 0
     unacknowledged_bytes = 0

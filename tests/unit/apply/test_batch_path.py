@@ -259,7 +259,6 @@ def test_an_overlong_length_is_refused_on_arrival_but_applied_if_it_is_in_the_lo
 
     assert requests.checked_put_plan(put) is None
     assert requests.checked_txn_plan(txn, OPS_MAX) is None
-    assert requests.check_txns([txn], OPS_MAX) is None
     assert applied([[(OperationKind.TXN, txn)]]) == applied(
         [[step_of(OperationKind.TXN, canonical)]]
     )

@@ -112,7 +112,9 @@ def test_a_put_has_the_plan_of_a_transaction_that_holds_it(put: rpc_pb2.PutReque
 def test_a_planned_transaction_passes_validation_and_has_the_same_quota_cost(
     request: rpc_pb2.TxnRequest,
 ) -> None:
-    planned = requests.check_txns([request.SerializeToString()], OPS_MAX)
+    planned = requests.cost_of_txns(
+        [requests.checked_txn_plan(request.SerializeToString(), OPS_MAX)]
+    )
 
     if planned is not None:
         cost, _ = planned

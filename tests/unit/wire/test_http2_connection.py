@@ -75,6 +75,31 @@ def test_calls_whose_blocks_change_the_table_each_time_keep_their_own_metadata(
     assert seen == [(number * 1e-3, str(number)) for number in range(300)]
 
 
+def test_calls_that_arrive_together_keep_their_own_timeouts_and_tokens(pair: Http2Pair) -> None:
+    sent = [(number // 4, f"token {number // 7 % 40}") for number in range(1, 300)]
+    for number, token in sent:
+        stream = pair.client.get_next_available_stream_id()
+        more = (("grpc-timeout", f"{number}S"), ("token", token))
+        pair.client.send_headers(stream, grpc_headers("/test.Echo/Unary", *more))
+        pair.client.send_data(stream, message(b"x"), end_stream=True)
+        if number % 50 == 0:
+            pair.exchange()
+    pair.exchange()
+
+    assert [(call.timeout_s, call.metadata["token"]) for call, _ in pair.service.calls] == sent
+
+
+@pytest.mark.parametrize("timeouts", [["5"], ["123456789S"], ["1S", "2S"]])
+def test_a_bad_timeout_is_refused_after_good_ones(pair: Http2Pair, timeouts: list[str]) -> None:
+    for number in range(3):
+        pair.unary(b"x", ("grpc-timeout", f"{number}m"))
+
+    response = pair.unary(b"x", *[("grpc-timeout", timeout) for timeout in timeouts])
+
+    assert response.status[1] == f'malformed grpc-timeout: "{",".join(timeouts)}"'
+    assert pair.unary(b"x", ("grpc-timeout", "7m")).status[0] == 0
+
+
 def test_reads_are_batched_separately_and_other_calls_keep_their_order(pair: Http2Pair) -> None:
     names = ["Unary", "Read", "Other", "Read", "Unary", "Unary", "Read"]
     for name in set(names):  # caches their header blocks
