@@ -21,7 +21,7 @@ from kvstore.backend.freelist import FIRST_PAGE, Freelist
 from kvstore.backend.lmdb_file import META_BYTES, Meta, parse_meta
 from kvstore.backend.lmdb_page import HEADER_BYTES, NO_PAGE, Root, child_at, key_at, node_count
 from kvstore.backend.page_sums import PageSums, read_pages, sums_in_use, wrong_checksum
-from kvstore.backend.replaced_pages import Replacement
+from kvstore.backend.replaced_pages import slack_in, verify_replaced
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
 
@@ -82,6 +82,8 @@ class CheckedFile:
         self.native = kernel.native
         self.for_kernel: kernel.File = (self._map, self._sums, page_bytes)
         self._branches: dict[int, Branch] = {}
+        self._branch_pages: dict[int, bytes] = {}
+        """The same cache for the kernel, which needs no parsed keys."""
         self._metas = [self._meta_in(0), self._meta_in(1)]
         meta = parse_meta(self._metas[0], number=0)  # both slots describe the same state
         self.last = Commit(meta, self._roots(meta), Freelist(meta, self._verified_pages))
@@ -125,6 +127,21 @@ class CheckedFile:
                 self._branches.clear()
             branch = self._branches[number] = Branch(self.page(number))
         return branch
+
+    def get(self, root: Root, key: bytes) -> bytes | None:
+        """Return the value at `key` in a tree that is not empty, or None."""
+        if (native := self.native) is not None:
+            if len(self._branch_pages) >= _BRANCHES_MAX:
+                self._branch_pages.clear()
+            try:
+                return native.get(self.for_kernel, self._branch_pages, root.page, root.depth, key)
+            except native.PageError as error:
+                raise self.blame(error) from error
+        leaf = self.leaf_of(root, key)
+        index = lmdb_page.search(leaf, key, 0)
+        if index == node_count(leaf) or key_at(leaf, index) != key:
+            return None
+        return self.value(leaf, index)
 
     def leaf_of(self, root: Root, key: bytes) -> bytes:
         """Return the leaf that would hold `key`, in a tree that is not empty."""
@@ -194,6 +211,7 @@ class CheckedFile:
         self._map = b""
         self.for_kernel = (b"", self._sums, self._size)
         self._branches.clear()
+        self._branch_pages.clear()
 
     def _advance(self, meta: Meta) -> None:
         earlier = self.last
@@ -204,21 +222,25 @@ class CheckedFile:
         for number in replaced_parts:
             self.page(number)
         self._enter(written, freelist.pages)
-        roots, unvisited = self._roots(meta), set(written)
-        slack = self.slack_bytes
-        for name, old in earlier.roots.items():
-            if old.depth and old != roots[name]:
-                try:
-                    change = Replacement(self.page, unvisited, old)
-                    change.verify(roots[name])
-                    if name == REVISIONS.value:
-                        slack += self._slack_of(change.new_leaves, roots[name])
-                        slack -= change.old_slack_bytes
-                except IndexError as error:
-                    raise CorruptKeyspace("LMDB has copied a malformed page") from error
-            elif not old.depth and name == REVISIONS.value:
-                slack = self._slack_of_history(roots)
+        roots = self._roots(meta)
+        changed = [
+            (old, roots[name], name == REVISIONS.value)
+            for name, old in earlier.roots.items()
+            if old.depth and old != roots[name]
+        ]
+        slack = self.slack_bytes + self._verify_replaced(written, changed)
+        history = earlier.roots.get(REVISIONS.value)
+        if history is not None and not history.depth:
+            slack = self._slack_of_history(roots)
         self.last, self.slack_bytes = Commit(meta, roots, freelist), slack
+
+    def _verify_replaced(self, written: list[int], trees: list[tuple[Root, Root, bool]]) -> int:
+        if (native := self.native) is None:
+            return verify_replaced(self.page, written, trees)
+        try:
+            return native.verify_replaced(self.for_kernel, written, trees)
+        except native.PageError as error:
+            raise self.blame(error) from error
 
     def _slack_of_history(self, roots: dict[bytes, Root]) -> int:
         root = roots.get(REVISIONS.value)
@@ -228,13 +250,7 @@ class CheckedFile:
         for _ in range(root.depth - 1):
             pages = [self.page(number) for number in level]
             level = [child_at(page, index) for page in pages for index in range(node_count(page))]
-        return self._slack_of(sorted(level), root)
-
-    def _slack_of(self, leaves: list[int], root: Root) -> int:
-        has_long_values, slack = root.overflow_pages > 0, 0
-        for number in leaves:
-            slack += lmdb_page.slack_of(self.page(number), has_long_values=has_long_values)
-        return slack
+        return slack_in(self.page, sorted(level), root)
 
     def _enter(self, written: list[int], pages: int) -> None:
         """Take the checksums of the ascending pages `written`, in a file of `pages`."""
@@ -243,6 +259,17 @@ class CheckedFile:
             # A new table, because the kernel may be reading the old one on another thread.
             sums = self._sums = sums + array("I", [0]) * (pages + pages // 8 - len(sums))
             self.for_kernel = (self._map, sums, size)
+        for number in written:
+            if number in self._branches:
+                self._branches.pop(number, None)
+            if number in self._branch_pages:
+                self._branch_pages.pop(number, None)
+        if (native := self.native) is not None:
+            try:
+                native.enter(self.for_kernel, self._descriptor, written)
+            except native.PageError as error:
+                raise self.blame(error) from error
+            return
         index = 0
         while index < len(written):
             first, count = written[index], 1
@@ -255,7 +282,6 @@ class CheckedFile:
                 data = self._map[first * size : (first + 1) * size]
             for page in range(count):
                 sums[first + page] = _extend(0, data[page * size : (page + 1) * size])
-                self._branches.pop(first + page, None)
             index += count
 
     def _roots(self, meta: Meta) -> dict[bytes, Root]:

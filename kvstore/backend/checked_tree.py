@@ -59,11 +59,7 @@ class CheckedTree:
             return self.changes[key]
         if not self.root.depth:
             return None
-        leaf = self._file.leaf_of(self.root, key)
-        index = search(leaf, key, 0)
-        if index == node_count(leaf) or key_at(leaf, index) != key:
-            return None
-        return self._file.value(leaf, index)
+        return self._file.get(self.root, key)
 
     def count(self) -> int:
         """Return the number of keys. This looks up each changed key once."""

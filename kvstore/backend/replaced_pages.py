@@ -16,9 +16,40 @@ from kvstore.backend.lmdb_page import (
     node_count,
     slack_of,
 )
+from kvstore.base.errors import CorruptKeyspace
 
 _LEAF: Final = 1
 """The height of a leaf. A long value has height 0."""
+
+
+def verify_replaced(
+    page: Callable[[int], bytes], written: list[int], trees: list[tuple[Root, Root, bool]]
+) -> int:
+    """Verify what a commit has replaced in `trees`; `kernel/commit.c` does the same.
+
+    Each tree has its roots before and after, and whether its slack is measured. Return by how much
+    that slack has grown.
+
+    Raises:
+        KeyspaceDamaged: a replaced page is damaged.
+        CorruptKeyspace: a new page is malformed.
+    """
+    unvisited, growth = set(written), 0
+    for old, new, has_slack in trees:
+        try:
+            change = Replacement(page, unvisited, old)
+            change.verify(new)
+            if has_slack:
+                growth += slack_in(page, change.new_leaves, new) - change.old_slack_bytes
+        except IndexError as error:
+            raise CorruptKeyspace("LMDB has copied a malformed page") from error
+    return growth
+
+
+def slack_in(page: Callable[[int], bytes], leaves: list[int], root: Root) -> int:
+    """Return the unused bytes within some leaves of a tree."""
+    has_long_values = root.overflow_pages > 0
+    return sum([slack_of(page(number), has_long_values=has_long_values) for number in leaves])
 
 
 class Replacement:

@@ -4,12 +4,14 @@ It is optional. Each function has a model in Python, which defines its result an
 absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file here.
 
 * `kernel.h` has the rules and the shared declarations, and `module.c` collects the functions.
+* `commit.c` verifies a commit and takes its checksums. `lookup.c` reads one key.
 * `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
 * `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
 * `select.c` executes ranges, and `hash.c` HashKV, on the records that `layout.h` describes.
 """
 
 from array import array
+from collections.abc import Sequence
 from enum import IntEnum
 from importlib import import_module
 from importlib.util import find_spec
@@ -25,6 +27,9 @@ TreeState = tuple[int, int, dict[bytes, bytes | None], list[bytes]]
 
 A call keeps the GIL if there are changes.
 """
+
+TreeChange = tuple[tuple[int, int, int, int], tuple[int, int, int, int], bool]
+"""The `Root` of a tree before and after a commit, and whether its slack is measured."""
 
 
 class Cause(IntEnum):
@@ -49,6 +54,22 @@ class Native(Protocol):
 
     def page(self, file: File, number: int, /) -> bytes:
         """Return a verified copy of a page."""
+        ...
+
+    def get(
+        self, file: File, branches: dict[int, bytes], root: int, depth: int, key: bytes, /
+    ) -> bytes | None:
+        """Return the committed value at `key`, or None. `branches` caches verified pages."""
+        ...
+
+    def enter(self, file: File, descriptor: int, written: list[int], /) -> None:
+        """Store the checksums of the ascending pages `written`."""
+        ...
+
+    def verify_replaced(
+        self, file: File, written: list[int], trees: Sequence[TreeChange], /
+    ) -> int:
+        """Do what `replaced_pages.verify_replaced` does."""
         ...
 
     def checksums(self, crc: int, data: bytes, /) -> tuple[int, int]:

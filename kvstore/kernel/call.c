@@ -140,7 +140,7 @@ bool call_open(Call *call, PyObject *file) {
         return false;
     }
     call->page_bytes = PyLong_AsSize_t(PyTuple_GET_ITEM(file, 2));
-    if (call->page_bytes < 512 || call->page_bytes > 65536) {
+    if (call->page_bytes < 512 || call->page_bytes > PAGE_BYTES_MAX) {
         if (!PyErr_Occurred()) PyErr_SetString(PyExc_ValueError, "not the size of a page");
         return false;
     }

@@ -22,6 +22,7 @@
 #define SLICE 256
 #define SLICE_BYTES (256 << 10)
 #define PAGE_HEADER_BYTES 16
+#define PAGE_BYTES_MAX 65536
 
 /* Bytes that something else owns. As the end of a range, a NULL `data` means no end. */
 typedef struct {
@@ -158,5 +159,7 @@ PyObject *cursor_rest(const Cursor *cursor);
 /* --- the functions that each file exports to Python, which module.c collects */
 
 extern PyMethodDef page_functions[], slice_functions[], select_functions[], hash_functions[];
+
+extern PyMethodDef commit_functions[], lookup_functions[];
 
 #endif

@@ -3,6 +3,8 @@
 #include "kernel.h"
 
 static PyMethodDef *const functions[] = {
+    commit_functions,
+    lookup_functions,
     page_functions,
     slice_functions,
     select_functions,

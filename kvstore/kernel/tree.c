@@ -1,14 +1,9 @@
 /* Lookups and cursors on one LMDB tree, merged with the changes of a write transaction.
  *
- * backend/checked_tree.py is the model, and backend/lmdb_page.py describes the pages.
+ * backend/checked_tree.py is the model.
  */
 
-#include "kernel.h"
-
-#define BRANCH_PAGE 0x01
-#define LEAF_PAGE 0x02
-#define LONG_VALUE 0x01
-#define NODE_HEADER_BYTES 8
+#include "nodes.h"
 
 bool tree_open(Tree *tree, Call *call, PyObject *state) {
     unsigned long long root;
@@ -29,10 +24,6 @@ bool tree_open(Tree *tree, Call *call, PyObject *state) {
 
 /* --- pages */
 
-static inline ptrdiff_t node_count(const uint8_t *page) {
-    return ((ptrdiff_t)little16(page + 12) - PAGE_HEADER_BYTES) / 2;
-}
-
 /* Returns a page that has at least one node, and room for the offsets of all. */
 static inline const uint8_t *page_at(Tree *tree, uint64_t number, int level) {
     Call *call = tree->call;
@@ -42,36 +33,10 @@ static inline const uint8_t *page_at(Tree *tree, uint64_t number, int level) {
         if (!slot->page) slot->page = allocate(call, call->page_bytes);
         read_page(call, number, slot->page);
         slot->number = number;
-        if (!(slot->page[10] & (is_leaf ? LEAF_PAGE : BRANCH_PAGE)) || node_count(slot->page) < 1 ||
-            little16(slot->page + 12) > call->page_bytes) {
-            fail(call, MALFORMED);
-        }
+        check_nodes(call, slot->page, is_leaf);
     }
     call->page = number;
     return slot->page;
-}
-
-/* Returns the key of a node. The node's header precedes it, and its value follows. */
-static inline Span key_at(Call *call, const uint8_t *page, ptrdiff_t index) {
-    if (index < 0 || index >= node_count(page)) fail(call, MALFORMED);
-    size_t offset = little16(page + PAGE_HEADER_BYTES + 2 * index) + NODE_HEADER_BYTES;
-    if (offset > call->page_bytes) fail(call, MALFORMED);
-    size_t size = little16(page + offset - 2);
-    if (size > KEY_BYTES_MAX || size > call->page_bytes - offset) fail(call, MALFORMED);
-    return (Span){page + offset, size};
-}
-
-static uint64_t child_at(Call *call, const uint8_t *page, ptrdiff_t index) {
-    return little64(key_at(call, page, index).data - NODE_HEADER_BYTES) & 0xFFFFFFFFFFFF;
-}
-
-static inline void record_at(Call *call, const uint8_t *page, ptrdiff_t index, Record *record) {
-    Span key = key_at(call, page, index);
-    const uint8_t *node = key.data - NODE_HEADER_BYTES, *value = key.data + key.size;
-    size_t size = little32(node), room = call->page_bytes - (size_t)(value - page);
-    bool is_long = node[4] & LONG_VALUE;
-    if ((is_long ? 8 : size) > room) fail(call, MALFORMED);
-    *record = (Record){key, size, is_long ? NULL : value, is_long ? little64(value) : 0};
 }
 
 Span value_of(Tree *tree, const Record *record, size_t size_max) {
@@ -91,18 +56,6 @@ Span value_of(Tree *tree, const Record *record, size_t size_max) {
         read_page(call, record->overflow + page, buffer->data + page * call->page_bytes);
     }
     return (Span){buffer->data + PAGE_HEADER_BYTES, size};
-}
-
-/* Returns the first index from `low` on whose key is above `key`, or with `or_equal` not below. */
-static ptrdiff_t search(Call *call, const uint8_t *page, Span key, ptrdiff_t low, bool or_equal) {
-    ptrdiff_t high = node_count(page);
-    while (low < high) {
-        ptrdiff_t middle = (low + high) / 2;
-        int order = compare(key_at(call, page, middle), key);
-        if (order < 0 || (order == 0 && !or_equal)) low = middle + 1;
-        else high = middle;
-    }
-    return low;
 }
 
 /* --- uncommitted changes, which are read with the GIL */
