@@ -4,9 +4,9 @@ It is optional. Each function has a model in Python, which defines its result an
 absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file here.
 
 * `kernel.h` has the rules and the shared declarations, and `module.c` collects the functions.
-* `commit.c` verifies a commit and takes its checksums. `lookup.c` reads one key.
 * `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
 * `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
+* `nodes.h` parses pages. `commit.c` verifies a commit, and `lookup.c` reads one key.
 * `select.c` executes ranges, and `hash.c` HashKV, on the records that `layout.h` describes.
 """
 

@@ -4,6 +4,8 @@
 * `damaged`: one page of an open keyspace is damaged, or its file is cut there. Each scan must
   return what it did before, or report the damage, and some scan must report it.
 * `hostile`: pages are changed and given valid checksums. Each scan must end, with or without error.
+* `commits`: the kernel verifies exactly the pages of a commit that Python does, and survives
+  malformed ones.
 
 Everything runs in this process, so a crash ends the program. `--sanitize` builds the kernel with
 AddressSanitizer and UndefinedBehaviorSanitizer.
@@ -36,6 +38,7 @@ from kvstore.mvcc.range import range_slices
 from kvstore.mvcc.revision import encode_revision
 from kvstore.mvcc.scan import select
 from kvstore.mvcc.selection import ALL_KEYS, CREATE, LEASE, MOD, NOW, VERSION, Output, Selection
+from tests.property.commit_fuzz import follow_commits
 from tests.support import kernel
 from tests.support.keyspace import EVERYTHING
 from tools import build_kernel
@@ -258,6 +261,10 @@ def hostile(directory: Path, seed: int) -> str:
     return "survived"
 
 
+def commits(directory: Path, seed: int) -> str:
+    return follow_commits(directory, seed, _malformed)
+
+
 def _malformed(page: bytes, used: list[int], random: Random) -> bytes:
     """Change a field of the header, an offset, a field of a node, or the start of a value."""
     changed, size = bytearray(page), len(page)
@@ -285,12 +292,14 @@ def _raw_scans(
 ) -> Iterator[Iterator[None]]:
     """Yield scans that call the kernel directly: its callers trust what has a valid checksum."""
     history, heads, _ = trees
-    work_max = random.choice((0, 100, 4096))
+    work_max, branches = random.choice((0, 100, 4096)), {}
 
     def scan(tree, reverse: bool) -> Iterator[None]:
         bounds, rest, cut = [b"", None], b"", random.choice((13, WHOLE))
         while rest is not None:
             keys, _, rest = native.scan(file, tree, *bounds, reverse, cut, random.choice((1, 256)))
+            for key in keys[:: 1 + len(keys) // 8]:
+                native.get(file, branches, tree[0], tree[1], key)
             yield native.look_up(file, tree, tuple(keys), cut)
             bounds[reverse] = rest
 
@@ -319,7 +328,7 @@ def _raw_scans(
     yield hash_()
 
 
-CHECKS = {check.__name__: check for check in (intact, damaged, hostile)}
+CHECKS = {check.__name__: check for check in (intact, damaged, hostile, commits)}
 
 
 def _run_sanitized(arguments: list[str]) -> int:

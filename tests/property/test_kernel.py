@@ -33,6 +33,11 @@ def test_malformed_pages_with_valid_checksums_end_every_scan(tmp_path, seed):
     assert kernel_fuzz.hostile(tmp_path, seed) == "survived"
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_the_kernel_and_python_verify_the_same_pages_of_a_commit(tmp_path, seed):
+    assert kernel_fuzz.commits(tmp_path, seed) == "equal"
+
+
 def test_both_checksums_equal_the_librarys_at_every_length():
     random = Random(1)
     for size in (*range(1600), 4096, 65536):
