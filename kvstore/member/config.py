@@ -87,6 +87,8 @@ class MemberConfig:
     peers: PeersConfig | None = None
     """None if the operator manages the membership."""
     auto_compaction: AutoCompactionConfig = field(default_factory=AutoCompactionConfig)
+    auto_defragmentation_bytes: int = 0
+    """Defragment when this much of the data file is free, and two thirds of it; 0: never."""
     corruption: CorruptionConfig = field(default_factory=CorruptionConfig)
     versions: VersionConfig = field(default_factory=VersionConfig)
     limits: Limits = field(default_factory=Limits)

@@ -205,6 +205,7 @@ class Node:
         self.recovery.tick()
         self.housekeeping.tick()
         self._auto_compaction.tick()
+        self.defragmentation.tick()
         self.timekeeper.tick()
         self._snapshots.tick()
         self.repairs.donor.tick()

@@ -224,6 +224,7 @@ class Server:
                 learners_max=config.cluster.learners_max,
                 peers=config.cluster.peers,
                 auto_compaction=config.auto_compaction,
+                auto_defragmentation_bytes=config.auto_defragmentation_bytes,
                 corruption=config.corruption,
                 versions=config.versions,
                 limits=config.limits,

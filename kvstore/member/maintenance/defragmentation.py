@@ -31,6 +31,11 @@ _PAUSE_S = 0.005
 """The pause between two slices, which gives requests priority."""
 _SLICE_S = 0.003
 _ENTRIES_BYTES = 1 * MIB
+_CHECK_INTERVAL_S = 10.0
+_AUTOMATIC_PAUSE_S = 3600.0
+"""The time after an automatic defragmentation, even a failed one, in which no other starts."""
+_FREE_PER_LIVE_BYTE = 2
+"""Periodic compaction alone frees up to half of the file, which the next period fills again."""
 
 Done = Callable[[RpcError | None], None]
 
@@ -39,6 +44,11 @@ class Superseded(Unavailable):
     """An incoming snapshot replaces the keyspace that was being defragmented."""
 
     message = "etcdserver: defragmentation was given up: a snapshot is being received"
+
+
+def is_fragmented(size_bytes: int, live_bytes: int, free_bytes_min: int) -> bool:
+    """Whether an automatic defragmentation would free enough, for good, to be worth a copy."""
+    return size_bytes - live_bytes >= max(free_bytes_min, _FREE_PER_LIVE_BYTE * live_bytes)
 
 
 class Defragmentation:
@@ -67,11 +77,25 @@ class Defragmentation:
         self._applying: Iterator[None] | None = None
         self._durable_index = LogIndex(0)
         self._is_canceled = False
+        self._check_at = member.clock.monotonic() + _CHECK_INTERVAL_S
 
     @property
     def is_running(self) -> bool:
         """Whether a defragmentation is in progress."""
         return bool(self._generation)
+
+    def tick(self) -> None:
+        """With automatic defragmentation, start one if most of the database file is unused."""
+        member = self._member
+        free_bytes_min = member.config.auto_defragmentation_bytes
+        if not free_bytes_min or member.clock.monotonic() < self._check_at or member.is_applying:
+            return
+        backend = member.machine.backend
+        is_due = is_fragmented(backend.size_bytes, backend.live_bytes, free_bytes_min)
+        pause_s = _AUTOMATIC_PAUSE_S if is_due else _CHECK_INTERVAL_S
+        self._check_at = member.clock.monotonic() + pause_s
+        if is_due:
+            self.start(lambda error: None)  # `_end` logs the result
 
     def start_if_worthwhile(self, free_bytes_min: int) -> None:
         """Start if at least `free_bytes_min` of the database file is unused."""

@@ -252,6 +252,8 @@ class ServerConfig:
     """The loop busy-polls while ReadIndex rounds are at most this far apart; 0: never."""
     defragments_above_bytes: int = 0
     """Defragment at startup if this much of the data file is free; 0 disables this."""
+    auto_defragmentation_bytes: int = 0
+    """The same at any time, if that is also two thirds of the file."""
     notes: tuple[str, ...] = ()
     """Warnings about settings that have no effect, which are logged at startup."""
 
@@ -480,6 +482,7 @@ def _config(
         slow_rpc_s=values.duration_s("warning-unary-request-duration"),
         busy_poll_s=values.duration_s("busy-poll"),
         defragments_above_bytes=values.integer("bootstrap-defrag-threshold-megabytes") * MIB,
+        auto_defragmentation_bytes=values.integer("auto-defrag-threshold-megabytes") * MIB,
         notes=notes,
     )
 

@@ -3,6 +3,7 @@
 import pytest
 
 from kvstore.base.errors import StorageFull
+from kvstore.member.maintenance.defragmentation import is_fragmented
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
@@ -160,3 +161,10 @@ def test_downgrades_are_validated_with_etcds_errors() -> None:
     assert downgrade("x") == "etcdserver: wrong downgrade target version format"
     assert downgrade("3.5") == "etcdserver: invalid downgrade target version"
     assert downgrade("", actions.CANCEL) == "3.7"
+
+
+@pytest.mark.parametrize(
+    ("size", "live", "is_due"), [(300, 100, True), (299, 100, False), (64, 1, False), (65, 1, True)]
+)
+def test_only_a_mostly_unused_file_is_defragmented_automatically(size, live, is_due) -> None:
+    assert is_fragmented(size, live, free_bytes_min=64) == is_due
