@@ -571,7 +571,7 @@ class WrongDataDirectory(MemberFailed):
 
 
 class ForeignDataDirectory(WrongDataDirectory):
-    """A majority of the peers has another history. Only the operator knows which one is wanted."""
+    """The data is of another history or program. Only the operator knows what is wanted."""
 
 
 class DamagedDataDirectory(WrongDataDirectory):

@@ -132,8 +132,7 @@ def _serve(config: ServerConfig) -> int:
     raise_limit()
     try:
         if why := unusable_because(config.data_dir, config.wal_directory):
-            logger.critical("the member cannot run", extra={"error": why})
-            return EXIT_FAILED
+            return _failed(ForeignDataDirectory(why))
         sockets = reserved(config.listen.client_urls)
         import uvloop
 
@@ -164,10 +163,11 @@ def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
             "disk full: the member starts once there is space", extra={"why": str(problem)}
         )
         return EXIT_DISK_FULL
+    fields = {"cause": type(problem).__name__}  # for supervisors, such as that of kvstore.embed
     if isinstance(problem, _WITHOUT_TRACEBACK):
-        logger.critical("the member cannot run", extra={"error": str(problem)})
+        logger.critical("the member cannot run", extra={"error": str(problem), **fields})
     else:
-        logger.critical("the member cannot run", exc_info=problem)
+        logger.critical("the member cannot run", exc_info=problem, extra=fields)
     return EXIT_FAILED
 
 

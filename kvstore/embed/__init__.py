@@ -10,6 +10,7 @@ In the application's processes:
 - `node` has the public classes, and `errors` their exceptions.
 - `options` validates the arguments, and turns them into the flags of `kvstored`.
 - `secret` generates and checks secrets; `certificates` derives the certificates from them.
+- `spawning` starts the supervisor.
 - `attachment` is one process's use of the member: it starts, queries and releases the supervisor.
 
 In a process of its own, one per directory:
@@ -24,6 +25,7 @@ from kvstore.embed.errors import (
     AddressInUse,
     DiskFull,
     InvalidOptions,
+    LeaveFailed,
     NodeClosed,
     OptionsConflict,
     PeersDiffer,
@@ -42,6 +44,7 @@ __all__ = [
     "Certificates",
     "DiskFull",
     "InvalidOptions",
+    "LeaveFailed",
     "Node",
     "NodeClosed",
     "OptionsConflict",

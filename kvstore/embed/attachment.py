@@ -21,7 +21,7 @@ from kvstore.embed.spawning import start_supervisor
 
 if TYPE_CHECKING:
     from kvstore.embed.status import Record
-    from kvstore.embed.supervisor import Report
+    from kvstore.embed.supervisor import Purpose, Report
 
 logger = logging.getLogger("kvstore.embed")
 member_logger = logging.getLogger("kvstore.embed.member")
@@ -93,7 +93,7 @@ class Attachment:
         self._lock.append(self._directory.open_lock(files.USERS_LOCK))
         waiting = "the previous member of this directory to stop"
         while not self._closing.is_set():
-            report = self._poll() if try_lock(self._lock[0], fcntl.LOCK_SH) else None
+            report = self._poll("open") if try_lock(self._lock[0], fcntl.LOCK_SH) else None
             if report is not None:
                 self._check(report)
                 if report["is_ready"]:
@@ -141,16 +141,18 @@ class Attachment:
                 logger.error("%s was removed while in use; close the node", self._directory.path)
                 return
             try:
-                report = self._poll()
+                report = self._poll("follow")
                 pause_s = 0 if report is not None and report["records"] else _POLL_S
             except (OSError, errors.StartFailed) as problem:
                 logger.error("cannot restart the member: %s", problem)  # noqa: TRY400  # no bug
                 pause_s = _RESPAWN_PAUSE_S
 
-    def _poll(self) -> "Report | None":
+    def _poll(self, purpose: "Purpose") -> "Report | None":
         """Return the supervisor's report; if there is no supervisor, start one."""
-        report = self._ask(is_closing=False)
+        report = self._ask(purpose)
         if report is None and not self._is_supervised():
+            if purpose == "follow":
+                logger.warning("the supervisor of %s has ended: starting it", self._directory.data)
             self._check_directory()
             start_supervisor(
                 {
@@ -183,7 +185,7 @@ class Attachment:
         if (path / other).exists() and (data / "member" / "identity.json").exists():
             raise errors.WrongDirectory(
                 f"{data} holds a lone store, which cannot join a cluster. Give this node an empty "
-                "directory; `kvstorectl export` and `import` can copy the keys"
+                "directory, or one to which you have restored a snapshot with this node's address"
                 if other == _LONE
                 else f"{data} belongs to a node of a cluster, and alone it would diverge from the "
                 "others. Give address and peers again, or restore a snapshot to a new directory"
@@ -191,12 +193,12 @@ class Attachment:
         (path / other).unlink(missing_ok=True)
         (path / kind).touch()
 
-    def _ask(self, *, is_closing: bool) -> "Report | None":
+    def _ask(self, purpose: "Purpose") -> "Report | None":
         """Fetch a report and log its records; None if no supervisor answers."""
-        request = {"user": f"{os.getpid()}-{id(self)}", "is_closing": is_closing}
+        request = {"user": f"{os.getpid()}-{id(self)}", "purpose": purpose}
         parts = []
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(_CLOSE_TIMEOUT_S if is_closing else _REPORT_TIMEOUT_S)
+            connection.settimeout(_CLOSE_TIMEOUT_S if purpose == "close" else _REPORT_TIMEOUT_S)
             try:
                 connection.connect(self._directory.socket_path(files.SUPERVISOR_SOCKET))
                 connection.sendall(json.dumps(request).encode())
@@ -210,6 +212,29 @@ class Attachment:
             _log(record)
         return report
 
+    def leave(self, timeout_s: float | None) -> None:
+        """Have the member hand over its vote and remove itself from the cluster.
+
+        Raises:
+            LeaveFailed: that did not happen in time.
+        """
+        if not self._options.peers:
+            raise errors.LeaveFailed("a lone node has no cluster to leave")
+        began, why = time.monotonic(), "the member is not running"
+        while not self._closing.is_set():
+            report = self._ask("leave")
+            if report is not None and report["has_left"]:
+                return
+            if report is not None and report["is_ready"]:
+                why = report["leave_refusal"] or "the cluster has not responded"
+            if timeout_s is not None and time.monotonic() - began >= timeout_s:
+                raise errors.LeaveFailed(
+                    f"the node has not left after {timeout_s:g} s: {why}. It cannot leave as the "
+                    "last voter, or unless a majority of the remaining voters runs"
+                )
+            time.sleep(_START_POLL_S)
+        raise errors.NodeClosed("the node was closed before it had left")
+
     def close(self) -> None:
         """Stop using the member. If no other process uses it, wait until it has stopped."""
         try:
@@ -220,10 +245,12 @@ class Attachment:
         if os.getpid() in self._followed_in:
             self._closing.set()
             if self._thread is not None and self._thread is not threading.current_thread():
-                self._thread.join()
+                self._thread.join(
+                    _REPORT_TIMEOUT_S
+                )  # in a signal handler, it may be waiting for us
         os.close(lock)  # not LOCK_UN, which would also release it for parents and children
         with suppress(PermissionError):  # a worker that has dropped its privileges
-            self._ask(is_closing=True)
+            self._ask("close")
         self.pid = None
 
 

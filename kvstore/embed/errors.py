@@ -20,7 +20,7 @@ class WrongDirectory(StartFailed):
 
 
 class PeersDiffer(StartFailed):
-    """The cluster cannot be founded, because the nodes were given different `peers`."""
+    """The founding nodes were given different `peers`, or the peers are of different clusters."""
 
 
 class UntrustedPeers(StartFailed):
@@ -37,6 +37,10 @@ class DiskFull(StartFailed):
 
 class StartTimeout(StartFailed, TimeoutError):
     """The member was not ready in time. The message says for whom it was waiting."""
+
+
+class LeaveFailed(KvstoreError):
+    """The node's removal from the cluster was refused, or not confirmed in time."""
 
 
 class NodeClosed(KvstoreError, RuntimeError):

@@ -143,7 +143,7 @@ class Node(_BaseNode["Client"]):
         try:
             from kvstore.client import Client
 
-            # grpcio does not survive a fork, and blocks gevent's event loop.
+            # grpcio is slow to import, and does not survive a fork.
             self._client = Client(self._own_endpoint(), use_grpcio=False, **self._client_options)
         except BaseException:
             self._attachment.close()
@@ -164,6 +164,23 @@ class Node(_BaseNode["Client"]):
         try:
             if client is not None:
                 client.close()
+        finally:
+            self._attachment.close()
+
+    def leave(self, timeout: float | None = 30.0) -> None:
+        """Hand over the vote, remove this node from the cluster, and close it.
+
+        The member ends for all processes that share it. If the directory is opened again, the node
+        joins as a new member.
+
+        Raises:
+            LeaveFailed: the cluster did not let it go within `timeout` seconds. It is closed too.
+        """
+        timeout_s = checked_seconds(timeout, "timeout")
+        client, self._client = self.client, None
+        try:
+            client.close()  # first, because that needs the member
+            self._attachment.leave(timeout_s)
         finally:
             self._attachment.close()
 
@@ -214,5 +231,17 @@ class AsyncNode(_BaseNode["AsyncClient"]):
         try:
             if client is not None:
                 await client.close()
+        finally:
+            await asyncio.to_thread(self._attachment.close)
+
+    async def leave(self, timeout: float | None = 30.0) -> None:  # noqa: ASYNC109  # as in `Node`
+        """Hand over the vote, remove this node from the cluster, and close it; see `Node.leave`."""
+        import asyncio
+
+        timeout_s = checked_seconds(timeout, "timeout")
+        client, self._client = self.client, None
+        try:
+            await client.close()
+            await asyncio.to_thread(self._attachment.leave, timeout_s)
         finally:
             await asyncio.to_thread(self._attachment.close)

@@ -3,6 +3,7 @@
 import hashlib
 import math
 import os
+import re
 import socket
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -18,8 +19,10 @@ StrPath = str | os.PathLike[str]
 
 _WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  # recognized, and bound only with TLS
 _LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
+_FLAG = re.compile(r"--[a-z][a-z0-9-]*(=[^\0]*)?")
 _DEFAULT_FLAGS = (
     "--auto-compaction-retention=1h",
+    "--auto-defrag-threshold-megabytes=64",
     "--enable-ui",
     # Any page that a developer visits can send requests to a client address on loopback.
     "--same-origin-only",
@@ -36,6 +39,7 @@ _RESERVED_FLAGS = {
     "initial-advertise-peer-urls": "address",
     "listen-peer-urls": "listen_address",
     "listen-client-urls": "client_address",
+    "listen-client-http-urls": "client_address",
     "advertise-client-urls": "client_address",
     **dict.fromkeys(("initial-cluster", "initial-cluster-state"), "peers"),
     **dict.fromkeys(("peer-cert-file", "peer-key-file", "peer-trusted-ca-file"), "tls"),
@@ -319,11 +323,16 @@ def _checked_flags(flags: Sequence[object]) -> tuple[str, ...]:
     if isinstance(flags, str):
         raise InvalidOptions('flags is a list, such as ["--backup-target=/backups"]')
     for flag in flags:
-        if not isinstance(flag, str) or not flag.startswith("--") or "\0" in flag:
+        if not isinstance(flag, str) or not _FLAG.fullmatch(flag):
             raise InvalidOptions(f'flags: {flag!r} does not have the form "--name=value"')
         name = flag[2:].partition("=")[0]
         if name in _RESERVED_FLAGS:
             raise InvalidOptions(f"flags: a node takes no --{name}; use {_RESERVED_FLAGS[name]}=")
+        if name == "force-new-cluster":
+            raise InvalidOptions(
+                f"flags: {flag} would remove the other nodes at every restart. Run kvstored with "
+                "it once, and then open the node without it"
+            )
         if "log" in name.split("-") and flag != "--log-level=debug":
             raise InvalidOptions(
                 f'flags: a node takes no {flag}; configure the logger "kvstore.embed" instead'

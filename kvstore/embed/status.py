@@ -9,10 +9,18 @@ Record = dict[str, object]
 
 _STARTING = "starting a member"
 _READY = "ready to serve client requests"
+_NOT_SERVING = ("joining the cluster", "the member's data is unusable: repairing it")
 _WAITING = "waiting for peers"
 _DISK_FULL = "disk full: the member starts once there is space"
 _INVALID_FLAGS = "failed to verify flags"
+_CANNOT_LEAVE = "the member cannot leave"
 _REMOVED = "the member has been permanently removed from the cluster"
+_DIRECTORY_CAUSES = (
+    "WrongDataDirectory",
+    "ForeignDataDirectory",
+    "DuplicateMember",
+    "KeyspaceInUse",
+)
 _EXIT_USAGE = 2
 _OTHER_LINES_KEPT = 10
 
@@ -30,7 +38,9 @@ class Status:
 
     def __init__(self) -> None:
         self.is_ready = False
-        self.is_removed = False
+        self.has_left = False
+        """Whether it was removed from the cluster while it served."""
+        self.leave_refusal = ""
         self.waiting = ""
         """What the member last said it is waiting for."""
         self.failure: Failure | None = None
@@ -46,27 +56,35 @@ class Status:
         if not isinstance(record, dict):  # a usage error, or the interpreter's own output
             self._other_lines.append(line)
             return {"level": "error", "msg": line}
+        self._note(record)
+        return record
+
+    def _note(self, record: Record) -> None:
         message = str(record.get("msg"))
         if message == _STARTING:  # also after a repair, in the same process
             self.is_ready, self.waiting, self.failure = False, "", None
         elif message == _READY:
             self.is_ready, self.waiting = True, ""
+        elif message in _NOT_SERVING:
+            self.is_ready = False
         elif message == _WAITING:
             self.waiting = _awaited(record)
         elif message == _DISK_FULL:
             self.is_ready = False
             self.failure = Failure("DiskFull", f"the disk is full: {record.get('why')}")
+        elif message == _CANNOT_LEAVE:
+            self.leave_refusal = str(record.get("why"))
+        elif message.startswith(_REMOVED) and self.is_ready:
+            self.is_ready, self.has_left = False, True
         elif message.startswith(_REMOVED):
-            self.is_removed = True
             self._fatal.append(Failure("WrongDirectory", f"{message}. Move the directory away"))
         elif record.get("level") == "fatal":
             self._fatal.append(_failure(record))
-        return record
 
     def exited(self, code: int) -> None:
         """Take note of the process's end. After a successful start, that is no failure to start."""
         was_ready, self.is_ready = self.is_ready, False
-        if was_ready and not self.is_removed:
+        if was_ready or self.has_left:
             return
         if self._fatal:
             messages = dict.fromkeys(failure.message for failure in self._fatal)
@@ -98,4 +116,7 @@ def _failure(record: Record) -> Failure:
         return Failure("AddressInUse", f"{text}. Stop what listens there, or use another port")
     if record.get("msg") == _INVALID_FLAGS:
         return Failure("InvalidOptions", text)
-    return Failure("StartFailed", text)
+    cause = str(record.get("cause"))
+    if cause == "PeersDisagree":
+        return Failure("UntrustedPeers" if "certificate" in text else "PeersDiffer", text)
+    return Failure("WrongDirectory" if cause in _DIRECTORY_CAUSES else "StartFailed", text)

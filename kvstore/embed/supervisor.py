@@ -19,7 +19,7 @@ import time
 from collections import deque
 from contextlib import suppress
 from pathlib import Path
-from typing import TypedDict
+from typing import Literal, TypedDict
 
 from kvstore.base.atomic_file import write_atomically
 from kvstore.embed import runtime_directory as files
@@ -31,11 +31,16 @@ from kvstore.local.supervision import SupervisedProcess, stop_processes
 _TICK_S = 0.2
 _REQUEST_TIMEOUT_S = 1.0
 _REQUEST_BYTES_MAX = 1024
+_LEAVE_RETRY_S = 2.0
 _RECORDS_MAX = 2000
 """The lines that wait for a process to fetch them; older ones are counted and dropped."""
 _RECORDS_PER_REPORT = 200
 _READER_SILENCE_S = 2.0
 """The log goes to one process, until that has not asked for this long."""
+
+
+Purpose = Literal["open", "follow", "leave", "close"]
+"""Why a user asks. With "close" it has released its lock, and may wait for the member to stop."""
 
 
 class Launch(TypedDict):
@@ -55,8 +60,7 @@ class Request(TypedDict):
     """A user's query."""
 
     user: str
-    is_closing: bool
-    """The user has released its lock. If it was the last, the report comes after the stop."""
+    purpose: Purpose
 
 
 class Report(TypedDict):
@@ -66,6 +70,8 @@ class Report(TypedDict):
     pid: int | None
     is_ready: bool
     waiting: str
+    has_left: bool
+    leave_refusal: str
     failure: tuple[str, str] | None
     records: list[Record]
 
@@ -86,6 +92,7 @@ class Supervisor:
         self._follower: threading.Thread | None = None
         self._lifeline: int | None = None
         self._reader, self._reader_seen = "", 0.0
+        self._next_leave_at = 0.0
         for name, content in launch["files"].items():
             write_atomically(directory.path / name, content.encode(), is_secret=True)
         (directory.path / files.SUPERVISOR_SOCKET).unlink(missing_ok=True)
@@ -104,7 +111,11 @@ class Supervisor:
             if connection is not None:
                 with connection:
                     self._respond(connection, request)
-            self._restart_if_due()
+            if request["purpose"] == "leave":
+                self._ask_to_leave()
+            # A member that has left stays out, until a process opens the directory again.
+            if request["purpose"] == "open" or not self._status.has_left:
+                self._restart_if_due()
         self._stop()
         if connection is None:  # a user may have closed just now, and be waiting
             self._listener.settimeout(0)
@@ -152,7 +163,7 @@ class Supervisor:
 
     def _restart_if_due(self) -> None:
         code = self._member.process.returncode
-        if code is None or self._status.is_removed:
+        if code is None or (self._follower is not None and self._follower.is_alive()):
             return
         try:
             if not self._member.restart_if_due():
@@ -162,6 +173,12 @@ class Supervisor:
             record = {"level": "error", "msg": f"cannot restart the member: {problem}"}
         with self._state_lock:
             self._keep(record)
+
+    def _ask_to_leave(self) -> None:
+        """Signal the member. Unlike a request, that needs no user's rights."""
+        if self._status.is_ready and time.monotonic() >= self._next_leave_at:
+            self._next_leave_at = time.monotonic() + _LEAVE_RETRY_S
+            self._member.process.send_signal(signal.SIGUSR1)
 
     def _stop(self) -> None:
         stop_processes([self._member.process], timeout_s=STOP_TIMEOUT_S)
@@ -174,7 +191,7 @@ class Supervisor:
                 os.unlink(name, dir_fd=files.MEMBER_DESCRIPTOR)
 
     def _keep(self, record: Record) -> None:
-        if len(self._records) == _RECORDS_MAX:
+        while len(self._records) >= _RECORDS_MAX:
             self._records.popleft()
             self._dropped += 1
         self._records.append(record)
@@ -182,7 +199,7 @@ class Supervisor:
     # --- the users
 
     def _accept(self) -> tuple[socket.socket | None, Request]:
-        nobody = Request(user="", is_closing=False)
+        nobody = Request(user="", purpose="follow")
         try:
             connection, _ = self._listener.accept()
         except (TimeoutError, BlockingIOError):
@@ -190,7 +207,7 @@ class Supervisor:
         connection.settimeout(_REQUEST_TIMEOUT_S)
         try:
             found = json.loads(connection.recv(_REQUEST_BYTES_MAX))
-            return connection, Request(user=found["user"], is_closing=found["is_closing"])
+            return connection, Request(user=found["user"], purpose=found["purpose"])
         except (OSError, ValueError, LookupError, TypeError):  # a user that is alive asks again
             connection.close()
             return None, nobody
@@ -206,6 +223,8 @@ class Supervisor:
                 pid=process.pid if process.returncode is None else None,
                 is_ready=status.is_ready,
                 waiting=status.waiting,
+                has_left=status.has_left,
+                leave_refusal=status.leave_refusal,
                 failure=status.failure,
                 records=records,
             )
@@ -214,16 +233,14 @@ class Supervisor:
         except OSError:  # the user is gone, so the next one gets its lines
             with self._state_lock:
                 self._records.extendleft(reversed(records))
-                while len(self._records) > _RECORDS_MAX:
-                    self._records.popleft()
-                    self._dropped += 1
 
     def _is_reader(self, request: Request) -> bool:
         now = time.monotonic()
         is_taken = self._reader not in ("", request["user"])
         if is_taken and now - self._reader_seen < _READER_SILENCE_S:
             return False
-        self._reader, self._reader_seen = "" if request["is_closing"] else request["user"], now
+        self._reader = "" if request["purpose"] == "close" else request["user"]
+        self._reader_seen = now
         return True
 
     def _take_records(self, count: int) -> list[Record]:

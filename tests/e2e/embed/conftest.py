@@ -1,0 +1,10 @@
+import pytest
+
+from tests.e2e.embed.processes import wait_until_nothing_runs
+
+
+@pytest.fixture
+def data(tmp_path):
+    """A data directory, of which no process may be left after the test."""
+    yield tmp_path / "data"
+    wait_until_nothing_runs(tmp_path / "data")
