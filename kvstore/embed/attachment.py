@@ -27,6 +27,8 @@ logger = logging.getLogger("kvstore.embed")
 member_logger = logging.getLogger("kvstore.embed.member")
 
 _START_POLL_S = 0.02
+_WAIT_POLL_S = 0.1
+"""While waiting for other nodes, which can take long."""
 _POLL_S = 0.5
 _REPORT_TIMEOUT_S = 5.0
 _CLOSE_TIMEOUT_S = 20.0
@@ -101,7 +103,7 @@ class Attachment:
                 waiting = report["waiting"] or "the member to start"
             if timeout_s is not None and time.monotonic() - began >= timeout_s:
                 raise errors.StartTimeout(f"not ready after {timeout_s:g} s: waiting for {waiting}")
-            time.sleep(_START_POLL_S)
+            time.sleep(_WAIT_POLL_S if report and report["waiting"] else _START_POLL_S)
         raise errors.NodeClosed("the node was closed while it started")
 
     def _check(self, report: "Report") -> None:
@@ -232,7 +234,7 @@ class Attachment:
                     f"the node has not left after {timeout_s:g} s: {why}. It cannot leave as the "
                     "last voter, or unless a majority of the remaining voters runs"
                 )
-            time.sleep(_START_POLL_S)
+            time.sleep(_WAIT_POLL_S)
         raise errors.NodeClosed("the node was closed before it had left")
 
     def close(self) -> None:

@@ -1,6 +1,5 @@
 """The member runs exactly as long as some process uses it, whatever happens to each of them."""
 
-import json
 import os
 import shutil
 import signal
@@ -180,7 +179,6 @@ spawn(tick)
 
 
 _WSGI = """
-import json, os
 from kvstore.embed import Node
 
 node = Node("data")
@@ -188,31 +186,47 @@ node = Node("data")
 def app(environ, start_response):
     count = node.client.put("requests", "").header.revision - 1
     start_response("200 OK", [])
-    return [json.dumps({"worker": os.getpid(), "count": count}).encode()]
+    return [str(count).encode()]
+"""
+_GUNICORN_CONFIG = """
+workers = 3
+timeout = 120
+
+def post_worker_init(worker):
+    open(f"{worker.pid}.booted", "w").close()
 """
 
 
 @pytest.mark.parametrize(
     "flags", [[], ["--preload"], ["--preload", "--worker-class=gevent"]], ids=" ".join
 )
-def test_gunicorns_workers_share_one_member_while_they_are_recycled(data, flags):
-    (data.parent / "web.py").write_text(_WSGI)
+def test_gunicorns_workers_share_one_member_while_each_is_replaced(data, flags):
+    folder = data.parent
+    (folder / "web.py").write_text(_WSGI)
+    (folder / "gunicorn.conf.py").write_text(_GUNICORN_CONFIG)
+
+    def booted(count: int) -> list[int]:
+        wait_until(lambda: len([*folder.glob("*.booted")]) == count, what="workers", timeout_s=120)
+        return [int(file.stem) for file in folder.glob("*.booted")]
+
     with socket.create_server(("127.0.0.1", 0)) as listener:
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-        command = [sys.executable, "-m", "gunicorn", "--workers=3", "--max-requests=1", *flags]
-        command += [f"--bind=fd://{listener.fileno()}", "web:app"]
-        server = subprocess.Popen(command, cwd=data.parent, pass_fds=[listener.fileno()])
+        command = [sys.executable, "-m", "gunicorn", f"--bind=fd://{listener.fileno()}", *flags]
+        server = subprocess.Popen([*command, "web:app"], cwd=folder, pass_fds=[listener.fileno()])
     try:
-        workers, members, count = set(), set(), 0
-        while len(workers) < 5:  # then those of the start are gone, or some of them
+        first_workers = booted(3)
+        (member,) = members_of(data)
+        endings = (signal.SIGTERM, signal.SIGKILL, signal.SIGTERM)
+        for count, (worker, ending) in enumerate(zip(first_workers, endings, strict=True), start=1):
+            os.kill(worker, ending)
+            booted(3 + count)
             with urllib.request.urlopen(url, timeout=120) as response:
-                found = json.load(response)
-            count += 1
-            assert found["count"] == count
-            workers.add(found["worker"])
-            members.update(members_of(data))
-        assert len(members) == 1
-        wait_until(lambda: "Z" not in children_of(server.pid).values(), what="no zombie")
+                assert int(response.read()) == count
+        assert members_of(data) == [member]
+        workers = children_of(server.pid)
+        assert len(workers) == 3
+        assert "Z" not in workers.values()
+        assert [child for worker in workers for child in children_of(worker)] == []
     finally:
         server.terminate()
-        assert server.wait(60) == 0
+        assert server.wait(120) == 0
