@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import pytest
 
-from kvstore.base.version import is_compiled
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.differential.differences import COUNTED, Allowed
 from tests.conformance.differential.errors import (
@@ -29,6 +29,11 @@ FULL_OPERATIONS = 20_000
 SMALL_OPERATIONS = 600
 FULL_RANGES = 3000
 SMALL_RANGES = 400
+SERVERS_ARE_COMPILED = any(
+    any(Path(entry).glob("kvstore__mypyc.*"))
+    for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep)
+)
+"""As in `make test-all`. The tests themselves always import the sources."""
 
 
 @contextmanager
@@ -87,7 +92,7 @@ def test_generated_operations_have_the_same_responses_and_hashes(
             assert not unmet, f"entries of the table of differences that nothing exercised: {unmet}"
 
 
-@pytest.mark.parametrize("build", ["compiled", "plain"] if is_compiled() else ["plain"])
+@pytest.mark.parametrize("build", ["compiled", "plain"] if SERVERS_ARE_COMPILED else ["plain"])
 def test_generated_ranges_over_many_keys_have_the_same_responses(
     reference_etcd: Program, candidate: Program, build: str, *, full: bool
 ) -> None:

@@ -3,7 +3,7 @@
 A bound follows from what the shape must look at, and from how many of those records fit in a page.
 """
 
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from math import ceil
 from mmap import PAGESIZE
@@ -11,14 +11,14 @@ from unittest.mock import patch
 
 import pytest
 
-from kvstore import kernel
 from kvstore.backend.backend import SLICE_BYTES
 from kvstore.mvcc.layout import HEAD_BYTES, HISTORY_BYTES
 from kvstore.mvcc.long_values import HEAD_BYTES_MAX
 from kvstore.rpc.list_reply import KEPT_BYTES_MAX, SHORT_BYTES_MAX
 from kvstore_bench.shapes.catalog import SHAPES, Kind
 from kvstore_bench.shapes.dataset import DIRECTORY_KEYS, GROUP_KEYS, Dataset, Prefix
-from kvstore_bench.shapes.session import LARGE_VALUE, Session
+from kvstore_bench.shapes.session import LARGE_VALUE, Session, digest
+from tests.support.kernel import built_kernel
 from tests.support.page_meter import PageMeter
 
 pytestmark = pytest.mark.slow
@@ -150,23 +150,25 @@ class Touched:
     """Only those with pages of their own."""
 
 
+@contextmanager
+def filled(directory, dataset):
+    with closing(PageMeter(directory)) as meter:
+        with patch("grpc.insecure_channel", return_value=meter):
+            session = Session("unused:0", dataset)
+        session.fill(list(Prefix))
+        yield meter, session
+
+
 @pytest.fixture(scope="module", params=DATASETS, ids=lambda dataset: dataset.title)
 def measured(request, tmp_path_factory):
     """A dataset, and what each shape touched in it. They run in order, as some change it."""
     touched = {}
-    with closing(PageMeter(tmp_path_factory.mktemp("member"))) as meter:
-        with patch("grpc.insecure_channel", return_value=meter):
-            session = Session("unused:0", request.param)
-        session.fill(list(Prefix))
+    with filled(tmp_path_factory.mktemp("member"), request.param) as (meter, session):
         for name in NEEDS:
             ends = meter.value_ends()
             with meter.counting() as reads:
                 SHAPES[name].send(session)
             touched[name] = Touched(reads.total(), len(ends & reads.keys()))
-            if kernel.native is not None and SHAPES[name].kind is Kind.READ:
-                # The kernel cannot be counted, but must get by with the values of its model.
-                with meter.forbidding(ends - reads.keys()):
-                    SHAPES[name].send(session)
     return request.param, touched
 
 
@@ -175,6 +177,17 @@ def test_a_shape_reads_only_what_it_needs(measured, name):
     dataset, touched = measured
     assert touched[name].values <= NEEDS[name].values
     assert touched[name].reads <= reads_of(NEEDS[name], dataset)
+
+
+def test_the_kernel_loads_no_value_that_its_model_does_not(tmp_path):
+    native = built_kernel()
+    with filled(tmp_path, replace(DATASETS[-1], keys=300)) as (meter, session):
+        ends = meter.value_ends()
+        for shape in (SHAPES[name] for name in NEEDS if SHAPES[name].kind is Kind.READ):
+            with meter.counting() as reads:
+                expected = digest(shape.send(session))
+            with meter.forbidding(ends - reads.keys(), native):
+                assert digest(shape.send(session)) == expected, shape.title
 
 
 def test_the_meter_sees_what_a_list_must_read(measured):

@@ -91,12 +91,12 @@ class PageMeter:
             self._use(array("I", self._file._sums), kernel.native)
 
     @contextmanager
-    def forbidding(self, pages):
-        """Make these pages look damaged, so that reading one fails."""
+    def forbidding(self, pages, native):
+        """Read with this kernel, and make these pages look damaged, so that reading one fails."""
         right, wrong = self._file._sums, array("I", self._file._sums)
         for number in pages:
             wrong[number] ^= 1
-        self._use(wrong, kernel.native)
+        self._use(wrong, native)
         try:
             yield
         finally:
