@@ -53,8 +53,10 @@ static inline uint64_t add_word(uint64_t state, uint64_t word) {
 
 #ifdef HAS_INSTRUCTION
 
-/* The instruction takes three cycles, but one can start in each. So three lanes run side by side. */
-#define LANE_BYTES 256
+/* The instruction takes three cycles, but one can start in each. So three lanes run side by side,
+ * which together are nearly a page of 4 KiB.
+ */
+#define LANE_BYTES 1360
 
 static bool has_instruction;
 /* A CRC is linear: the state after a lane of zeros is the XOR of one entry for each of its bytes. */
@@ -70,6 +72,7 @@ uint32_t crc32c(uint32_t crc, const uint8_t *data, size_t size) {
     uint64_t state = (uint32_t)~crc;
     for (; size >= 3 * LANE_BYTES; data += 3 * LANE_BYTES, size -= 3 * LANE_BYTES) {
         uint64_t second = 0, third = 0;
+#pragma GCC unroll 5
         for (size_t at = 0; at < LANE_BYTES; at += 8) {
             state = add_word(state, little64(data + at));
             second = add_word(second, little64(data + LANE_BYTES + at));

@@ -30,9 +30,19 @@ typedef struct {
     size_t size;
 } Span;
 
+static inline uint64_t big64(const uint8_t *at) { return __builtin_bswap64(little64(at)); }
+
+/* Keys are short, so this is faster than a call of `memcmp`. */
 static inline int compare(Span left, Span right) {
-    int order = memcmp(left.data, right.data, left.size < right.size ? left.size : right.size);
-    return order ? order : (left.size > right.size) - (left.size < right.size);
+    size_t at = 0, size = Py_MIN(left.size, right.size);
+    for (; size - at >= 8; at += 8) {
+        uint64_t first = big64(left.data + at), second = big64(right.data + at);
+        if (first != second) return first < second ? -1 : 1;
+    }
+    for (; at < size; at++) {
+        if (left.data[at] != right.data[at]) return left.data[at] - right.data[at];
+    }
+    return (left.size > right.size) - (left.size < right.size);
 }
 
 /* Converters for "O&": of `bytes`, and of `bytes | None`. */
@@ -103,7 +113,7 @@ PyObject *list_items(const Call *call, size_t first, size_t stride);
 
 #define DEPTH_MAX 32 /* as in LMDB */
 #define BRANCH_SLOTS 128
-#define LEAF_SLOTS 16
+#define LEAF_SLOTS 8
 
 typedef struct {
     uint64_t number;

@@ -12,8 +12,6 @@ enum { LIVE, TOMBSTONE, DIRECTORY, ABRIDGED };
 #define PLACE_BYTES 16
 #define CHUNK_BYTES 480
 
-static inline uint64_t big64(const uint8_t *at) { return __builtin_bswap64(little64(at)); }
-
 static inline void put_big64(uint8_t *at, uint64_t number) {
     for (int index = 0; index < 8; index++) at[index] = (uint8_t)(number >> (56 - 8 * index));
 }

@@ -55,6 +55,11 @@ class KernelCalls:
         self._handoff = handoff
         self._calls = 0
 
+    @property
+    def will_pause(self) -> bool:
+        """Whether the next `run` yields. Otherwise the scan must yield by itself between calls."""
+        return self._handoff is not None and self._calls >= _CALLS_BEFORE_OFFERING
+
     def run(
         self, tree: KernelTree, function: Callable[[int], _Result], pause: _Pause
     ) -> Generator[_Pause, None, _Result]:
@@ -63,9 +68,9 @@ class KernelCalls:
         Raises:
             KeyspaceDamaged: the kernel found damage.
         """
+        handoff = self._handoff if self.will_pause else None
         self._calls += 1
-        handoff = self._handoff
-        if handoff is None or self._calls <= _CALLS_BEFORE_OFFERING:
+        if handoff is None:
             return tree.run(function, WORK_MAX)
         handoff.call = lambda: function(_WORK_MAX_ELSEWHERE)
         yield pause

@@ -146,7 +146,8 @@ def _hash_in_kernel(  # noqa: PLR0913, PLR0917
         trees = (history.state, heads.state, long_heads.state)
         step = partial(history.native.hash, history.file, trees, start, end, compacted, places, crc)
         crc, start = yield from calls.run(history, step, None)
-        yield
+        if not calls.will_pause:
+            yield
     return crc
 
 

@@ -24,6 +24,7 @@ def select(
         return
     start, end = keys
     chain = b""
+    found: list[bytes] = []
     calls = KernelCalls(txn, output.handoff)
     options = (
         selection.at,
@@ -45,13 +46,14 @@ def select(
         step = partial(
             heads.native.select, heads.file, heads.state, history.state, options, position, form
         )
-        nothing: list[bytes] = []
-        outcome = yield from calls.run(heads, step, nothing)
+        outcome = yield from calls.run(heads, step, found)
         found, counted, selection.passed, sized_bytes, last_key, rest, chain, has_long_key = outcome
         selection.counted += counted
         selection.last_key = last_key or selection.last_key
         output.sized_bytes += sized_bytes
-        yield found
+        if rest is None or has_long_key or not calls.will_pause:
+            yield found  # otherwise with the next pause, which saves an iteration of the loop
+            found = []
         if rest is None:
             return
         if selection.reverse:

@@ -38,9 +38,9 @@ def test_the_kernel_and_python_verify_the_same_pages_of_a_commit(tmp_path, seed)
     assert kernel_fuzz.commits(tmp_path, seed) == "equal"
 
 
-def test_both_checksums_equal_the_librarys_at_every_length():
+def test_both_checksums_equal_the_librarys_around_every_boundary():
     random = Random(1)
-    for size in (*range(1600), 4096, 65536):
+    for size in (*range(100), *range(4070, 4110), 8160, 65536):
         crc, data = random.getrandbits(32), random.randbytes(size)
         assert kernel.built_kernel().checksums(crc, data) == (google_crc32c.extend(crc, data),) * 2
 
