@@ -23,7 +23,12 @@ from kvstore.mvcc.revision import encode_revision
 from kvstore.mvcc.selection import NOW, RANK_BYTES, Condition, Output, Selection
 
 _REFERENCE: Final = bytes((ABRIDGED,))
-"""Begins an item that is a key of REVISIONS. No KeyValue begins with it."""
+"""Begins an item that is a key of REVISIONS. It sorts before the first byte of every KeyValue."""
+_LIVE: Final = bytes((LIVE,))
+_DELETED: Final = bytes((TOMBSTONE,))
+_NOWHERE: Final = encode_revision(0, 0)
+_SHORT_RECORD_BYTES: Final = 2048
+"""A shorter record is in its leaf, so copying it is cheaper than looking it up again."""
 _NO_NUMBERS: Final = bytes(HEAD_BYTES - HISTORY_BYTES)
 
 
@@ -36,7 +41,7 @@ def select_in_python(
         if selection.at != NOW:
             heads = yield from _past_heads(txn, stored, selection)
         chosen = _choose([head for head in heads if head[0] != TOMBSTONE], selection)
-        items = [_item(head, keys_only=selection.keys_only) for head in chosen]
+        items = _items(chosen, keys_only=selection.keys_only)
         if selection.rank:
             ranks = [unpack_head(head)[selection.rank] for head in chosen]
             yield [
@@ -57,6 +62,9 @@ def load(txn: Reader, items: list[bytes], *, keys_only: bool) -> Iterator[list[b
     Raises:
         CorruptKeyspace: the record of a version is missing.
     """
+    if not items or min(items)[0] != ABRIDGED:
+        yield items
+        return
     missing = [index for index, item in enumerate(items) if item[0] == ABRIDGED]
     done = loaded = 0
     for records in txn.get_slices(REVISIONS, [items[index][1:] for index in missing]):
@@ -71,8 +79,6 @@ def load(txn: Reader, items: list[bytes], *, keys_only: bool) -> Iterator[list[b
             found[index - done] = without_value(key_value) if keys_only else key_value
         done = stop
         yield found
-    if not missing:
-        yield items
 
 
 def _choose(heads: list[bytes], selection: Selection) -> list[bytes]:
@@ -92,11 +98,17 @@ def _meeting(heads: list[bytes], condition: Condition) -> list[bytes]:
     return [head for head in heads if (low <= unpack_head(head)[field] <= high) == is_inside]
 
 
-def _item(head: bytes, *, keys_only: bool) -> bytes:
-    if head[0] == LIVE:
-        return without_value(head[HEAD_BYTES:]) if keys_only else head[HEAD_BYTES:]
-    if keys_only and len(head) > HEAD_BYTES:
-        return head[HEAD_BYTES:]
+def _items(heads: list[bytes], *, keys_only: bool) -> list[bytes]:
+    """Return the KeyValue that each head holds, or else a reference to its record."""
+    if keys_only:
+        return [
+            without_value(head[HEAD_BYTES:]) if len(head) > HEAD_BYTES else _reference(head)
+            for head in heads
+        ]
+    return [head[HEAD_BYTES:] if head[0] == LIVE else _reference(head) for head in heads]
+
+
+def _reference(head: bytes) -> bytes:
     return _REFERENCE + place_in(head)
 
 
@@ -105,48 +117,56 @@ def _past_heads(
 ) -> Generator[list[bytes], None, list[bytes]]:
     """Return the heads that the selection sees. Yields empty lists between slices of work.
 
-    The head of a past version is abridged to its header. All chains are followed side by side, by
-    the headers of their records.
+    The head of a past version with a long value is abridged to its header.
     """
     heads = stored[:]
     too_new = encode_revision(selection.at, selection.changes_seen)
-    # For each unfinished chain: the index of its head, and the header that names its next record.
-    chains = [(index, head) for index, head in enumerate(heads) if place_in(head) >= too_new]
-    past: list[int] = []
-    work = 0
-    while chains:
-        places = [place_in(header) for _, header in chains]
-        records: list[bytes | None] = []
-        for some in txn.get_slices(REVISIONS, places, value_bytes_max=HISTORY_BYTES):
-            records += some
-        followed, chains = chains, []
-        for (index, header), place, record in zip(followed, places, records, strict=True):
-            if record is not None and place >= too_new:
-                chains.append((index, record))
-            elif record is not None and record[0] == LIVE:
-                heads[index] = _REFERENCE + header[1:HISTORY_BYTES] + _NO_NUMBERS
-                past.append(index)
-            else:
-                heads[index] = bytes((TOMBSTONE,))
-        work += len(places)
+    places = [place_in(head) for head in heads]
+    past = [index for index, place in enumerate(places) if place >= too_new]
+    # All chains are followed side by side, by the headers of their records.
+    unfinished, work = past, 0
+    while unfinished:
+        headers = _records(txn, [places[index] for index in unfinished], HISTORY_BYTES)
+        for index, header in zip(unfinished, headers, strict=True):
+            places[index] = _NOWHERE if header is None else place_in(header)
+        work += len(unfinished)
+        unfinished = [index for index in unfinished if places[index] >= too_new]
         if work >= SLICE:
             work = 0
             yield []
+    size = HISTORY_BYTES if selection.has_more else _SHORT_RECORD_BYTES
+    records = _records(txn, [places[index] for index in past], size)
+    for index, record in zip(past, records, strict=True):
+        heads[index] = _head_of(places[index], record, size)
     if (selection.rank or selection.conditions) and not selection.has_more:
-        yield from _add_numbers(txn, heads, past)
+        yield from _add_numbers(txn, heads, [index for index in past if heads[index] != _DELETED])
     return heads
+
+
+def _records(txn: Reader, places: list[bytes], bytes_max: int) -> list[bytes | None]:
+    records: list[bytes | None] = []
+    for some in txn.get_slices(REVISIONS, places, value_bytes_max=bytes_max):
+        records += some
+    return records
+
+
+def _head_of(place: bytes, record: bytes | None, cut_at: int) -> bytes:
+    """Return a head for a record that may be cut. Its only numbers are those of its revision."""
+    if record is None or record[0] != LIVE:
+        return _DELETED
+    if len(record) == cut_at:
+        return b"".join((_REFERENCE, place[:8], place[12:], _NO_NUMBERS))
+    return b"".join((_LIVE, place[:8], place[12:], _NO_NUMBERS, record[HISTORY_BYTES:]))
 
 
 def _add_numbers(txn: Reader, heads: list[bytes], past: list[int]) -> Iterator[list[bytes]]:
     """Complete the heads at the indexes `past` from their KeyValues."""
     indexes = iter(past)
-    items = [_REFERENCE + place_in(heads[index]) for index in past]
+    items = _items([heads[index] for index in past], keys_only=True)
     for key_values in load(txn, items, keys_only=True) if past else ():
         for key_value in key_values:
             index, found = next(indexes), decode_key_value(key_value)
-            _kind, main, sub, _create, _version, _lease = unpack_head(heads[index])
-            header = pack_head(
-                ABRIDGED, main, sub, found.create_revision, found.version, found.lease
-            )
-            heads[index] = header + key_value
+            kind, main, sub, _create, _version, _lease = unpack_head(heads[index])
+            header = pack_head(kind, main, sub, found.create_revision, found.version, found.lease)
+            heads[index] = header + heads[index][HEAD_BYTES:]
         yield []
