@@ -227,12 +227,15 @@ async def missing_volumes(fleet: Fleet) -> None:
     """Start all hosts but one or two without their volumes, and later with them."""
     await fleet.calm()
     await fleet.settle()
+    if len(fleet.members) > VOTERS:  # move a vote, perhaps to a host that is not listed
+        host = fleet.rng.choice(fleet.voters())
+        await host.stop(is_graceful=True)
+        host.start()
+        await fleet.settle()
     rng, voters = fleet.rng, fleet.voters()
     unlisted = [host for host in fleet.members if host not in fleet.hosts[:3]]
-    kept = [
-        rng.choice(voters),
-        *rng.choice(([], [host for host in unlisted if host not in voters])),
-    ]
+    kept = [rng.choice([host for host in voters if host in unlisted] or voters)]
+    kept += rng.choice(([], [host for host in unlisted if host not in voters]))
     emptied = [host for host in fleet.members if host not in kept]
     await fleet.crash(*emptied)
     for host in emptied:
