@@ -6,6 +6,7 @@ read `server`.
 * `config`: flags, environment variables and the configuration file.
 * `server` builds a member and runs it. `services` assembles its RPC services, and `runtime` adapts
   the event loop and the worker threads. `refusals` decides whether refusals stop the member.
+  `handover` passes on its vote and its leadership before it stops.
 * `net`: listening sockets and client connections. `peer_documents` is HTTP on the peer port.
   `http_guards` checks origins and hosts; `cluster_overview` queries the members for the web UI.
 * `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.

@@ -49,6 +49,7 @@ from kvstore.server.cluster_overview import ClusterOverview
 from kvstore.server.commit_hint import CommitHint
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.data_directory import scaled_to_disk
+from kvstore.server.handover import hand_over
 from kvstore.server.identity import load_identity
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
 from kvstore.server.metrics.expvar import variables
@@ -433,8 +434,7 @@ class Server:
                 if not (self._listeners or self._ended.done()):
                     await self._listen(self._services)
                 await self._ended
-                await self._hand_over_vote()
-                await self._transfer_leadership()
+                await hand_over(self._node)
                 peers.cancel()
                 overview.cancel()
                 guard.cancel()
@@ -579,32 +579,6 @@ class Server:
                 extra={"member": f"{self._member.id:x}", "urls": urls},
             )
             notify_systemd("READY=1")
-
-    async def _hand_over_vote(self) -> None:
-        over = asyncio.Event()
-        self._node.voters.before_stopping(over.set)
-        while not over.is_set() and self._member.failure is None:  # a failed member has no timers
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._member.config.heartbeat_s):
-                    await over.wait()
-
-    async def _transfer_leadership(self) -> None:
-        member = self._member
-        others = member.consensus.membership.voters - {member.id}
-        if (
-            member.failure is not None
-            or not member.is_leader
-            or not any(map(member.links.is_linked, others))
-        ):
-            return
-        logger.info("transferring leadership")
-        deposed = asyncio.Event()
-        member.register(on_leader_change=lambda is_leader: None if is_leader else deposed.set())
-        member.consensus.transfer_leadership()
-        member.schedule_iteration()
-        with contextlib.suppress(TimeoutError):  # no successor: the others will hold an election
-            async with asyncio.timeout(member.config.election_timeout_s):
-                await deposed.wait()
 
     def _end(self) -> None:
         if not self._ended.done():
