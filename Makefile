@@ -52,7 +52,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -114,7 +114,7 @@ check: $(READY) ### Check formatting, lint, types, layers, generated code and my
 	@$(BIN)/ruff format --check
 	@$(BIN)/ruff check
 	@$(BIN)/mypy
-	@$(BIN)/mypy examples/*.py
+	@$(BIN)/mypy examples/*.py $(filter-out %.conf.py,$(wildcard examples/webapp/*.py))
 	@$(BIN)/python tools/check_example_types.py
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_proto.py --check
@@ -160,6 +160,10 @@ bench-shapes: bench-needs-go $(READY) ## Benchmark each request shape, then conc
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench shapes $(ARGS)
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench run put-new txn-create-or-put
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench production no-users
+
+bench-embedding: $(READY) ## Measure an embedded node's start and memory, and three nodes beside pysyncobj's (ARGS=...)
+	@$(COMPILE)
+	@$(WITH_COMPILED) $(BIN)/python -m bench.embedding $(ARGS)
 
 bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay flat for an hour (needs Go; ARGS=...)
 	@$(COMPILE)
@@ -228,6 +232,10 @@ damages: $(READY) ## Damage the files of members under load; each must heal (DAM
 backups: $(READY) ## Lose all disks under load, restore 100 revisions, and back up 2 GB (needs 12 GB of disk)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.backups $(if $(SEED),--seed $(SEED))
+
+webapp: $(READY) ## Scale, restart, kill and wipe the embedding example under gunicorn and uvicorn (ARGS=--help)
+	@$(COMPILE)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.embed.deployment $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 upgrade: $(READY) ## Test a rolling upgrade from the last two releases, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
