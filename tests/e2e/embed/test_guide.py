@@ -71,5 +71,8 @@ def test_a_lone_node_keeps_its_data_and_takes_a_backup_target(data, capfd):
 @pytest.mark.etcd
 def test_etcdctl_reaches_the_socket(data):
     with Node(data) as node:
-        node.client.put("greeting", "hello")
-        assert shell(ETCDCTL, data.parent, Path(etcd_tool("etcdctl")).parent) == "greeting\nhello\n"
+        node.client.put("config/billing", "paused")
+        assert (
+            shell(ETCDCTL, data.parent, Path(etcd_tool("etcdctl")).parent)
+            == "config/billing\npaused\n"
+        )
