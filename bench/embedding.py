@@ -12,6 +12,7 @@ import argparse
 import asyncio
 import contextlib
 import itertools
+import logging
 import multiprocessing
 import os
 import signal
@@ -196,6 +197,7 @@ SYSTEMS = {
 
 def serve(make: Callable[[], object], pipe) -> None:
     """Be one application: call the methods of a node as the benchmark asks."""
+    logging.getLogger("kvstore").setLevel(logging.ERROR)  # lost peers are expected here
     node = make()
     with contextlib.suppress(EOFError):
         while True:
