@@ -26,8 +26,7 @@ async def test_each_order_gets_one_invoice(world: World, *, is_async: bool) -> N
 
     for item in ITEMS:
         await world.client().put(f"orders/{item}", json.dumps(item))
-    for _ in range(2):
-        world.start(async_worker if is_async else worker)
+    _workers = [world.start(async_worker if is_async else worker) for _ in range(2)]
     while world.contents("orders/"):  # noqa: ASYNC110  # virtual time
         await asyncio.sleep(1)
     await world.heal()
