@@ -7,6 +7,7 @@ absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file
 * `call.c` verifies pages with `crc32c.c`, and owns the memory and the failures of one call.
 * `tree.c` has lookups and cursors. `pages.c` and `slices.c` serve the backend.
 * `nodes.h` parses pages. `commit.c` verifies a commit, and `lookup.c` reads one key.
+* `encode.c` encodes the records and heads of a write batch.
 * `select.c` executes ranges, and `hash.c` HashKV, on the records that `layout.h` describes.
 """
 
@@ -60,6 +61,36 @@ class Native(Protocol):
         self, file: File, branches: dict[int, bytes], root: int, depth: int, key: bytes, /
     ) -> bytes | None:
         """Return the committed value at `key`, or None. `branches` caches verified pages."""
+        ...
+
+    def encode_record(  # noqa: PLR0913, PLR0917
+        self,
+        key: bytes,
+        value: bytes,
+        old_main: int,
+        old_sub: int,
+        create: int,
+        main: int,
+        version: int,
+        lease: int,
+        /,
+    ) -> bytes:
+        """Return the REVISIONS record of a put."""
+        ...
+
+    def encode_head(  # noqa: PLR0913, PLR0917
+        self,
+        key: bytes,
+        record: bytes,
+        main: int,
+        sub: int,
+        create: int,
+        version: int,
+        lease: int,
+        bytes_max: int,
+        /,
+    ) -> bytes:
+        """Return the stored head for the record of this key and version."""
         ...
 
     def enter(self, file: File, descriptor: int, written: list[int], /) -> None:

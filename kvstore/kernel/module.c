@@ -4,6 +4,7 @@
 
 static PyMethodDef *const functions[] = {
     commit_functions,
+    encode_functions,
     lookup_functions,
     page_functions,
     slice_functions,

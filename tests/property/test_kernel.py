@@ -11,6 +11,9 @@ import pytest
 
 from kvstore.backend.damage import DAMAGED_FILE
 from kvstore.mvcc import Handoff, handoff
+from kvstore.mvcc.fast import batch
+from kvstore.mvcc.layout import TOMBSTONE
+from kvstore.mvcc.long_values import head_bytes_max
 from tests.property import kernel_fuzz
 from tests.support import kernel
 
@@ -115,3 +118,21 @@ def test_a_call_that_outlasts_its_view_is_discarded(keyspace, tmp_path):
     with pytest.raises(AttributeError, match="_txn"):
         next(slices)
     assert not (tmp_path / DAMAGED_FILE).exists()
+
+
+def test_the_kernel_and_python_encode_a_put_alike():
+    random, native = Random(1), kernel.built_kernel()
+    for _ in range(5000):
+        old_main, create, main, version = (1 << random.randrange(63) for _ in range(4))
+        old_sub, sub = (random.getrandbits(random.choice((1, 32))) for _ in range(2))
+        lease = random.choice((0, 0, 127, 128, -1, -(1 << 63), (1 << 63) - 1))
+        key = random.randbytes(random.choice((1, 127, 128, 479)))
+        value = random.randbytes(random.choice((0, 127, 128, 16384, random.randrange(300, 500))))
+        put = (key, value, old_main, old_sub, create - random.randrange(2), main, version, lease)
+        record = batch._encode_record(*put)
+        assert native.encode_record(*put) == record
+        if random.random() < 0.1:
+            record = bytes((TOMBSTONE,)) + record[1:]
+        bytes_max = head_bytes_max(random.choice((1, 2)))
+        head = (key, record, main, sub, put[4], version, lease, bytes_max)
+        assert native.encode_head(*head) == batch._encode_head(*head)

@@ -9,6 +9,7 @@ Keys must be shorter than `CHUNK_BYTES`, and a request may change each key at mo
 
 from collections.abc import Callable, Iterator
 
+from kvstore import kernel
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import KEYS, REVISIONS
 from kvstore.mvcc.counts import Counts
@@ -89,8 +90,8 @@ class WriteBatch:
     """Buffered changes on top of `txn`, which must not be written before `store`."""
 
     __slots__ = (
+        "_encode_record",
         "_keys",
-        "_main_varint",
         "_records",
         "_sub",
         "_txn",
@@ -111,7 +112,9 @@ class WriteBatch:
         self.loaded_bytes = 0
         """The total size of the KeyValues that `read` has returned."""
         self._txn = txn
-        self._main_varint = encode_varint(revision + 1)
+        self._encode_record = (
+            _encode_record if kernel.native is None else kernel.native.encode_record
+        )
         self._sub = 0
         self._keys: dict[bytes, KeyState] = {}
         self._records: list[tuple[bytes, bytes]] = []
@@ -143,13 +146,13 @@ class WriteBatch:
     def put(self, key: bytes, value: bytes, lease: int) -> None:
         """Set `key`."""
         state = self.state(key)
+        main = self.revision + 1
         if not state.version:
-            state.create = self.revision + 1
+            state.create = main
         state.version += 1
-        key_value = encode_key_value(
-            key, encode_varint(state.create), self._main_varint, state.version, value, lease
-        )
-        self._append(key, state, LIVE, key_value, lease)
+        encode = self._encode_record
+        record = encode(key, value, state.main, state.sub, state.create, main, state.version, lease)
+        self._append(key, state, record, lease)
         self.counts.puts += 1
         self.counts.put_bytes += len(key) + len(value)
 
@@ -160,7 +163,8 @@ class WriteBatch:
         if not state.version:
             return False
         state.create = state.version = 0
-        self._append(key, state, TOMBSTONE, encode_tombstone(key, self._main_varint), 0)
+        key_value = encode_tombstone(key, encode_varint(self.revision + 1))
+        self._append(key, state, pack_history(TOMBSTONE, state.main, state.sub) + key_value, 0)
         return True
 
     def end_request(self) -> int:
@@ -169,31 +173,72 @@ class WriteBatch:
         if writes:
             self.log.writes.append(writes)
             self.revision += 1
-            self._main_varint = encode_varint(self.revision + 1)
         return writes
 
     def store(self, txn: WriteTxn, head_bytes_max: int) -> None:
         """Write the records and the new heads; heads longer than `head_bytes_max` are abridged."""
         assert self._sub == 0, "a request was not ended"
+        encode = _encode_head if kernel.native is None else kernel.native.encode_head
         heads = []
         for key, state in self._keys.items():
             if record := state.record:
-                fields = pack_head(
-                    record[0], state.main, state.sub, state.create, state.version, state.lease
+                head = encode(
+                    key,
+                    record,
+                    state.main,
+                    state.sub,
+                    state.create,
+                    state.version,
+                    state.lease,
+                    head_bytes_max,
                 )
-                heads.append((key, head_of(fields, record, head_bytes_max)))
+                heads.append((key, head))
         txn.append_many(REVISIONS, self._records)
         txn.put_many(KEYS, heads)
 
-    def _append(self, key: bytes, state: KeyState, kind: int, key_value: bytes, lease: int) -> None:
+    def _append(self, key: bytes, state: KeyState, record: bytes, lease: int) -> None:
         if not state.record:
             self.log.old_heads.append(state.head)
         if state.lease != lease:
             self.lease_changes.append((key, state.lease, lease))
-        state.record = record = pack_history(kind, state.main, state.sub) + key_value
+        state.record = record
         state.main = main = self.revision + 1
         state.sub = sub = self._sub
         state.lease, state.key_value = lease, None
         self._records.append((encode_revision(main, sub), record))
         self.log.records.append((key, record))
         self._sub = sub + 1
+
+
+# The models of `kernel/encode.c`
+
+
+def _encode_record(  # noqa: PLR0913, PLR0917
+    key: bytes,
+    value: bytes,
+    old_main: int,
+    old_sub: int,
+    create: int,
+    main: int,
+    version: int,
+    lease: int,
+    /,
+) -> bytes:
+    key_value = encode_key_value(
+        key, encode_varint(create), encode_varint(main), version, value, lease
+    )
+    return pack_history(LIVE, old_main, old_sub) + key_value
+
+
+def _encode_head(  # noqa: PLR0913, PLR0917
+    _key: bytes,
+    record: bytes,
+    main: int,
+    sub: int,
+    create: int,
+    version: int,
+    lease: int,
+    bytes_max: int,
+    /,
+) -> bytes:
+    return head_of(pack_head(record[0], main, sub, create, version, lease), record, bytes_max)

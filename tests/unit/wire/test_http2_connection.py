@@ -28,6 +28,7 @@ from kvstore.wire.http2.frames import (
     settings_frame,
     window_update_frame,
 )
+from tests.support.fast_paths import needs_fast_paths
 from tests.support.http2_pair import (
     EchoService,
     Http2Pair,
@@ -87,6 +88,14 @@ def test_calls_that_arrive_together_keep_their_own_timeouts_and_tokens(pair: Htt
     pair.exchange()
 
     assert [(call.timeout_s, call.metadata["token"]) for call, _ in pair.service.calls] == sent
+
+
+@needs_fast_paths
+def test_calls_that_differ_only_in_their_timeouts_share_a_head(pair: Http2Pair) -> None:
+    for number in (1, 2, 1, 1, 3, 2):
+        pair.unary(b"x", ("grpc-timeout", f"{number}S"), ("token", "t"))
+
+    assert len({id(call.metadata) for call, _ in pair.service.calls}) == 1
 
 
 @pytest.mark.parametrize("timeouts", [["5"], ["123456789S"], ["1S", "2S"]])
