@@ -594,6 +594,10 @@ class LogRolledBack(DataLost):
     """The log lacks entries that this member has acknowledged to the leader."""
 
 
+class ReplicaDiffers(DataLost):
+    """A majority of the voters has other data than this read replica, at the same log index."""
+
+
 class MemberTooOld(MemberFailed):
     """The cluster version is newer than this member supports."""
 

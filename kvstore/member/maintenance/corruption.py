@@ -2,6 +2,7 @@
 
     request  := "q" number (u64) revision, or negated index (i64)
     response := "h" number (u64) found (u8) hash (u32) hashed, compacted, current (i64 each)
+    verdict  := "d"
 
 `found` is 0 if the member does not have that state. An earlier release takes a negated index for a
 revision, and returns it as `hashed`. It is then asked for the leader's revision at that index, and
@@ -11,6 +12,9 @@ The leader compares every `--corrupt-check-time`, and after a compaction every
 `--compact-hash-check-time`. It raises the CORRUPT alarm for members whose revision, compact
 revision or hash differs from a majority of the voters, or for member 0 if no majority agrees. With
 `InitialCorruptCheck` a member checks itself once before it serves clients.
+
+That alarm stops all writes. So if only read replicas differ, the leader sends them the verdict
+instead, and they stop to be repaired.
 """
 
 import logging
@@ -21,7 +25,7 @@ from struct import Struct
 from kvstore.apply import Outcome
 from kvstore.apply.alarms import CORRUPT
 from kvstore.apply.command import OperationKind
-from kvstore.base.errors import ProtocolError, RpcError
+from kvstore.base.errors import ProtocolError, ReplicaDiffers, RpcError
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.member.config import CorruptionConfig
 from kvstore.member.loop.proposals import first_number
@@ -38,6 +42,7 @@ _REQUEST = Struct("<cQq")
 _RESPONSE = Struct("<cQBIqqq")
 _REQUEST_KIND = b"q"
 _RESPONSE_KIND = b"h"
+_DIFFERS = b"d"
 NO_MEMBER = MemberId(0)
 
 States = Mapping[MemberId, HashResult | None]
@@ -258,7 +263,10 @@ class CorruptionCheck:
             corrupt = ",".join(f"{other:x}" for other in sorted(found))
             logger.error("the members' data differ", extra={"corrupt": corrupt, "states": shown})
         for other in sorted(found):
-            self._raise_alarm(other)
+            if found <= membership.read_replicas:
+                self._member.links.send(other, Channel.HASH, _DIFFERS)
+            else:
+                self._raise_alarm(other)
 
     def _raise_alarm(self, corrupt: MemberId) -> None:
         if (corrupt, CORRUPT) in self._member.keyspace.tables.alarms.raised(CORRUPT):
@@ -283,8 +291,16 @@ class CorruptionCheck:
             _, number, is_found, crc, hashed, compacted, current = _RESPONSE.unpack(message)
             found = HashResult(crc, compacted, hashed) if is_found else None
             self._on_response(number, sender, HashResponse(found, current, compacted))
+        elif message == _DIFFERS:
+            self._on_verdict(sender)
         else:
             raise ProtocolError("unknown message on the hash channel")
+
+    def _on_verdict(self, sender: MemberId) -> None:
+        member = self._member
+        # A voter must not give up its log. The next comparison raises the alarm for it.
+        if sender == member.consensus.leader and member.cluster.is_read_replica:
+            member.stop(ReplicaDiffers("this read replica's data differs from that of the voters"))
 
     def _serve(self, sender: MemberId, number: int, state: int) -> None:
         self._hashing_for[sender] = number

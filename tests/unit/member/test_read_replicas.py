@@ -241,6 +241,25 @@ def test_the_alarm_for_a_voter_does_not_wait_for_a_slow_replica() -> None:
     assert raised(lab) == [(corrupt.id, CORRUPT)]
 
 
+@pytest.mark.slow
+def test_a_replica_that_differs_stops_for_a_repair_and_the_voters_go_on_writing() -> None:
+    lab = new_cluster()
+    replica, right = start_replica(lab), start_replica(lab, "http://replica:2")
+    lab.put(replica, b"k", b"v")
+    lab.elapse(0.5)
+    flip_a_stored_byte(replica)
+    for machine in lab.machines:
+        machine.node.corruption = CorruptionCheck(machine.node.member, PERIODIC)
+
+    with pytest.raises(errors.ReplicaDiffers):
+        lab.elapse(PERIODIC.interval_s + 1.0)
+
+    replica.kill()
+    lab.elapse(PERIODIC.interval_s + 1.0)
+    assert raised(lab) == []
+    lab.put(right, b"k", b"w")
+
+
 TRIMMED = Limits(
     wal_segment_bytes=16 * KIB,
     retained_entries=0,
