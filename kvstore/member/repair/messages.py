@@ -147,6 +147,8 @@ class Response:
     knows_birth: bool = False
     """Whether the request has the birth ID that `holder` published."""
     cluster_version: int = 0
+    admits: bool = False
+    """Whether the responder runs with --peers, and so adds a node that asks for it."""
     donor: MemberId = NOBODY
     """The responder, if it offers its keyspace."""
     offered_index: int = 0
@@ -181,6 +183,7 @@ class Response:
                 holder=MemberId(_number(found, "holder")),
                 knows_birth=_field(found, "knows_birth", bool),
                 cluster_version=_number(found, "cluster_version"),
+                admits=found.get("admits") is True,
                 donor=MemberId(_optional_number(found, "donor")),
                 offered_index=_optional_number(found, "offered_index"),
                 listed=tuple(map(str, _field(found, "listed", list))),

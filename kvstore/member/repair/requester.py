@@ -284,6 +284,11 @@ class Requester:
 
 def _why_not_added(leader: Response) -> str:
     """Return why a leader adds no read replica; "" if it is about to."""
+    if not leader.admits:
+        return (
+            "the leader runs without --peers, so it adds no node by itself. Give its members "
+            "--peers, or add this one with `kvstorectl member add`"
+        )
     if leader.cluster_version < READ_REPLICAS:
         return ClusterVersionTooLow.message
     is_full = len(leader.membership.read_replicas) >= READ_REPLICAS_MAX

@@ -95,6 +95,7 @@ class Responder:
             holder=holder,
             knows_birth=published is not None and 0 != published.birth == request.birth,
             cluster_version=member.machine.cluster_version,
+            admits=member.config.peers is not None,
         )
         if request.surveys:
             return response if is_trusted else replace(response, verdict=Verdict.UNTRUSTED)
@@ -133,7 +134,7 @@ class Responder:
         has_replicas = response.cluster_version >= READ_REPLICAS
         # The version cannot rise while a voter is absent, so the node may have to take its place.
         is_needed = not all(map(self._is_connected, response.membership.voters))
-        is_due = response.is_confirmed and (has_replicas or is_needed)
+        is_due = response.admits and response.is_confirmed and (has_replicas or is_needed)
         if is_due and request.new and _are_valid(request.peer_urls):
             kind = ChangeKind.ADD_READ_REPLICA if has_replicas else ChangeKind.ADD
             change = Change(kind=kind, member=request.new, peer_urls=request.peer_urls)

@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from kvstore.base.errors import ForeignDataDirectory, MemberRemoved, PeersDisagree
+from kvstore.base.cluster_version import CHECKSUMS, READ_REPLICAS
+from kvstore.base.entropy import SystemEntropy
+from kvstore.base.errors import DataLost, ForeignDataDirectory, MemberRemoved, PeersDisagree
 from kvstore.member.config import PeersConfig
 from kvstore.member.repair.founding import (
     PATIENCE_S,
@@ -18,7 +20,7 @@ from kvstore.member.repair.founding import (
     waiting_response,
 )
 from kvstore.member.repair.messages import Request, Response, Verdict
-from kvstore.member.repair.requester import Join
+from kvstore.member.repair.requester import Join, Requester
 from kvstore.raft.consensus import Membership
 from tests.unit.member.test_read_replicas import new_cluster
 
@@ -209,9 +211,26 @@ def test_a_member_without_a_leader_stops_only_for_a_cause(result, own, has_met, 
 def test_a_node_joins_only_with_a_certificate_and_a_url(changes, is_trusted, is_added) -> None:
     lab = new_cluster()
     lab.elapse(1.0)
+    leader = lab.leader().node.member
+    leader.config = replace(leader.config, peers=PeersConfig(url=A, listed=(A, B, C)))
     request = replace(Request(cluster_id=0, peer_urls=(D,), new=77, joins=True), **changes)
     lab.leader().node.repairs.serve(request.encode(), is_trusted, lambda _: None)
     lab.elapse(0.5)
     membership = lab.leader().node.member.cluster.applied
     assert membership.members - membership.voters == membership.read_replicas
     assert (77 in membership.members) is is_added
+
+
+@pytest.mark.parametrize("version", [CHECKSUMS, READ_REPLICAS])
+def test_a_cluster_without_peers_gets_new_members_only_from_its_operator(version) -> None:
+    lab = new_cluster(version=version)
+    lab.elapse(1.0)
+    lab.follower().kill()  # as in a rolling upgrade
+    lab.elapse(1.0)
+    request, responses = Request(cluster_id=0, peer_urls=(D,), new=77, joins=True), []
+    lab.leader().node.repairs.serve(request.encode(), True, responses.append)
+    lab.elapse(0.5)
+
+    assert 77 not in lab.leader().node.member.cluster.applied.members
+    requester = Requester(request, DataLost("no data"), SystemEntropy())
+    assert "runs without --peers" in requester.step([Response.decode(*responses)], 0.0).why
