@@ -99,6 +99,7 @@ class Attachment:
             if report is not None:
                 self._check(report)
                 if report["is_ready"]:
+                    self._mark_kind()
                     return
                 waiting = report["waiting"] or "the member to start"
             if timeout_s is not None and time.monotonic() - began >= timeout_s:
@@ -176,15 +177,18 @@ class Attachment:
             os.close(lock)
 
     def _check_directory(self) -> None:
-        """Refuse data that is of the other kind or of another user, and mark the kind."""
+        """Refuse data that is of the other kind or of another user; mark a new directory."""
         data, path = self._directory.data, self._directory.path
         if (owner := path.stat().st_uid) != os.geteuid():
             raise errors.WrongDirectory(
                 f"{data} belongs to the user with ID {owner}, who could not use the files that a "
                 "member of this user writes. Run as that user, or change the directory's owner"
             )
-        kind, other = (_CLUSTERED, _LONE) if self._options.peers else (_LONE, _CLUSTERED)
-        if (path / other).exists() and (data / "member" / "identity.json").exists():
+        other = _LONE if self._options.peers else _CLUSTERED
+        # Restored data gets its kind only from a start that succeeds.
+        if not (data / "member" / "identity.json").exists():
+            self._mark_kind()
+        elif (path / other).exists():
             raise errors.WrongDirectory(
                 f"{data} holds a lone store, which cannot join a cluster. Give this node an empty "
                 "directory, or one to which you have restored a snapshot with this node's address"
@@ -192,8 +196,11 @@ class Attachment:
                 else f"{data} belongs to a node of a cluster, and alone it would diverge from the "
                 "others. Give address and peers again, or restore a snapshot to a new directory"
             )
-        (path / other).unlink(missing_ok=True)
-        (path / kind).touch()
+
+    def _mark_kind(self) -> None:
+        kind, other = (_CLUSTERED, _LONE) if self._options.peers else (_LONE, _CLUSTERED)
+        (self._directory.path / other).unlink(missing_ok=True)
+        (self._directory.path / kind).touch()
 
     def _ask(self, purpose: "Purpose") -> "Report | None":
         """Fetch a report and log its records; None if no supervisor answers."""

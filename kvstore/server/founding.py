@@ -16,7 +16,7 @@ from kvstore.base.atomic_file import write_atomically
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import DataLost, ForeignDataDirectory, PeersDisagree
-from kvstore.base.ids import ClusterId
+from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.urls import url_texts
 from kvstore.member import Member
 from kvstore.member.config import PeersConfig
@@ -140,6 +140,24 @@ async def _check_cluster(
             if refusal := mistakes.refusal(survey, _CLOCK.monotonic()):
                 raise PeersDisagree(refusal.why)
             await pacing.wait(step, survey)
+
+
+def check_address(config: ServerConfig, member: MemberId, membership: Membership) -> None:
+    """Refuse the directory of an only voter that is not at its URL: no peer would stop a copy.
+
+    Raises:
+        ForeignDataDirectory: it is such a directory.
+    """
+    peers, stored = config.cluster.peers, membership.peer_urls.get(member, ())
+    if peers is None or config.cluster.is_forced_alone or membership.voters != {member}:
+        return
+    if peers.url not in stored:
+        raise ForeignDataDirectory(
+            f"{config.data_dir} is of a cluster's only voter, at {','.join(stored)}, but this node "
+            f"advertises {peers.url}. Nothing was deleted. Restore with "
+            f"--initial-advertise-peer-urls={peers.url}, on one node only. If the member has moved "
+            "here, start kvstored once without --peers, and run `kvstorectl member update`"
+        )
 
 
 async def watch_isolation(member: Member, peers: PeersConfig, context_for: ContextFor) -> NoReturn:

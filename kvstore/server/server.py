@@ -190,6 +190,7 @@ class Server:
             entropy=self._entropy,
             is_alone=config.cluster.is_forced_alone,
         )
+        founding.check_address(config, identity.member_id, opened.journal.membership)
         if is_restart:
             identity = renew_unused_birth(config.data_dir, opened)
         give_back_memory()

@@ -253,3 +253,20 @@ def test_a_snapshot_of_a_lone_store_grows_into_a_cluster(hosts, data):
     ctl("snapshot", "restore", snapshot, f"--data-dir={hosts.directories[0]}", *place)
 
     assert [node.client.get("k").value for node in hosts.found(2)] == [b"v", b"v"]
+
+
+def test_a_restore_for_another_address_is_refused_and_can_still_be_opened_alone(hosts, data):
+    """Each node with such a directory would be a cluster of its own, and all with one ID."""
+    snapshot, restored = str(data.with_name("snapshot.db")), hosts.directories[0]
+    with Node(data) as lone:
+        lone.client.put("k", "v")
+        ctl("--endpoints", lone.endpoint, "snapshot", "save", snapshot)
+    ctl("snapshot", "restore", snapshot, f"--data-dir={restored}")
+
+    with pytest.raises(WrongDirectory, match="only voter, at http://localhost:2380, but"):
+        hosts.open(0, peers=1)
+
+    with Node(restored) as lone:
+        assert lone.client.get("k").value == b"v"
+    with pytest.raises(WrongDirectory, match="lone store"):
+        hosts.open(0, peers=1)
