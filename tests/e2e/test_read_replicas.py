@@ -4,14 +4,18 @@ import json
 import shutil
 import urllib.request
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
 
+from kvstore.backend.schema import REVISIONS
+from kvstore.base.limits import Limits
 from kvstore.cli.doctor import doctor
-from kvstore.client import Client, LearnerNotReady, PermissionDenied, Tls, Unhealthy
+from kvstore.client import Client, LearnerNotReady, PermissionDenied, Timing, Tls, Unhealthy
+from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.testing import Cluster
 from tests.support.cluster_process import (
     KVSTORED,
@@ -157,6 +161,37 @@ def check_repair(replica: MemberProcess) -> None:
         assert roles(client) == {"m0": False, "first": True, "second": True, "": True}
         assert id_of(client, replica) != before
         assert client.get("k") == stored
+
+
+def test_a_replica_with_wrong_data_is_replaced_without_an_alarm() -> None:
+    with ClusterProcess(KVSTORED, 1, flags=["--corrupt-check-time=1s"]) as cluster:
+        voter, replica = cluster.members[0], cluster.outsider("replica")
+        with Client(voter.endpoint) as client:
+            before = client.member_add(replica.peer_url, read_replica=True).added.member_id
+            client.put("k", "right")
+            cluster.start()
+            replica.stop()
+            change_a_value_and_its_checksum(replica)
+            replica.start()
+
+            def is_replaced() -> bool:
+                return before not in {member.member_id for member in client.member_list()}
+
+            wait_until(is_replaced, 60, "the replica was not replaced", poll_s=0.2)
+            assert not client.alarms()
+        with Client(replica.endpoint, timing=Timing(timeout_s=60)) as client:
+            assert client.get("k").value == b"right"
+            assert roles(client) == {"m0": False, "replica": True}
+
+
+def change_a_value_and_its_checksum(member: MemberProcess) -> None:
+    keyspaces = LmdbKeyspaces(member.data_dir / "member", Limits())
+    with closing(keyspaces.open(keyspaces.generations()[-1])) as backend:
+        txn = backend.begin_write()
+        place, record = next(iter(txn.scan(REVISIONS)))
+        txn.put(REVISIONS, place, bytes(record).replace(b"right", b"wrong"))
+        txn.commit()
+        backend.save()
 
 
 def test_the_test_kit_has_replicas_and_doctor_names_them() -> None:
