@@ -7,6 +7,7 @@ which the directory last started.
 import asyncio
 import contextlib
 import logging
+import signal
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import replace
@@ -65,6 +66,7 @@ async def prepare(config: ServerConfig, peers: PeersConfig, on_wait: Callable[[]
     Raises:
         PeersDisagree, ForeignDataDirectory: the configuration is wrong. No data was changed.
     """
+    refuse_to_leave()
     files = RepairDirectory(config.data_dir, config.wal_directory)
     listed, text = files.member / "listed", "".join(f"{url}\n" for url in peers.listed).encode()
     stored, identity = files.stored_request(), files.identity()
@@ -140,6 +142,15 @@ async def _check_cluster(
             if refusal := mistakes.refusal(survey, _CLOCK.monotonic()):
                 raise PeersDisagree(refusal.why)
             await pacing.wait(step, survey)
+
+
+def refuse_to_leave() -> None:
+    """Handle SIGUSR1 while no member runs. By default, it would kill the process."""
+
+    def refuse() -> None:
+        logger.error("the member cannot leave", extra={"why": "it is not running"})
+
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, refuse)
 
 
 def check_address(config: ServerConfig, member: MemberId, membership: Membership) -> None:

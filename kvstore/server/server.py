@@ -497,8 +497,10 @@ class Server:
 
     async def close(self) -> None:
         """Release all resources, in reverse order of acquisition."""
-        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGUSR1):
+        for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.remove_signal_handler(number)
+        if self._config.cluster.peers is not None:
+            founding.refuse_to_leave()
         if self._tick_timer is not None:
             self._tick_timer.cancel()
         for closer in reversed(self._closers):

@@ -78,6 +78,8 @@ def test_nodes_found_join_leave_and_heal_by_themselves(nodes: list[Node], tls: T
     for node in (two, one):
         node.start()
     one.wait_for_log(f'"peers":["{three.peer_url}"]')
+    os.kill(one.pid, signal.SIGUSR1)
+    one.wait_for_log("the member cannot leave")
     # A crash while the founder creates its files.
     with one.failpoint("repair_before_log").armed("exit"):
         three.start()
