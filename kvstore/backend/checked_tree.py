@@ -220,13 +220,14 @@ class CheckedTree:
     def _changed(self) -> list[bytes]:
         keys = self._sorted
         if added := len(self.changes) - len(keys):
-            latest = list(islice(reversed(self.changes), added))
-            if added * _INSERTIONS_PER_SORT < len(keys):
-                for key in reversed(latest):
+            latest = sorted(islice(reversed(self.changes), added))
+            low = bisect_left(keys, latest[0])
+            high = bisect_left(keys, latest[-1], low)
+            if added * _INSERTIONS_PER_SORT < high - low:
+                for key in latest:
                     insort(keys, key)
             else:
-                keys += latest
-                keys.sort()
+                keys[low:high] = sorted(keys[low:high] + latest)
         return keys
 
     def _leaves(

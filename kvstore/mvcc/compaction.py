@@ -82,7 +82,7 @@ class Removal:
             left = self._collect(txn, left)
         if self._is_deleting:
             self._delete(txn, left)
-        return not has_garbage(txn)
+        return self._next is None and not self._is_deleting and not has_garbage(txn)
 
     def _collect(self, txn: Reader, left: int) -> int:
         """Scan up to `left` records; return how many more this step may process."""
