@@ -120,6 +120,23 @@ def test_revoking_a_lease_deletes_its_keys_in_one_revision(harness: Harness) -> 
     assert harness.value(b"c") == b"v"
 
 
+@pytest.mark.parametrize("long_sizes", [(), (480, 502, 503, 5000)])
+def test_a_revoke_of_several_slices_deletes_in_key_order(harness, long_sizes):
+    keys = [b"%03d" % number for number in range(700)]
+    keys += [(b"%d" % size).ljust(size, b".") for size in long_sizes]
+    for lease in (5, 6):
+        harness.apply((OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=lease, TTL=60)))
+    leases = {key: 6 if number % 7 == 6 else 5 for number, key in enumerate(keys)}
+    harness.apply(
+        *((OperationKind.PUT, rpc_pb2.PutRequest(key=key, lease=leases[key])) for key in keys)
+    )
+
+    for lease in (5, 6):
+        harness.apply((OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=lease)))
+        ((_, events),) = harness.applied.changes
+        assert [event.key for event in events] == sorted(k for k in keys if leases[k] == lease)
+
+
 def test_a_key_put_without_its_lease_survives_the_revoke(harness: Harness) -> None:
     harness.apply((OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60)))
     harness.put(b"a", lease=5)

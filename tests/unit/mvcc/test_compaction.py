@@ -197,3 +197,22 @@ def test_a_step_removes_few_long_keys(keyspace: Keyspace) -> None:
         txn.commit()
         counts.append(stored(keyspace, Tree.KEYS))
     assert set(counts) == {1, 2, 3, 4, 5, 6}
+
+
+@pytest.mark.parametrize("records_max", [1, 7, 1000])
+def test_keys_that_were_deleted_repeatedly_vanish_whatever_the_step(keyspace, records_max):
+    keys = [b"k" * size for size in (1, 2, 479, 480, 1000)]
+    for _ in range(3):
+        for key in keys:
+            keyspace.put(key)
+        keyspace.delete(b"\0", b"\0")
+    keyspace.put(keys[0])
+    keyspace.compact(keyspace.store.revision)
+
+    while (removal := keyspace.store.removal()) is not None:
+        txn = keyspace.backend.begin_write()
+        removal.step(txn, records_max)
+        txn.commit()
+
+    trees = (Tree.KEYS, Tree.LONG_KEYS, Tree.REVISIONS)
+    assert [stored(keyspace, tree) for tree in trees] == [1, 0, 1]
