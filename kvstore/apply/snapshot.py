@@ -15,7 +15,7 @@ that directory until the backend is complete and durable; an incomplete one is r
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import accumulate, chain
+from itertools import accumulate
 from struct import Struct
 
 from google_crc32c import extend
@@ -27,7 +27,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION, VALUES_ONCE
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, LogIndex, Term
-from kvstore.base.limits import GIB
+from kvstore.base.limits import GIB, KIB
 from kvstore.mvcc import meta as keyspace_meta
 from kvstore.mvcc.long_values import (
     HEADS,
@@ -58,6 +58,7 @@ _END = Struct("<QQ")
 """The number of items, and the total size of the item chunks' bodies."""
 
 _CHUNK_BYTES_MIN = 64
+_JOINED_BYTES_MAX = 128 * KIB
 
 
 class CorruptSnapshot(ProtocolError):
@@ -101,9 +102,7 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHeader, *, chunk_bytes_max: int)
     for tree in Tree:
         for keys, values in slices_of(txn, tree):
             items += len(keys)
-            lengths = map(_ITEM.pack, map(len, keys), map(len, values))
-            parts: list[bytes | memoryview] = [rest]
-            parts += chain.from_iterable(zip(lengths, keys, values, strict=True))
+            parts = _parts(rest, keys, values)
             values.clear()  # so that they are freed before the next slice is read
             for body in _bodies(parts, capacity):
                 chunk, crc = _seal(_ITEMS_CHUNK, body, crc)
@@ -114,6 +113,17 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHeader, *, chunk_bytes_max: int)
         chunk, crc = _seal(_ITEMS_CHUNK, rest, crc)
         yield chunk
     yield _seal(_END_CHUNK, _END.pack(items, total + len(rest)), crc)[0]
+
+
+def _parts(start: bytes, keys: list[bytes], values: list[bytes]) -> list[bytes | memoryview]:
+    """Return `start` and the encoded items, in parts that are yet to be joined."""
+    sizes = list(map(len, values))
+    parts: list[bytes | memoryview] = [start] * (1 + 3 * len(keys))
+    parts[1::3] = map(_ITEM.pack, map(len, keys), sizes)
+    parts[2::3] = keys
+    parts[3::3] = values
+    # Short values are cheaper to copy once more than to measure one by one.
+    return [b"".join(parts)] if sum(sizes) <= _JOINED_BYTES_MAX else parts
 
 
 def _bodies(parts: list[bytes | memoryview], size: int) -> Iterator[bytes]:
