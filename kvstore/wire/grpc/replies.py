@@ -55,11 +55,6 @@ def send_messages(
         else:
             sender.data(stream, prefix + rest)
         return
-    if len(body) > sender.frame_bytes_max:  # the messages share it, instead of a copy each
-        for head in heads:
-            sender.data(stream, PREFIX.pack(0, len(head) + len(body)) + head)
-            sender.data(stream, body)
-        return
     prefixes = {size: PREFIX.pack(0, size + len(body)) for size in set(map(len, heads))}
     fitting = max(1, sender.frame_bytes_max // (PREFIX_BYTES + max(prefixes) + len(body)))
     for start in range(0, len(heads), fitting):
