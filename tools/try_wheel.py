@@ -121,6 +121,8 @@ def smoke_test(programs: Path, folder: Path) -> None:
     print(version, end="")
     if shutil.which("cc") and "(compiled)" not in version:
         sys.exit("there is a C compiler, and the modules are not compiled")
+    if "(compiled)" in version:
+        run(programs / "python", "-c", "import kvstore.kernel._native", cwd=folder)
     run(programs / "kvstore", "bench", "run", "--help", cwd=folder)
     run(programs / "python", "-c", BENCH, cwd=folder)
     protos = Path(run(programs / "kvstore", "proto", cwd=folder).strip())
