@@ -59,7 +59,7 @@ static inline uint64_t add_word(uint64_t state, uint64_t word) {
 #define LANE_BYTES 1360
 
 static bool has_instruction;
-/* A CRC is linear: the state after a lane of zeros is the XOR of one entry for each of its bytes. */
+/* A CRC is linear: after a lane of zeros, a state is the XOR of an entry for each of its bytes. */
 static uint32_t after_lane[4][256];
 
 static inline uint64_t skip_lane(uint64_t state) {

@@ -161,7 +161,7 @@ Span value_of(Tree *tree, const Record *record, size_t size_max);
 
 void cursor_open(Cursor *cursor, Tree *tree, Span start, Span end, bool reverse);
 bool cursor_next(Cursor *cursor, Record *record);
-/* Notes that the next call must resume at `key`, which only the first record may leave unchanged. */
+/* Notes that the next call resumes at `key`. That must be progress, unless `is_first`. */
 void cursor_pause(Cursor *cursor, Span key, bool is_first);
 /* With the GIL: returns the new start, or in reverse the new end; None if nothing is left. */
 PyObject *cursor_rest(const Cursor *cursor);

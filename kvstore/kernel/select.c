@@ -194,7 +194,9 @@ static bool visit(Select *select, const Record *head, bool is_first) {
     if (version.kind == TOMBSTONE) return true;
     select->counted++;
     if (is_only_counted) return true;
-    if (version.is_past && (select->rank || select->condition_count)) read_numbers(select, &version);
+    if (version.is_past && (select->rank || select->condition_count)) {
+        read_numbers(select, &version);
+    }
     if (!passes(select, &version) || ++select->passed > select->wanted) return true;
     add_version(select, &version);
     if (select->passed == select->wanted) {

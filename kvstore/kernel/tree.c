@@ -192,8 +192,7 @@ bool cursor_next(Cursor *cursor, Record *record) {
         if (cursor->change == cursor->changes_stop) {
             if (!cursor->has_stored) return false;
         } else if (cursor->has_stored) {
-            Span changed = changed_key(tree, cursor->change);
-            order = cursor->step > 0 ? compare(changed, record->key) : compare(record->key, changed);
+            order = cursor->step * compare(changed_key(tree, cursor->change), record->key);
         }
         if (order >= 0) cursor->path[tree->depth - 1].index += cursor->step;
         if (order > 0) return true;
