@@ -89,7 +89,8 @@ def test_the_examples_of_the_readme_run(examples: list[Block], tmp_path: Path) -
         printed = "".join(
             python(on_ports(block.text, base_port), tmp_path)
             for block in examples
-            if block.language == "python"
+            # The embedding example needs three replicas: see embed/test_guide.py.
+            if block.language == "python" and "kvstore.embed" not in block.text
         )
         assert "taken: True\njobs/1 is waiting\njobs/1 is taken\n" in printed
         wants_grpc = any("watched:" in block.text for block in examples)
