@@ -38,7 +38,7 @@ TEXTS = st.text(st.characters(exclude_categories=["Cs", "Cc"]) | st.just("\n")) 
 
 
 def pairs_in(text: str, format_: str, prefix: bytes = b"", **options: Any) -> dict[bytes, bytes]:
-    return {key: value for key, value, _ in read(text, format_, prefix, Options(**options))[0]}
+    return {key: value for key, value, *_ in read(text, format_, prefix, Options(**options))[0]}
 
 
 def as_bytes(content: dict[str, Any]) -> dict[bytes, bytes]:

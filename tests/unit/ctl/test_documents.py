@@ -14,7 +14,7 @@ LATIN = "base64:Y2Fm6Q=="
 
 def values(text: str, format_: str, **options: Any) -> dict[str, str]:
     settings = read(text, format_, options=Options(**options)).settings
-    return {key.decode(): value.decode("latin-1") for key, value, _ in settings}
+    return {key.decode(): value.decode("latin-1") for key, value, *_ in settings}
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ def test_a_laravel_key_in_json_is_text(indent: int | None) -> None:
     content = {"app/APP_KEY": APP_KEY, "app/logo": LATIN}
     text = json.dumps(content, indent=indent)
     assert values(text, "json") == {"app/APP_KEY": APP_KEY, "app/logo": "caf\xe9"}
-    pairs = [(key, value) for key, value, _ in read(text, "json").settings]
+    pairs = [(key, value) for key, value, *_ in read(text, "json").settings]
     assert json.loads(written(pairs, "json").text) == content
 
 
