@@ -174,7 +174,8 @@ def _pages_of(txn: Reader, image: bytes, size: int) -> dict[str, list[int]]:
             for index in filter(partial(lmdb_page.is_long, page), indexes):
                 first, length = lmdb_page.long_value_at(page, index)
                 kinds["overflow"] += range(first, first + (length + 15) // size + 1)
-    return kinds
+    # With the 32 KiB pages of some arm64 hosts, no generated value needs an overflow page.
+    return {kind: numbers for kind, numbers in kinds.items() if numbers}
 
 
 def damaged(directory: Path, seed: int) -> str:
