@@ -1,10 +1,12 @@
 """Keeps the voters of a cluster that was started with `--peers`, by the rules in `voters`.
 
 A member that is about to stop or to leave *retires*. It tells the leader at each heartbeat, on the
-cluster channel, and is released once it has no vote, or no read replica could take it.
+cluster channel, and is released once it has no vote, or no read replica could take it. A member
+whose --peers has itself and not the leader *claims* the lead in the same way.
 
     retirement := "s" (stops) | "l" (leaves)
     release    := "r"
+    claim      := "c"
 """
 
 import logging
@@ -20,12 +22,12 @@ from kvstore.member.changes import Change, ChangeKind
 from kvstore.member.config import PeersConfig
 from kvstore.member.member import Member
 from kvstore.member.reconfiguration import Reconfiguration
-from kvstore.member.voters import Roster, next_change
+from kvstore.member.voters import FORGIVEN_S, Roster, next_change, steady_after_s
 from kvstore.transport.session import Channel
 
 logger = logging.getLogger(__name__)
 
-_STOPS, _LEAVES, _RELEASE = b"s", b"l", b"r"
+_STOPS, _LEAVES, _RELEASE, _CLAIM = b"s", b"l", b"r", b"c"
 _HANDOVER_ELECTIONS: Final = 4
 """For how many election timeouts a member waits to be released."""
 _HANDOVER_S_MAX: Final = 9.0
@@ -55,12 +57,17 @@ class VoterKeeper:
         """For how long each member has had no link, counting only the time with a leader."""
         self._retiring: dict[MemberId, tuple[bytes, float]] = {}
         """On the leader, the last message of each retiring member, and when it came."""
+        self._claimed_at: dict[MemberId, float] = {}
+        self._linked_since: dict[MemberId, float] = {}
+        """The links at the last tick."""
+        self._lost_links: dict[MemberId, int] = {}
         self._own: _Retirement | None = None
         self._away_until = 0.0
         member.register(on_leader_change=self._leader_changed)
         for message in (_STOPS, _LEAVES):
             reconfiguration.notices[message] = partial(self._note_retiring, message)
         reconfiguration.notices[_RELEASE] = lambda _: self._release_own()
+        reconfiguration.notices[_CLAIM] = self._note_claim
         if self._config is not None:
             reconfiguration.before_leaving = partial(self._retire, _LEAVES)
 
@@ -105,8 +112,10 @@ class VoterKeeper:
             self._away_until = now + member.config.request_timeout_s
         # A process that was paused has seen nothing meanwhile.
         self._count_absences(min(now - self._ticked_at, member.config.election_timeout_s))
+        self._count_lost_links(now)
         self._ticked_at = now
         self._continue_retirement(now)
+        self._claim(self._config)
         has_listened = now - self._leader_changed_at >= _NEWS_HEARTBEATS * member.config.heartbeat_s
         if has_listened and self._reconfiguration.is_idle_leader:
             self._lead(self._roster(self._config, now))
@@ -122,6 +131,29 @@ class VoterKeeper:
         counted_s = 0.0 if member.consensus.leader is None else elapsed_s
         absent = membership.members - member.cluster.linked_since.keys() - {member.id}
         self._absent_s = {other: self._absent_s.get(other, 0.0) + counted_s for other in absent}
+
+    def _count_lost_links(self, now: float) -> None:
+        membership, linked = self._member.consensus.membership, self._member.cluster.linked_since
+        for other, since in self._linked_since.items():
+            if now - since >= FORGIVEN_S:
+                self._lost_links.pop(other, None)
+            # Two read replicas drop their link on purpose.
+            if linked.get(other) != since and membership.voters & {other, self._member.id}:
+                self._lost_links[other] = self._lost_links.get(other, 0) + 1
+        for removed in self._lost_links.keys() - membership.members:
+            del self._lost_links[removed]
+        self._linked_since = dict(linked)
+
+    def _claim(self, config: PeersConfig) -> None:
+        member, leader = self._member, self._member.consensus.leader
+        if leader is None or member.machine.cluster_version < READ_REPLICAS:
+            return
+        if self._is_listed(config, member.id) and not self._is_listed(config, leader):
+            member.links.send(leader, Channel.CLUSTER, _CLAIM)
+
+    def _is_listed(self, config: PeersConfig, member: MemberId) -> bool:
+        urls = self._member.consensus.membership.peer_urls.get(member, ())
+        return any(url in config.listed for url in urls)
 
     def _retire(self, message: bytes, done: Callable[[], None]) -> None:
         member, now = self._member, self._member.clock.monotonic()
@@ -162,6 +194,7 @@ class VoterKeeper:
         del is_leader
         self._leader_changed_at = self._member.clock.monotonic()
         self._retiring.clear()
+        self._claimed_at.clear()
 
     # --- the leader
 
@@ -170,6 +203,10 @@ class VoterKeeper:
             self._release(sender)
         elif self._member.is_leader:
             self._retiring[sender] = (message, self._member.clock.monotonic())
+
+    def _note_claim(self, sender: MemberId) -> None:
+        if self._member.is_leader and self._config is not None:
+            self._claimed_at[sender] = self._member.clock.monotonic()
 
     def _release(self, retiring: MemberId) -> None:
         if retiring == self._member.id:
@@ -181,6 +218,7 @@ class VoterKeeper:
         member, consensus = self._member, self._member.consensus
         membership, since = consensus.membership, now - member.config.election_timeout_s
         self._retiring = {other: last for other, last in self._retiring.items() if last[1] > since}
+        self._claimed_at = {other: at for other, at in self._claimed_at.items() if at > since}
         live = {
             other
             for other in membership.members & member.cluster.linked_since.keys()
@@ -200,6 +238,13 @@ class VoterKeeper:
             leaving=frozenset(
                 other for other, last in self._retiring.items() if last[0] == _LEAVES
             ),
+            listed=frozenset(filter(partial(self._is_listed, config), membership.members)),
+            steady=frozenset(
+                other
+                for other, linked_at in self._linked_since.items()
+                if now - linked_at >= steady_after_s(self._lost_links.get(other, 0))
+            ),
+            claiming=frozenset(self._claimed_at),
             can_demote=member.machine.cluster_version >= READ_REPLICAS,
         )
 
@@ -223,8 +268,8 @@ class VoterKeeper:
         """Transfer leadership to a voter that stays, which then demotes this one."""
         consensus = self._member.consensus
         staying = roster.membership.voters & roster.live - roster.retiring - {roster.leader}
-        if staying:
-            consensus.transfer_leadership(max(sorted(staying), key=consensus.match_index))
+        if best := staying & roster.successors or staying:
+            consensus.transfer_leadership(max(sorted(best), key=consensus.match_index))
             self._member.schedule_iteration()
 
 

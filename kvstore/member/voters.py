@@ -5,12 +5,18 @@ of further failures that the cluster survives never falls, unless it has more vo
 """
 
 from dataclasses import dataclass
+from typing import Final
 
 from kvstore.base.ids import MemberId
 from kvstore.member.changes import Change, ChangeKind, shown_voters
 from kvstore.raft.consensus import Membership
 
 Members = frozenset[MemberId]
+
+_STEADY_S: Final = 5.0
+_DOUBLINGS_MAX: Final = 6
+FORGIVEN_S: Final = 600.0
+"""Once a link has lasted this long, the losses before it no longer count."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,8 +39,24 @@ class Roster:
     """About to stop or to leave."""
     leaving: Members = frozenset()
     """Those of `retiring` that will not come back."""
+    listed: Members = frozenset()
+    """Those in the leader's --peers."""
+    steady: Members = frozenset()
+    """Those whose link has lasted for `steady_after_s`."""
+    claiming: Members = frozenset()
+    """Those whose own --peers has them, and not the leader."""
     can_demote: bool = True
     """Whether the cluster version has read replicas."""
+
+    @property
+    def successors(self) -> Members:
+        """To whom an unlisted leader may hand over. They list themselves, so they keep the lead."""
+        return self.claiming & self.listed & self.live - self.retiring
+
+
+def steady_after_s(lost_links: int) -> float:
+    """Return how long a listed read replica must be linked before it displaces a voter."""
+    return _STEADY_S * (1 << min(max(lost_links - 1, 0), _DOUBLINGS_MAX))
 
 
 def next_change(roster: Roster) -> Change | None:
@@ -55,11 +77,26 @@ def _to_promote(roster: Roster) -> MemberId | None:
     voters = roster.membership.voters
     ready = roster.current & roster.live - roster.retiring
     staying = shown_voters(roster.membership) - roster.gone - roster.retiring
+    preferred = ready & roster.listed & roster.steady
     if not ready or len(staying) >= roster.wanted:
-        return None
+        return _to_return(roster, preferred)
     # Two voters stop when either fails, so a single voter waits until it can grow to three.
     stops_at_two = len(voters) == len(ready) == 1 and roster.wanted > len(voters) + len(ready)
-    return None if stops_at_two and not voters & roster.leaving else min(ready)
+    return None if stops_at_two and not voters & roster.leaving else min(preferred or ready)
+
+
+def _to_return(roster: Roster, replicas: Members) -> MemberId | None:
+    """Return which of the listed replicas takes an unlisted voter's place, if all else is well."""
+    voters = roster.membership.voters
+    is_whole = len(voters) == roster.wanted and voters <= roster.live - roster.retiring
+    if not is_whole or roster.membership.joining or not roster.can_demote:
+        return None
+    return min((new for new in replicas if _displaceable(roster, voters | {new})), default=None)
+
+
+def _displaceable(roster: Roster, voters: Members) -> Members:
+    unlisted = voters - roster.listed
+    return unlisted if voters & roster.successors else unlisted - {roster.leader}
 
 
 def _to_demote(roster: Roster) -> MemberId | None:
@@ -69,12 +106,15 @@ def _to_demote(roster: Roster) -> MemberId | None:
         is_complete = len(voters) == roster.wanted
         return min(membership.joining & roster.gone, default=None) if is_complete else None
 
-    def usefulness(voter: MemberId) -> tuple[bool, bool, bool, bool, MemberId]:
+    displaceable = _displaceable(roster, voters)
+
+    def usefulness(voter: MemberId) -> tuple[bool, bool, bool, bool, bool, MemberId]:
         is_leader = voter == roster.leader
         return (
             voter not in roster.gone,
             voter not in roster.retiring,
             voter in live,
+            voter not in displaceable,
             is_leader,
             voter,
         )

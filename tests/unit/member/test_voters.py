@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 
 from kvstore.member.changes import ChangeKind, changed
-from kvstore.member.voters import Roster, next_change
+from kvstore.member.voters import FORGIVEN_S, Roster, next_change, steady_after_s
 from kvstore.raft.consensus import Membership
 
 PROMOTE, DEMOTE, REMOVE = ChangeKind.PROMOTE, ChangeKind.DEMOTE, ChangeKind.REMOVE
@@ -85,6 +85,58 @@ def test_before_the_version_has_risen_only_a_voter_that_is_gone_makes_room() -> 
     assert changes(roster({1, 2, 3, 4}, absent={3}, gone={3}, can_demote=False)) == [(REMOVE, 3)]
 
 
+def test_votes_return_to_listed_replicas_that_are_steady() -> None:
+    drifted = roster({1, 2, 3}, {4, 5}, listed={1, 4, 5}, steady={4, 5})
+    assert changes(drifted) == [(PROMOTE, 4), (DEMOTE, 2), (PROMOTE, 5), (DEMOTE, 3)]
+    assert changes(replace(drifted, steady=frozenset())) == []
+    assert changes(replace(drifted, current=frozenset())) == []
+    assert changes(replace(drifted, retiring=frozenset({4, 5}))) == []
+    assert changes(replace(drifted, live=drifted.live - {3})) == []
+    assert changes(replace(drifted, can_demote=False)) == []
+    assert changes(replace(drifted, listed=drifted.live)) == []
+
+
+def test_a_vote_that_is_free_goes_to_a_listed_replica() -> None:
+    found = changes(roster({1, 2, 3}, {4, 5}, retiring={2}, listed={1, 2, 3, 5}, steady={4, 5}))
+    assert found == [(PROMOTE, 5), (DEMOTE, 2)]
+
+
+def test_an_unlisted_leader_makes_room_only_for_a_successor_that_lists_itself() -> None:
+    drifted = roster({1, 2, 3}, {4}, listed={2, 3, 4}, steady={4})
+    assert changes(drifted) == []
+    assert next_change(replace(drifted, claiming=frozenset({2}))).member == 4
+    assert next_change(roster({1, 2, 3, 4}, listed={2, 3, 4}, claiming={2})).member == 1
+
+
+def test_a_replica_that_flaps_waits_longer_each_time() -> None:
+    assert [steady_after_s(losses) for losses in range(5)] == [5, 5, 10, 20, 40]
+    assert steady_after_s(10_000) == 320 < FORGIVEN_S
+
+
+def test_the_votes_come_to_rest_whatever_each_member_lists() -> None:
+    rng, members = Random(0), frozenset(range(1, 7))
+    for _ in range(300):
+        lists = {member: frozenset(rng.sample(sorted(members), 3)) for member in members}
+        is_agreed = rng.random() < 0.3
+        lists = dict.fromkeys(members, lists[1]) if is_agreed else lists
+        voters = set(range(1, rng.choice((1, 3)) + 1))
+        now = roster(voters, members - voters, wanted=len(voters), steady=members)
+        for _step in range(20):
+            claiming = {m for m in members if m in lists[m] and now.leader not in lists[m]}
+            now = replace(now, listed=lists[now.leader], claiming=frozenset(claiming))
+            if (change := next_change(now)) is None:
+                break
+            if change.member == now.leader:
+                now = replace(
+                    now, leader=rng.choice(sorted(now.successors & now.membership.voters))
+                )
+            else:
+                _, now = next(steps(now))
+        assert change is None
+        assert len(now.membership.voters) == now.wanted
+        assert not is_agreed or now.membership.voters <= lists[1]
+
+
 def test_no_change_costs_availability_and_the_changes_end() -> None:
     rng = Random(0)
     for _ in range(1000):
@@ -98,6 +150,8 @@ def test_no_change_costs_availability_and_the_changes_end() -> None:
             absent=absent,
             wanted=rng.choice((1, 3, 5)),
             gone=gone,
+            listed={member for member in members if rng.random() < 0.5},
+            steady=members,
             forgotten={member for member in absent if rng.random() < 0.3},
         )
         for _change, after in steps(before):
