@@ -521,6 +521,13 @@ class RequestFailed(OutcomeUnknown):
     message = "etcdserver: this request failed in the server, whose log says why"
 
 
+class RequestHitDamage(RequestFailed):
+    """The request found damaged data, so the member stops. Another one can serve it."""
+
+    code = Code.UNAVAILABLE
+    message = "etcdserver: this member has found damage in its data, and stops"
+
+
 class TransferTimedOut(OutcomeUnknown):
     """Leadership transfer did not finish in time. etcd sends this error with code Unknown."""
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol, TypeVar
 
-from kvstore.base.errors import RequestFailed, RpcError
+from kvstore.base.errors import KeyspaceDamaged, RequestFailed, RequestHitDamage, RpcError
 from kvstore.member.interfaces import Scheduler, Worker
 
 logger = logging.getLogger(__name__)
@@ -25,6 +25,8 @@ def request_failed(cause: Exception) -> RpcError:
     """Return the error to send to the client for `cause`, and log `cause` if it is unexpected."""
     if isinstance(cause, RpcError):
         return cause
+    if isinstance(cause, KeyspaceDamaged):  # logged when the member stops, at its next tick
+        return RequestHitDamage()
     logger.error("a request failed", exc_info=cause)
     return RequestFailed()
 

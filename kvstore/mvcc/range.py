@@ -9,7 +9,7 @@ from enum import IntEnum
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from kvstore.backend.backend import SLICE, SLICE_BYTES, Reader
 from kvstore.base.key_range import KeyRange
@@ -58,6 +58,8 @@ _RANKS: Final[dict[int, int]] = {
     SortTarget.MOD: MOD,
 }
 _RANK_OF: Final[Callable[[bytes], bytes]] = itemgetter(slice(RANK_BYTES))
+_VALUE_OF: Final[Callable[[tuple[bytes, bytes]], bytes]] = itemgetter(0)
+_Item = TypeVar("_Item")
 _RUN: Final = 16 * SLICE
 """How many keys are sorted in one step."""
 
@@ -207,30 +209,41 @@ def _sorted(txn: Reader, query: RangeQuery, selection: Selection, output: Output
     selection.rank = _RANKS.get(query.sort_target, NO_FIELD)
     selection.keys_only = query.keys_only and selection.rank != NO_FIELD
     found = select(txn, query.keys, selection, Output(0, output.handoff))
-    sort_key = _RANK_OF if selection.rank else value_of
-    ordered = yield from _sort(found, sort_key, limit, query.sort_order == SortOrder.DESCEND)
-    for page in _pages(ordered):
-        if selection.rank:
+    descending = query.sort_order == SortOrder.DESCEND
+    if selection.rank:
+        candidates = yield from _sort(found, _RANK_OF, limit, descending)
+        for page in _pages(candidates):
             items = [candidate[RANK_BYTES:] for candidate in page]
             for key_values in load(txn, items, keys_only=query.keys_only):
                 yield output.framed(key_values)
-        else:
-            yield output.framed([without_value(kv) for kv in page] if query.keys_only else page)
+    else:
+        with_values = _with_values(found, keys_only=query.keys_only)
+        pairs = yield from _sort(with_values, _VALUE_OF, limit, descending)
+        for page in _pages(map(itemgetter(1), pairs)):
+            yield output.framed(page)
     return RangeTail(selection.counted, more=limit < selection.passed)
 
 
+def _with_values(
+    found: Iterator[list[bytes]], *, keys_only: bool
+) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Pair each value with what the response has of its key."""
+    for kvs in found:
+        yield [(value_of(kv), without_value(kv) if keys_only else kv) for kv in kvs]
+
+
 def _sort(
-    found: Iterator[list[bytes]],
-    sort_key: Callable[[bytes], bytes],
+    found: Iterator[list[_Item]],
+    sort_key: Callable[[_Item], bytes],
     limit: int,
     descending: bool,  # noqa: FBT001
-) -> Generator[list[bytes], None, Iterator[bytes]]:
+) -> Generator[list[bytes], None, Iterator[_Item]]:
     """Sort in runs, and return their merge. The sort is stable: ties stay in key order.
 
     If the limit is shorter than a run, only one run is kept in memory; otherwise all items are.
     """
-    runs: list[list[bytes]] = []
-    run: list[bytes] = []
+    runs: list[list[_Item]] = []
+    run: list[_Item] = []
     for items in found:
         run += items
         if limit == 1 and run:

@@ -1,8 +1,9 @@
 """The asyncio implementations of a member's `Scheduler` and `Worker` interfaces."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from threading import Thread
 from typing import TypeVar
 
@@ -55,6 +56,13 @@ class ThreadWorker:
         """Wait for all submitted jobs, and stop the thread."""
         self._jobs.put(None)
         self._thread.join()
+
+    def abandon(self) -> None:
+        """Like `close`, but drop the jobs that have not begun."""
+        with contextlib.suppress(Empty):
+            while True:
+                self._jobs.get_nowait()
+        self.close()
 
     def _run(self) -> None:
         while (job := self._jobs.get()) is not None:

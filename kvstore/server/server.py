@@ -274,10 +274,10 @@ class Server:
         self._serve_peers()
         self._closers += [
             self._node.close,
-            self._auth_worker.close,
+            self._auth_worker.abandon,  # a backlog of logins would hold up the stop
             self._disk_worker.close,
             self._copy_worker.close,
-            self._scan_worker.close,
+            self._scan_worker.abandon,
             self._log_worker.close,
             self._node.stop,
         ]

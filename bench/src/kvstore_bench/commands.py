@@ -44,12 +44,19 @@ check_goals_option = click.option("--check-goals", is_flag=True, help="Fail if a
 
 
 def found_reference(path: str | None) -> "Program":
+    from subprocess import CalledProcessError
+
+    from kvstore_bench.machine import version
     from kvstore_bench.reference import reference
 
     try:
-        return reference(path)
-    except FileNotFoundError as error:
+        program = reference(path)
+        version(program)
+    except OSError as error:
         raise click.ClickException(f"nothing to compare with: {error}") from error
+    except CalledProcessError as error:
+        raise click.ClickException(f"{error.cmd[0]} is not an etcd server") from error
+    return program
 
 
 def announced(directory: Path, peer: "Program | None") -> "Machine":

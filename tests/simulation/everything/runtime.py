@@ -91,6 +91,9 @@ class _Worker:
         while self._jobs and self._process.is_alive:
             self._run()
 
+    def abandon(self) -> None:
+        self._jobs.clear()
+
     def _run_later(self) -> None:
         self._loop.call_later(self._process.rng.uniform(*_JOB_S), self._run)
 

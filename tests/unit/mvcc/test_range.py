@@ -1,5 +1,7 @@
 """The quirks of Range that clients can observe."""
 
+import tracemalloc
+
 import pytest
 
 from kvstore.base.errors import Compacted, FutureRevision
@@ -134,6 +136,20 @@ def test_slices_of_large_values_are_short_at_current_and_past_revisions(keyspace
         view.close()
         assert max(map(len, slices)) <= 2
         assert sum(map(len, slices)) >= 20
+
+
+def test_a_keys_only_sort_by_value_holds_each_value_once(keyspace: Keyspace) -> None:
+    for number in range(40):
+        keyspace.put(b"%02d" % number, b"%02d" % (40 - number) * 50_000)
+    query = RangeQuery(keys=EVERYTHING, sort_target=SortTarget.VALUE, keys_only=True)
+    view = keyspace.store.view()
+    tracemalloc.start()
+    found = [kv for page in view.range_slices(query) for kv in page]
+    _, peak_bytes = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    view.close()
+    assert decode_key_value(found[0]).key == b"39"
+    assert peak_bytes < 1.5 * 40 * 100_000
 
 
 @pytest.mark.parametrize("limit", [0, 3, 4500])

@@ -9,7 +9,7 @@ import pytest
 
 from kvstore.apply import deferred
 from kvstore.base import fast_paths
-from kvstore.base.errors import Code, RequestFailed
+from kvstore.base.errors import Code, KeyspaceDamaged, RequestFailed
 from kvstore.mvcc import ReadView
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.http.endpoints import HttpRoutes
@@ -99,6 +99,19 @@ def test_any_exception_in_a_handler_fails_its_request(
             assert [one.exc_info is not None for one in causes] == [True], what
             (again,) = await member.calls(KV + rpc, [raw])
             assert status(again) == Code.OK, what
+
+    run(tmp_path, test)
+
+
+def test_damage_is_named_with_a_code_on_which_clients_fail_over(tmp_path, monkeypatch):
+    def damaged(*_, **__):
+        raise KeyspaceDamaged("page 7 has a wrong checksum")
+
+    async def test(member):
+        monkeypatch.setattr(ReadView, "range_slices", damaged)
+        (failed,) = await member.calls(KV + "Range", [ALL.SerializeToString()])
+        assert status(failed) == Code.UNAVAILABLE
+        assert "damage" in failed.headers["grpc-message"]
 
     run(tmp_path, test)
 
