@@ -112,13 +112,13 @@ class Options:
         listed = [text for text in peers.split(",") if text] if isinstance(peers, str) else peers
         own = parsed(address, "address")
         options = cls(
-            directory=RuntimeDirectory(Path(directory).resolve()),
+            directory=RuntimeDirectory(_expanded(directory).resolve()),
             working_directory=str(Path.cwd()),
             name=name or ("lone" if own is None else host_and_port(own)),
             address=own,
             listen_address=parsed(listen_address, "listen_address") or (own and _bindable(own)),
             client_address=parsed(client_address, "client_address"),
-            peers=tuple(sorted({_address(text, "peers", scheme) for text in listed})),
+            peers=_checked_peers([_address(text, "peers", scheme) for text in listed]),
             voters=_checked_voters(voters),
             replace_voter_after=checked_seconds(replace_voter_after, "replace_voter_after"),
             forget_after=checked_seconds(forget_after, "forget_after"),
@@ -274,6 +274,22 @@ def checked_seconds(value: object, argument: str) -> float | None:
     return float(value)
 
 
+def _expanded(path: StrPath) -> Path:
+    try:
+        return Path(path).expanduser()
+    except RuntimeError:
+        raise InvalidOptions(f"{path}: no such home directory. Give an absolute path") from None
+
+
+def _checked_peers(peers: Sequence[Url]) -> tuple[Url, ...]:
+    for peer in peers:
+        if peers.count(peer) > 1:
+            raise InvalidOptions(
+                f"peers has {host_and_port(peer)} twice: list each node once, by its own address"
+            )
+    return tuple(sorted(peers))
+
+
 def _checked_voters(voters: object) -> int:
     if not isinstance(voters, int) or voters < 1:
         raise InvalidOptions(f"voters must be a positive integer, not {voters!r}")
@@ -314,7 +330,7 @@ def _checked_certificates(tls: Certificates) -> Certificates:
         )
     # Not resolved: renewals often replace the target of a link.
     ca, certificate, key = (
-        str(Path(file).absolute()) for file in (tls.ca, tls.certificate, tls.key)
+        str(_expanded(file).absolute()) for file in (tls.ca, tls.certificate, tls.key)
     )
     return Certificates(ca=ca, certificate=certificate, key=key)
 

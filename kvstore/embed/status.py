@@ -1,6 +1,7 @@
 """Derives the state of a member from the lines of its JSON log, without I/O."""
 
 import json
+import re
 from collections import deque
 from typing import NamedTuple
 
@@ -11,6 +12,7 @@ _STARTING = "starting a member"
 _READY = "ready to serve client requests"
 _NOT_SERVING = ("joining the cluster", "the member's data is unusable: repairing it")
 _WAITING = "waiting for peers"
+_MAYBE_COPY = "the data directory may be a copy, so the member waits until a peer dials it"
 _DISK_FULL = "disk full: the member starts once there is space"
 _INVALID_FLAGS = "failed to verify flags"
 _CANNOT_LEAVE = "the member cannot leave"
@@ -44,6 +46,8 @@ class Status:
         self.waiting = ""
         """What the member last said it is waiting for."""
         self.failure: Failure | None = None
+        self._doubt = ""
+        """What to add to `waiting`, since the peers may not be the cause."""
         self._fatal: list[Failure] = []
         self._other_lines: deque[str] = deque(maxlen=_OTHER_LINES_KEPT)
 
@@ -63,12 +67,13 @@ class Status:
         message = str(record.get("msg"))
         if message == _STARTING:  # also after a repair, in the same process
             self.is_ready, self.waiting, self.failure = False, "", None
+            self._doubt = ""
         elif message == _READY:
             self.is_ready, self.waiting = True, ""
         elif message in _NOT_SERVING:
             self.is_ready = False
-        elif message == _WAITING:
-            self.waiting = _awaited(record)
+        elif message in (_WAITING, _MAYBE_COPY):
+            self._note_wait(record)
         elif message == _DISK_FULL:
             self.is_ready = False
             self.failure = Failure("DiskFull", f"the disk is full: {record.get('why')}")
@@ -80,6 +85,13 @@ class Status:
             self._fatal.append(Failure("WrongDirectory", f"{message}. Move the directory away"))
         elif record.get("level") == "fatal":
             self._fatal.append(_failure(record))
+
+    def _note_wait(self, record: Record) -> None:
+        if record["msg"] == _WAITING:
+            self.waiting = _awaited(record) + self._doubt
+        elif not self._doubt:
+            self._doubt = f". Also, {_MAYBE_COPY}. {_with_arguments(str(record.get('fix')))}"
+            self.waiting = (self.waiting or "its peers") + self._doubt
 
     def exited(self, code: int) -> None:
         """Take note of the process's end. After a successful start, that is no failure to start."""
@@ -110,8 +122,14 @@ def _awaited(record: Record) -> str:
     return f"{listed('peers', ', ') or 'its peers'} ({'; '.join(reasons)})"
 
 
+def _with_arguments(advice: str) -> str:
+    """Reword the advice for a moved member, which names flags that a node does not take."""
+    advice = advice.replace("its --name and peer URLs", "its name and address")
+    return re.sub(r"start it with --name (.+)", r'open the node with name="\1"', advice)
+
+
 def _failure(record: Record) -> Failure:
-    text = str(record.get("error") or record.get("msg"))
+    text = _with_arguments(str(record.get("error") or record.get("msg")))
     if "address already in use" in text:
         return Failure("AddressInUse", f"{text}. Stop what listens there, or use another port")
     if record.get("msg") == _INVALID_FLAGS:

@@ -154,21 +154,50 @@ def refuse_to_leave() -> None:
 
 
 def check_address(config: ServerConfig, member: MemberId, membership: Membership) -> None:
-    """Refuse the directory of an only voter that is not at its URL: no peer would stop a copy.
+    """Warn of a member that is not at its URL. Refuse an only voter: no peer would stop a copy.
 
     Raises:
-        ForeignDataDirectory: it is such a directory.
+        ForeignDataDirectory: it is the directory of an only voter at another URL.
     """
     peers, stored = config.cluster.peers, membership.peer_urls.get(member, ())
-    if peers is None or config.cluster.is_forced_alone or membership.voters != {member}:
+    if peers is None or config.cluster.is_forced_alone or peers.url in stored:
         return
-    if peers.url not in stored:
+    if membership.voters == {member}:
         raise ForeignDataDirectory(
             f"{config.data_dir} is of a cluster's only voter, at {','.join(stored)}, but this node "
             f"advertises {peers.url}. Nothing was deleted. Restore with "
             f"--initial-advertise-peer-urls={peers.url}, on one node only. If the member has moved "
             "here, start kvstored once without --peers, and run `kvstorectl member update`"
         )
+    # Not refused: a member that was updated while it was down learns of that from the leader.
+    if why := _misplacement(peers.url, member, membership):
+        logger.warning("the node does not advertise its member's peer URL", extra={"why": why})
+
+
+def why_leaderless(url: str, member: MemberId, membership: Membership) -> str:
+    """Explain why the member that advertises `url` may be waiting for the absent voters."""
+    return _misplacement(url, member, membership) or (
+        f"these are voters, and a leader needs a majority of the {len(membership.voters)} voters. "
+        "Start them, even if they are not among the listed peers: a node that stops hands its vote "
+        "to one that still runs"
+    )
+
+
+def _misplacement(url: str, member: MemberId, membership: Membership) -> str:
+    stored = membership.peer_urls.get(member, ())
+    if not stored or url in stored:
+        return ""
+    found = f"the data directory is of the member at {','.join(stored)}, but this node is at {url}"
+    update = f"run `kvstorectl member update {member:x} --peer-urls {url}` on a running member"
+    if url.partition("://")[2] in {known.partition("://")[2] for known in stored}:
+        return (
+            f"{found}. A secret or certificates make the scheme https. Start the node with them "
+            f"only if the cluster was founded with them. If only this URL is wrong, {update}"
+        )
+    return (
+        f"{found}. A copy of a directory cannot join: give a new node an empty one. If the member "
+        f"has moved here, {update}"
+    )
 
 
 async def watch_isolation(member: Member, peers: PeersConfig, context_for: ContextFor) -> NoReturn:
@@ -184,7 +213,8 @@ async def watch_isolation(member: Member, peers: PeersConfig, context_for: Conte
             has_met = bool(linked or member.metrics.lost_links)
             if failure := period.failure(survey, _CLOCK.monotonic(), has_met=has_met):
                 member.stop(failure)
-            pacing.log(WaitFor(sorted(absent), "a leader needs a majority of the voters"), survey)
+            why = why_leaderless(peers.url, member.id, membership)
+            pacing.log(WaitFor(sorted(absent), why), survey)
             await asyncio.sleep(_LEADERLESS_PAUSE_S)
 
 
@@ -222,7 +252,7 @@ async def _survey(urls: Iterable[str], request: Request, context_for: ContextFor
             return Silence("closed the connection without a response", is_rejection=True)
         # A proxy whose backend is down closes the connection during the handshake.
         is_rejection = isinstance(result, ssl.SSLError) and not isinstance(result, ssl.SSLEOFError)
-        return Silence(problem_text(result), is_rejection)
+        return Silence(problem_text(url, result), is_rejection)
 
     asked = sorted(urls)
     return dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))

@@ -78,3 +78,26 @@ def test_two_voters_of_five_nodes_can_stop_at_once() -> None:
 
     outcome = run_seed(0, episodes=[fleets.scale_up, stop_two_voters], is_founding=True)
     assert not outcome.guarantee, outcome.detail
+
+
+def test_votes_return_to_the_listed_nodes_after_their_rolling_restart() -> None:
+    async def restart_the_listed_and_lose_the_others(fleet) -> None:
+        listed, others = fleet.hosts[:3], fleet.hosts[3:]
+        await fleet.calm()
+        for host in [*others, *listed]:
+            await host.stop(is_graceful=True)
+            fleet.enlist(host, listed)
+            host.start()
+            await fleet.settle()
+
+        async def have_returned() -> bool:
+            return fleet.voters() == listed
+
+        await fleet.expect(have_returned, "the votes stay with nodes that are not listed")
+        await fleet.settle()
+        fleet.members = listed
+        await fleet.crash(*others)
+
+    episodes = [fleets.scale_up, restart_the_listed_and_lose_the_others]
+    outcome = run_seed(0, episodes=episodes, is_founding=True)
+    assert not outcome.guarantee, outcome.detail

@@ -203,10 +203,13 @@ class Candidate:
         if best.is_confirmed:
             return Enter(cluster)
         running = {url for url, got in members.items() if got.verdict is not Verdict.WAITING}
-        return WaitFor(
-            sorted(self.contacts - running) or sorted(running),
-            f"cluster {cluster:x} exists, but no leader with a quorum responds",
-        )
+        why = f"cluster {cluster:x} exists, but no leader with a quorum responds"
+        if any(got.verdict is Verdict.CONNECTED for got in ours):  # and that one may be the leader
+            why = (
+                f"a running member of cluster {cluster:x} already has this node's address, "
+                f"{self._config.url}. Give each node its own"
+            )
+        return WaitFor(sorted(self.contacts - running) or sorted(running), why)
 
     def _obstacle(self, survey: Survey, now: float) -> WaitFor | None:
         """Return what keeps this node from founding a cluster, if anything does."""
@@ -317,7 +320,8 @@ def _foreign(own: ClusterId, responses: Mapping[str, Response]) -> Refuse | None
             return Refuse(
                 f"the data directory is of cluster {own:x}, but {url} is of cluster "
                 f"{got.cluster_id:x}. Nothing was deleted. To join that cluster, move the data "
-                "directory away"
+                "directory away. If you restored this directory, stop the other nodes and empty "
+                "theirs instead"
             )
     return None
 

@@ -36,8 +36,13 @@ async def ask_peer(url: str, request: Request, context_for: ContextFor) -> Respo
         return problem
 
 
-def problem_text(problem: Exception) -> str:
+def problem_text(url: str, problem: Exception) -> str:
     """Describe why a peer gave no response."""
+    if isinstance(problem, EOFError) and url.startswith("http:"):
+        return (
+            "closed the connection: it has a secret or TLS certificates and this node has none, "
+            "or it is under repair, or of an earlier release"
+        )
     if isinstance(problem, EOFError):
         return "closed the connection: it is under repair, or of an earlier release"
     return str(problem) or type(problem).__name__
@@ -53,7 +58,7 @@ async def ask_peers(
 
     async def ask(url: str) -> Response | str:
         result = await ask_peer(url, request, context_for)
-        return result if isinstance(result, Response) else f"{url}: {problem_text(result)}"
+        return result if isinstance(result, Response) else f"{url}: {problem_text(url, result)}"
 
     async with asyncio.TaskGroup() as group:
         tasks = {group.create_task(ask(url)): url for url in sorted(urls)}

@@ -188,7 +188,7 @@ def test_what_does_not_belong_to_the_cluster_is_refused_with_its_data_untouched(
         Node(hosts.directories[2], **hosts.options(2) | {"peers": alone}).leave(timeout=0.5)
     before = data_files(hosts.directories[2])
 
-    with pytest.raises(WrongDirectory, match="is of cluster"):
+    with pytest.raises(WrongDirectory, match=r"is of cluster.*If you restored this directory"):
         hosts.open(2, peers=1)
     with pytest.raises(WrongDirectory, match="belongs to a node of a cluster"):
         Node(hosts.directories[2])
@@ -196,6 +196,24 @@ def test_what_does_not_belong_to_the_cluster_is_refused_with_its_data_untouched(
     with socket.create_server(("127.0.0.1", hosts.ports[2])), pytest.raises(AddressInUse):
         Node(hosts.directories[2], **hosts.options(2) | {"peers": alone})
     assert [member.name for member in first.client.member_list()] == [first.name]
+
+
+def test_a_missing_secret_and_a_taken_address_are_named(hosts, caplog):
+    first, second = hosts.found(2)
+
+    async def expect_warning(text: str, **options) -> None:
+        node = AsyncNode(hosts.directories[2], **hosts.options(2, peers=2) | options)
+        starting = asyncio.ensure_future(node.start())
+        await wait_until_async(lambda: text in caplog.text, what=text, timeout_s=120)
+        starting.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await starting
+
+    asyncio.run(expect_warning("it has a secret or TLS certificates", secret=None))
+    status = first.client.status()
+    leader = first if status.leader == status.header.member_id else second
+    taken = {"address": leader.name, "listen_address": hosts.addresses[2]}
+    asyncio.run(expect_warning("already has this node's address", **taken))
 
 
 def test_a_secret_can_be_changed_and_gives_clients_no_way_into_the_peer_port(hosts):
@@ -253,6 +271,17 @@ def test_a_snapshot_of_a_lone_store_grows_into_a_cluster(hosts, data):
     ctl("snapshot", "restore", snapshot, f"--data-dir={hosts.directories[0]}", *place)
 
     assert [node.client.get("k").value for node in hosts.found(2)] == [b"v", b"v"]
+
+
+def test_a_restore_with_the_wrong_scheme_is_refused(hosts, data):
+    snapshot, address = str(data.with_name("snapshot.db")), hosts.addresses[0]
+    with Node(data) as lone:
+        ctl("--endpoints", lone.endpoint, "snapshot", "save", snapshot)
+    place = f"--initial-advertise-peer-urls=http://{address}"
+    ctl("snapshot", "restore", snapshot, f"--data-dir={hosts.directories[0]}", place)
+
+    with pytest.raises(WrongDirectory, match=f"Restore with .*-urls=https://{address}"):
+        hosts.open(0, peers=1)
 
 
 def test_a_restore_for_another_address_is_refused_and_can_still_be_opened_alone(hosts, data):

@@ -25,6 +25,7 @@ LOCAL = {"address": "127.0.0.1:2380", "peers": ["127.0.0.1:2380"]}
         (LOCAL | {"address": "http://app1:2380"}, "is not an address"),
         (LOCAL | {"address": "127.0.0.1:0"}, "is not an address"),
         (LOCAL | {"peers": ["127.0.0.1:1,127.0.0.1:2"]}, "peers: .* is not an address"),
+        (LOCAL | {"peers": ["localhost:1", "LocalHost:1"]}, "peers has localhost:1 twice"),
         (LOCAL | {"peers": [2380]}, "peers: 2380 is not an address"),
         (LOCAL | {"address": "0.0.0.0:2380", "secret": SECRET}, "no node can be reached"),
         (LOCAL | {"address": "app1:2380"}, "app1:2380 is not on loopback"),
@@ -81,6 +82,14 @@ def test_random_secrets_are_accepted_in_the_usual_encodings():
         for text in (*texts, texts[2].rstrip("=")):
             assert checked_secrets(f"{text}\n") == (text,)
     assert checked_secrets(generate_secret()) != checked_secrets(generate_secret())
+
+
+def test_a_tilde_is_the_home_directory(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    options = AsyncNode("~/data", tls=Certificates(ca="~/a", certificate="b", key="c"))._options
+    assert (options.directory.data, options.tls.ca) == (tmp_path / "data", str(tmp_path / "a"))
+    with pytest.raises(InvalidOptions, match="no such home directory"):
+        AsyncNode("~no-such-user/data")
 
 
 def configured(directory: Path, **arguments):

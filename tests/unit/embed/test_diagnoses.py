@@ -1,0 +1,33 @@
+"""A node that cannot start names the cause, and advises in terms of its arguments."""
+
+import json
+
+from kvstore.embed.status import Status
+from kvstore.raft.consensus import Membership
+from kvstore.server.founding import why_leaderless
+from kvstore.server.repair.asking import problem_text
+
+MEMBERSHIP = Membership(
+    voters=frozenset({1, 2, 3}), peer_urls={n: (f"http://app{n}:2380",) for n in (1, 2, 3)}
+)
+
+
+def test_a_member_without_a_leader_blames_the_voters_only_at_its_own_url():
+    assert "majority of the 3 voters. Start" in why_leaderless("http://app1:2380", 1, MEMBERSHIP)
+    moved = why_leaderless("http://app4:2380", 1, MEMBERSHIP)
+    assert "A copy" in moved
+    assert "member update 1 --peer-urls http://app4:2380" in moved
+    assert "A secret or certificates" in why_leaderless("https://app1:2380", 1, MEMBERSHIP)
+
+
+def test_only_a_node_without_tls_is_told_that_it_may_lack_the_secret():
+    assert "secret" in problem_text("http://app1:2380", EOFError())
+    assert "secret" not in problem_text("https://app1:2380", EOFError())
+
+
+def test_the_suspicion_of_a_copy_outlasts_later_waits():
+    status = Status()
+    copy = "the data directory may be a copy, so the member waits until a peer dials it"
+    status.read(json.dumps({"msg": copy, "fix": "start it with --name app1:2380"}))
+    status.read(json.dumps({"msg": "waiting for peers", "peers": ["a"], "why": "b"}))
+    assert status.waiting == f'a (b). Also, {copy}. open the node with name="app1:2380"'
