@@ -3,6 +3,7 @@
 import json
 
 from kvstore.embed.status import Status
+from kvstore.member.repair.requester import _DUPLICATE
 from kvstore.raft.consensus import Membership
 from kvstore.server.founding import why_leaderless
 from kvstore.server.repair.asking import problem_text
@@ -31,3 +32,10 @@ def test_the_suspicion_of_a_copy_outlasts_later_waits():
     status.read(json.dumps({"msg": copy, "fix": "start it with --name app1:2380"}))
     status.read(json.dumps({"msg": "waiting for peers", "peers": ["a"], "why": "b"}))
     assert status.waiting == f'a (b). Also, {copy}. open the node with name="app1:2380"'
+
+
+def test_a_duplicate_is_advised_on_its_address():
+    status = Status()
+    status.read(json.dumps({"level": "fatal", "error": _DUPLICATE, "cause": "DuplicateMember"}))
+    status.exited(1)
+    assert status.failure.message.endswith("is a duplicate. Give each node its own address")
