@@ -123,7 +123,7 @@ def _awaited(record: Record) -> str:
 
 
 def _with_arguments(advice: str) -> str:
-    """Reword the advice for a moved or duplicate member, which names flags that a node does not take."""
+    """Reword the advice for a moved or duplicate member, which names flags, not arguments."""
     advice = advice.replace("its --name and peer URLs", "its name and address")
     advice = advice.replace("Check --name and the peer URLs", "Give each node its own address")
     return re.sub(r"start it with --name (.+)", r'open the node with name="\1"', advice)
