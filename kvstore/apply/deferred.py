@@ -6,14 +6,17 @@ would have seen. Responses to reads consist of the same parts.
 
 A protobuf message starts with its size, so there are two passes. `measure` reads all ranges and
 keeps the first bytes, and only sizes the others; `pieces` reads those while the response is sent.
+A range resumes after the keys that were kept, or from its start if its scan cannot say where.
 """
 
 from collections.abc import Generator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from kvstore.apply.reply import END, DeferredRead, Part, range_tail, tag_of
 from kvstore.apply.slicing import Sliced, SliceMeter
-from kvstore.backend.backend import SLICE
+from kvstore.backend.backend import SLICE, SLICE_BYTES
+from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import Handoff, RangeSlices, RangeTail, ReadView
 from kvstore.mvcc.selection import Output
 from kvstore.wire.protobuf import WireType, encode_varint
@@ -39,6 +42,7 @@ class MeasuredBody:
         """Whether `kept` holds bytes only."""
         self._view = view
         self._handoff = handoff
+        self._kept_bytes_max = kept_bytes_max
         self._spare_bytes = kept_bytes_max
         self._meter = SliceMeter()
 
@@ -83,7 +87,10 @@ class MeasuredBody:
             yield b"".join(waiting)
             waiting = []
             if isinstance(part, DeferredRead):
-                for found in self._slices(part, Output(tag_of(part.field), self._handoff)):
+                output = Output(tag_of(part.field), self._handoff)
+                output.slice_bytes = _slice_bytes(self._kept_bytes_max)
+                output.has_tail = part.has_tail
+                for found in self._slices(part, output):
                     yield b"".join(found)
         yield b"".join(waiting)
 
@@ -92,26 +99,31 @@ class MeasuredBody:
         slices = self._slices(read, output)
         # A slice of any other range may have skipped many records.
         is_lookup = read.query.keys.is_single and read.query.revision <= 0
-        first, read_bytes = len(self.kept), 0
+        read_bytes = 0
+        # The last point from which the range can resume, and what has been kept up to there.
+        rest: tuple[KeyRange, int] | None = None
+        kept_pieces, kept_bytes = len(self.kept), 0
         while self.size_bytes <= MESSAGE_BYTES_MAX:
             try:
                 piece = b"".join(next(slices))
             except StopIteration as stop:
                 tail: RangeTail = stop.value
-                if read_bytes <= self._spare_bytes:
-                    self._spare_bytes -= read_bytes
+                self._spare_bytes -= kept_bytes if output.is_sizing else read_bytes
                 if read.has_tail:
                     self._add(range_tail(tail.count, more=tail.more))
                 return
             piece_bytes, output.sized_bytes = len(piece) + output.sized_bytes, 0
             self.size_bytes += piece_bytes
             read_bytes += piece_bytes
-            if read_bytes > self._spare_bytes:
-                self.kept[first:] = [read]
+            if read_bytes <= self._spare_bytes:
+                if piece:
+                    self.kept.append(piece)
+                if output.rest is not None:
+                    rest, kept_pieces, kept_bytes = output.rest, len(self.kept), read_bytes
+            elif not output.is_sizing:
+                self.kept[kept_pieces:] = [read if rest is None else _rest_of(read, *rest)]
                 self.is_whole = False
                 output.is_sizing = True
-            elif piece:
-                self.kept.append(piece)
             if self._meter.is_full(_SINGLE_READ_RECORDS if is_lookup else SLICE, len(piece)):
                 yield
 
@@ -124,3 +136,16 @@ class MeasuredBody:
     def _add(self, piece: bytes) -> None:
         self.kept.append(piece)
         self.size_bytes += len(piece)
+
+
+def _slice_bytes(kept_bytes_max: int) -> int:
+    """Longer slices take fewer thread switches and branch reads, and the kept bytes make room."""
+    return max(SLICE_BYTES, kept_bytes_max // 8)
+
+
+def _rest_of(read: DeferredRead, keys: KeyRange, passed: int) -> DeferredRead:
+    """Return the read of `keys`, which follow the `passed` keys that `read` has returned."""
+    limit = read.query.limit
+    assert not 0 < limit <= passed, "nothing is left to read"
+    query = replace(read.query, keys=keys, limit=max(limit - passed, 0))
+    return DeferredRead(query, read.field, has_tail=False, is_checked=True)

@@ -134,7 +134,7 @@ class Native(Protocol):
         history: TreeState,
         selection: tuple[object, ...],
         position: tuple[bytes, bytes | None, bytes, int],
-        output: tuple[int, bool],
+        output: tuple[int, bool, int],
         work_max: int,
         /,
     ) -> tuple[list[bytes], int, int, int, bytes, bytes | None, bytes, bool]:

@@ -62,10 +62,16 @@ void copy_page(Call *call, uint64_t number, uint8_t *copy) {
     copying = NULL;
 }
 
-void read_page(Call *call, uint64_t number, uint8_t *copy) {
+void read_page_ahead(Call *call, uint64_t number, uint8_t *copy, uint64_t next) {
     copy_page(call, number, copy);
-    uint32_t sum = little32((const uint8_t *)call->sums.buf + 4 * number);
-    if (crc32c(0, copy, call->page_bytes) != sum) fail(call, WRONG_CHECKSUM);
+    const uint8_t *map = call->map.buf;
+    const uint8_t *ahead = next && next < call->pages ? map + next * call->page_bytes : copy;
+    uint32_t sum = checksum_of(call, number);
+    if (crc32c_ahead(0, copy, call->page_bytes, ahead) != sum) fail(call, WRONG_CHECKSUM);
+}
+
+void read_page(Call *call, uint64_t number, uint8_t *copy) {
+    read_page_ahead(call, number, copy, 0);
 }
 
 /* --- memory */
@@ -88,7 +94,8 @@ uint8_t *extend_output(Call *call, size_t size) {
     if (!output->data || size > output->capacity - output->size) {
         size_t needed = output->size + size;
         /* Most outputs are either short or a full slice, and `realloc` may copy. */
-        size_t capacity = needed <= 16384 ? 16384 : needed + SLICE_BYTES;
+        size_t slice_bytes = Py_MAX(call->expected_bytes, SLICE_BYTES);
+        size_t capacity = needed <= 16384 ? 16384 : needed + slice_bytes;
         uint8_t *data = realloc(output->data, capacity);
         if (!data) fail(call, NO_MEMORY);
         output->data = data;

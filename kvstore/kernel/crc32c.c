@@ -35,6 +35,24 @@ static void prepare_portable(void) {
     }
 }
 
+/* These are polynomials modulo `POLYNOMIAL`, in which the highest bit stands for 1. */
+uint32_t crc32c_multiply(uint32_t crc, uint32_t factor) {
+    uint32_t product = 0;
+    for (; factor; factor <<= 1) {
+        product ^= crc & -(factor >> 31);
+        crc = crc >> 1 ^ (POLYNOMIAL & -(crc & 1));
+    }
+    return product;
+}
+
+uint32_t crc32c_factor(size_t size) {
+    uint32_t factor = 1u << 31;
+    for (uint32_t power = factor >> 8; size; size >>= 1, power = crc32c_multiply(power, power)) {
+        if (size & 1) factor = crc32c_multiply(factor, power);
+    }
+    return factor;
+}
+
 /* Inline assembly needs no compiler flag, which would let the instruction escape its test. */
 #if defined(__x86_64__)
 #define HAS_INSTRUCTION __builtin_cpu_supports("sse4.2")
@@ -57,6 +75,7 @@ static inline uint64_t add_word(uint64_t state, uint64_t word) {
  * which together are nearly a page of 4 KiB.
  */
 #define LANE_BYTES 1360
+#define ROW_BYTES 40 /* of each lane; together about two cache lines */
 
 static bool has_instruction;
 /* A CRC is linear: after a lane of zeros, a state is the XOR of an entry for each of its bytes. */
@@ -67,16 +86,21 @@ static inline uint64_t skip_lane(uint64_t state) {
            after_lane[2][state >> 16 & 255] ^ after_lane[3][state >> 24 & 255];
 }
 
-uint32_t crc32c(uint32_t crc, const uint8_t *data, size_t size) {
+uint32_t crc32c_ahead(uint32_t crc, const uint8_t *data, size_t size, const uint8_t *ahead) {
     if (!has_instruction) return crc32c_portable(crc, data, size);
     uint64_t state = (uint32_t)~crc;
     for (; size >= 3 * LANE_BYTES; data += 3 * LANE_BYTES, size -= 3 * LANE_BYTES) {
         uint64_t second = 0, third = 0;
+        for (size_t row = 0; row < LANE_BYTES; row += ROW_BYTES, ahead += 3 * ROW_BYTES) {
+            __builtin_prefetch(ahead);
+            __builtin_prefetch(ahead + 3 * ROW_BYTES / 2);
 #pragma GCC unroll 5
-        for (size_t at = 0; at < LANE_BYTES; at += 8) {
-            state = add_word(state, little64(data + at));
-            second = add_word(second, little64(data + LANE_BYTES + at));
-            third = add_word(third, little64(data + 2 * LANE_BYTES + at));
+            for (size_t word = 0; word < ROW_BYTES; word += 8) {
+                const uint8_t *at = data + row + word;
+                state = add_word(state, little64(at));
+                second = add_word(second, little64(at + LANE_BYTES));
+                third = add_word(third, little64(at + 2 * LANE_BYTES));
+            }
         }
         state = skip_lane(skip_lane(state) ^ second) ^ third;
     }
@@ -97,7 +121,8 @@ void crc32c_prepare(void) {
 
 #else
 
-uint32_t crc32c(uint32_t crc, const uint8_t *data, size_t size) {
+uint32_t crc32c_ahead(uint32_t crc, const uint8_t *data, size_t size, const uint8_t *ahead) {
+    (void)ahead;
     return crc32c_portable(crc, data, size);
 }
 

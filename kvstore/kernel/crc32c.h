@@ -7,10 +7,19 @@
 /* Builds the tables and looks for the processor's instruction. Call it first, and once. */
 void crc32c_prepare(void);
 
-/* Returns the CRC-32C of what `crc` covers, followed by `data`. That of nothing is 0. */
-uint32_t crc32c(uint32_t crc, const uint8_t *data, size_t size);
+/* Like `crc32c`, and meanwhile prefetches `size` bytes at `ahead`, which cannot raise a signal. */
+uint32_t crc32c_ahead(uint32_t crc, const uint8_t *data, size_t size, const uint8_t *ahead);
 
-/* The same, without the processor's instruction. */
+/* Returns the CRC-32C of what `crc` covers, followed by `data`. That of nothing is 0. */
+static inline uint32_t crc32c(uint32_t crc, const uint8_t *data, size_t size) {
+    return crc32c_ahead(crc, data, size, data);
+}
+
+/* The CRC of A and then B is `crc32c_multiply(crc of A, crc32c_factor(size of B)) ^ crc of B`. */
+uint32_t crc32c_factor(size_t size);
+uint32_t crc32c_multiply(uint32_t crc, uint32_t factor);
+
+/* Like `crc32c`, without the processor's instruction. */
 uint32_t crc32c_portable(uint32_t crc, const uint8_t *data, size_t size);
 
 /* Compilers turn these into single loads, at any alignment. */

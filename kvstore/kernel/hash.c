@@ -3,6 +3,8 @@
 #include "layout.h"
 
 #define DIRECTORY_BYTES 8
+/* What precedes a KeyValue on the first of its overflow pages. */
+#define HEADERS_BYTES (PAGE_HEADER_BYTES + HISTORY_BYTES)
 
 typedef struct {
     Call call;
@@ -12,6 +14,7 @@ typedef struct {
     unsigned long long compacted;
     Span replaced; /* places, in ascending order */
     unsigned int crc;
+    uint32_t first_factor, page_factor; /* for a page without and with `HEADERS_BYTES` */
     Py_ssize_t work_max;
 } Hash;
 
@@ -47,6 +50,23 @@ static bool is_head(Hash *hash, const uint8_t *place, Span key) {
     }
 }
 
+/* Extends `crc` by a KeyValue. Each page that it fills has just been verified, so its checksum can
+ * stand for it, which saves a second pass.
+ */
+static uint32_t add_key_value(Hash *hash, uint32_t crc, const Record *record, Span key_value) {
+    Call *call = &hash->call;
+    size_t pages = record->value ? 0 : (HEADERS_BYTES + key_value.size) / call->page_bytes;
+    if (pages) {
+        crc ^= crc32c(0, key_value.data - HEADERS_BYTES, HEADERS_BYTES); /* cancels them */
+        take(call, &key_value, pages * call->page_bytes - HEADERS_BYTES);
+    }
+    for (size_t page = 0; page < pages; page++) {
+        crc = crc32c_multiply(crc, page ? hash->page_factor : hash->first_factor);
+        crc ^= checksum_of(call, record->overflow + page);
+    }
+    return crc32c(crc, key_value.data, key_value.size);
+}
+
 static void add_record(Hash *hash, const Record *record) {
     Call *call = &hash->call;
     const uint8_t *place = record->key.data;
@@ -62,12 +82,15 @@ static void add_record(Hash *hash, const Record *record) {
     memcpy(name, place, 8);
     memcpy(name + 9, place + 8, 8);
     uint32_t crc = crc32c(hash->crc, name, sizeof name - is_live);
-    hash->crc = crc32c(crc, key_value.data, key_value.size - (is_live ? 0 : after_key.size));
+    if (!is_live) key_value.size -= after_key.size;
+    hash->crc = add_key_value(hash, crc, record, key_value);
 }
 
 static void hash_step(void *argument) {
     Hash *hash = argument;
     Record record;
+    hash->first_factor = crc32c_factor(hash->call.page_bytes - HEADERS_BYTES);
+    hash->page_factor = crc32c_factor(hash->call.page_bytes);
     cursor_open(&hash->cursor, &hash->history, hash->start, hash->end, false);
     for (bool is_first = true; cursor_next(&hash->cursor, &record); is_first = false) {
         if (!is_first && hash->call.work >= (size_t)hash->work_max) {

@@ -70,6 +70,7 @@ typedef struct {
 
     size_t work; /* each record counts 1, and each page `PAGE_WORK` */
     Buffer output;
+    size_t expected_bytes; /* of `output`, or 0 for `SLICE_BYTES` */
     size_t items; /* in `output` */
     Block *blocks;
 
@@ -96,9 +97,16 @@ _Noreturn void fail(Call *call, Cause cause);
 /* Returns memory that lasts until `call_close`. */
 void *allocate(Call *call, size_t size);
 
+/* Of a page that has been read. */
+static inline uint32_t checksum_of(const Call *call, uint64_t number) {
+    return little32((const uint8_t *)call->sums.buf + 4 * number);
+}
+
 /* Both fill `copy`, which has `page_bytes`. The first does not verify it. */
 void copy_page(Call *call, uint64_t number, uint8_t *copy);
 void read_page(Call *call, uint64_t number, uint8_t *copy);
+/* The processor fetches the page `next`, unless that is 0, while this one is verified. */
+void read_page_ahead(Call *call, uint64_t number, uint8_t *copy, uint64_t next);
 
 /* Returns room for `size` more bytes at the end of the output. */
 uint8_t *extend_output(Call *call, size_t size);
@@ -128,6 +136,8 @@ typedef struct {
     PyObject *changes, *changed; /* of a write transaction: a dict, and its keys in order */
     Slot slots[BRANCH_SLOTS + LEAF_SLOTS]; /* the pages that this call has verified */
     Buffer long_value;
+    uint64_t last_read; /* the last leaf or overflow page */
+    uint64_t next_leaf; /* the one after the leaf that a cursor is entering, or 0 */
 } Tree;
 
 /* Its pointers are valid until the next lookup or cursor move in the same tree. */
@@ -156,7 +166,9 @@ typedef struct {
 /* Takes the tuple `TreeState` of `__init__.py`; returns false with a Python exception. */
 bool tree_open(Tree *tree, Call *call, PyObject *state);
 bool tree_get(Tree *tree, Span key, Record *record);
-/* Returns the first `size_max` bytes of a value, until the next call for this tree. */
+/* Returns the first `size_max` bytes of a value, until the next call for this tree. On overflow
+ * pages, the header of the first one precedes it.
+ */
 Span value_of(Tree *tree, const Record *record, size_t size_max);
 
 void cursor_open(Cursor *cursor, Tree *tree, Span start, Span end, bool reverse);

@@ -29,7 +29,7 @@ typedef struct {
     int reverse, keys_only, rank, is_counting, is_sizing;
     unsigned char tag;
     Condition conditions[CONDITIONS_MAX];
-    Py_ssize_t condition_count, work_max;
+    Py_ssize_t condition_count, slice_bytes, work_max;
     long long wanted;
     Span resumed; /* the place in the first key's chain at which the last step paused, or empty */
 
@@ -50,7 +50,7 @@ typedef struct {
 
 static bool is_full(const Select *select) {
     const Call *call = &select->call;
-    return call->work >= (size_t)select->work_max || call->output.size >= SLICE_BYTES ||
+    return call->work >= (size_t)select->work_max || call->output.size >= call->expected_bytes ||
            (call->items >= SLICE && !select->rank);
 }
 
@@ -223,6 +223,7 @@ static bool take_conditions(Select *select, PyObject *conditions) {
     select->condition_count = PyTuple_GET_SIZE(conditions);
     bool is_valid = select->condition_count <= CONDITIONS_MAX && select->rank >= 0 &&
                     select->rank < FIELDS && select->passed >= 0 && select->wanted < LLONG_MAX &&
+                    select->slice_bytes > 0 &&
                     (!select->resumed.size || select->resumed.size == PLACE_BYTES);
     for (Py_ssize_t index = 0; is_valid && index < select->condition_count; index++) {
         Condition *condition = &select->conditions[index];
@@ -233,6 +234,7 @@ static bool take_conditions(Select *select, PyObject *conditions) {
         is_valid = condition->field >= 0 && condition->field < FIELDS;
     }
     if (!is_valid) PyErr_SetString(PyExc_ValueError, "not a valid selection");
+    select->call.expected_bytes = (size_t)select->slice_bytes;
     if (select->rank) select->tag = 0;
     if (!select->tag) select->is_sizing = false;
     return is_valid;
@@ -248,12 +250,12 @@ static PyObject *select_keys(PyObject *Py_UNUSED(module), PyObject *arguments) {
     Select select = {0};
     Call *call = &select.call;
     PyObject *file, *heads, *history, *conditions, *result = NULL;
-    if (PyArg_ParseTuple(arguments, "OOO(KKppO!iLp)(O&O&O&L)(bp)n", &file, &heads, &history,
+    if (PyArg_ParseTuple(arguments, "OOO(KKppO!iLp)(O&O&O&L)(bpn)n", &file, &heads, &history,
                          &select.at, &select.changes_seen, &select.reverse, &select.keys_only,
                          &PyTuple_Type, &conditions, &select.rank, &select.wanted,
                          &select.is_counting, to_span, &select.start, to_end, &select.end, to_span,
                          &select.resumed, &select.passed, &select.tag, &select.is_sizing,
-                         &select.work_max) &&
+                         &select.slice_bytes, &select.work_max) &&
         take_conditions(&select, conditions) && call_open(call, file) &&
         tree_open(&select.heads, call, heads) && tree_open(&select.history, call, history) &&
         call_run(call, select_step, &select)) {

@@ -24,6 +24,18 @@ bool tree_open(Tree *tree, Call *call, PyObject *state) {
 
 /* --- pages */
 
+#define GAP_PAGES_MAX 2
+
+/* Reads a leaf, or the pages of a value. A scan that moves up through the file likely goes on. */
+static void read_run(Tree *tree, uint64_t first, uint64_t pages, uint8_t *copy) {
+    bool is_ascending = first - tree->last_read <= GAP_PAGES_MAX;
+    for (uint64_t page = 0; page < pages; page++, copy += tree->call->page_bytes) {
+        uint64_t guess = is_ascending || page + 1 < pages ? first + page + 1 : 0;
+        read_page_ahead(tree->call, first + page, copy, tree->next_leaf ? tree->next_leaf : guess);
+    }
+    tree->last_read = first + pages - 1;
+}
+
 /* Returns a page that has at least one node, and room for the offsets of all. */
 static inline const uint8_t *page_at(Tree *tree, uint64_t number, int level) {
     Call *call = tree->call;
@@ -31,7 +43,8 @@ static inline const uint8_t *page_at(Tree *tree, uint64_t number, int level) {
     Slot *slot = &tree->slots[is_leaf ? BRANCH_SLOTS + number % LEAF_SLOTS : number % BRANCH_SLOTS];
     if (!slot->page || slot->number != number) {
         if (!slot->page) slot->page = allocate(call, call->page_bytes);
-        read_page(call, number, slot->page);
+        if (is_leaf) read_run(tree, number, 1, slot->page);
+        else read_page(call, number, slot->page);
         slot->number = number;
         check_nodes(call, slot->page, is_leaf);
     }
@@ -52,9 +65,7 @@ Span value_of(Tree *tree, const Record *record, size_t size_max) {
         buffer->capacity = Py_MAX(pages * call->page_bytes, 2 * buffer->capacity);
         buffer->data = allocate(call, buffer->capacity);
     }
-    for (uint64_t page = 0; page < pages; page++) {
-        read_page(call, record->overflow + page, buffer->data + page * call->page_bytes);
-    }
+    read_run(tree, record->overflow, pages, buffer->data);
     return (Span){buffer->data + PAGE_HEADER_BYTES, size};
 }
 
@@ -159,7 +170,12 @@ static bool enter_next_leaf(Cursor *cursor) {
         const uint8_t *page = page_at(tree, cursor->path[level].page, level);
         ptrdiff_t index = cursor->path[level].index += cursor->step;
         if (index >= 0 && index < node_count(page)) {
+            ptrdiff_t next = index + cursor->step;
+            if (level == tree->depth - 2 && next >= 0 && next < node_count(page)) {
+                tree->next_leaf = child_at(tree->call, page, next);
+            }
             descend(cursor, level + 1, child_at(tree->call, page, index), (Span){NULL, 0});
+            tree->next_leaf = 0;
             return true;
         }
     }

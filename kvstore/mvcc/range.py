@@ -174,6 +174,7 @@ def _in_key_order(
     txn: Reader, query: RangeQuery, selection: Selection, output: Output
 ) -> RangeSlices:
     """Execute a query that is sorted by key, in either direction, or that only counts."""
+    selection.is_counting = output.has_tail
     yield from select(txn, query.keys, selection, output)
     return RangeTail(selection.counted, more=selection.has_more and not query.count_only)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from functools import partial
 
-from kvstore.backend.backend import Reader
+from kvstore.backend.backend import SLICE_BYTES, Reader
 from kvstore.backend.schema import KEYS, REVISIONS
 from kvstore.base.key_range import KeyRange, prefix_end
 from kvstore.mvcc.handoff import KernelCalls
@@ -42,7 +42,9 @@ def select(
         heads, history = txn.kernel_tree(KEYS), txn.kernel_tree(REVISIONS)
         if heads is None or history is None:
             break
-        position, form = (start, end, chain, selection.passed), (output.tag, output.is_sizing)
+        position = (start, end, chain, selection.passed)
+        slice_bytes = output.slice_bytes if calls.will_pause else SLICE_BYTES
+        form = (output.tag, output.is_sizing, slice_bytes)
         step = partial(
             heads.native.select, heads.file, heads.state, history.state, options, position, form
         )
@@ -51,14 +53,19 @@ def select(
         selection.counted += counted
         selection.last_key = last_key or selection.last_key
         output.sized_bytes += sized_bytes
+        output.rest = None
+        if rest is not None:
+            if selection.reverse:
+                # Every key in a directory begins with its chunk, and must be below the new end.
+                end = KeyRange.of(start, prefix_end(rest[:-1])).end if has_long_key else rest
+            else:
+                start = rest
+            if not has_long_key:
+                output.rest = (KeyRange(start, end), selection.passed)
         if rest is None or has_long_key or not calls.will_pause:
             yield found  # otherwise with the next pause, which saves an iteration of the loop
             found = []
         if rest is None:
             return
-        if selection.reverse:
-            # Every key in a directory begins with its chunk, and must be below the new end.
-            end = KeyRange.of(start, prefix_end(rest[:-1])).end if has_long_key else rest
-        else:
-            start = rest
+    output.rest = None
     yield from select_in_python(txn, KeyRange(start, end), selection, output)

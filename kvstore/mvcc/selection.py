@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from kvstore.backend.backend import SLICE_BYTES
+from kvstore.base.key_range import KeyRange
 from kvstore.mvcc.handoff import Handoff
 from kvstore.mvcc.history import ALL_CHANGES
 from kvstore.mvcc.key_value import repeated
@@ -68,6 +70,12 @@ class Output:
         self.is_sizing = False
         """With a tag, lets the scan add to `sized_bytes` in place of yielding, from now on."""
         self.sized_bytes = 0
+        self.slice_bytes = SLICE_BYTES
+        """A call of the kernel that is offered to `handoff` ends once it has this much output."""
+        self.has_tail = True
+        """Whether the range's count is used. If not, its scan may end at the limit."""
+        self.rest: tuple[KeyRange, int] | None = None
+        """The keys that the scan has yet to visit, and how many have passed; None if unknown."""
 
     def framed(self, key_values: list[bytes]) -> list[bytes]:
         """Return KeyValues in this form."""

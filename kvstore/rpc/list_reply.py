@@ -1,8 +1,8 @@
 """Sends range results of any size without buffering them in full.
 
 A short response is read in one step from the shared view, without taking an LMDB reader slot. A
-long one is read in slices from a pinned view: once to measure it and, unless it is small enough to
-buffer, a second time at the client's pace. The scan worker does the reading, if the C kernel can.
+long one is read in slices from a pinned view: once to measure it, and what is too much to buffer a
+second time, at the client's pace. The scan worker does the reading, if the C kernel can.
 """
 
 from collections.abc import Callable, Generator
@@ -30,7 +30,7 @@ SHORT_SLICES: Final = 16
 FEW_SLICES: Final = 4
 """This many slices (a few hundred keys) are read in one step regardless of the deadline."""
 KEPT_BYTES_MAX: Final = 4 * MIB
-"""A response up to this size is buffered, and so read only once."""
+"""This much of a response is buffered, and so read only once."""
 _KEEPING_READERS_MAX: Final = 16
 """`KEPT_BYTES_MAX` applies only while at most this many readers are open."""
 _KEPT_BYTES_MIN: Final = 32 * KIB

@@ -26,6 +26,8 @@ from tempfile import TemporaryDirectory
 
 import google_crc32c
 
+from kvstore.apply.deferred import MeasuredBody
+from kvstore.apply.reply import KVS_FIELD, DeferredRead
 from kvstore.backend import lmdb_page
 from kvstore.backend.backend import WHOLE, Reader
 from kvstore.backend.lmdb_file import DATA_FILE
@@ -35,6 +37,7 @@ from kvstore.kernel import Cause, Native
 from kvstore.mvcc import Handoff, RangeQuery
 from kvstore.mvcc.hash import hash_slices
 from kvstore.mvcc.range import range_slices
+from kvstore.mvcc.read_view import ReadView
 from kvstore.mvcc.revision import encode_revision
 from kvstore.mvcc.scan import select
 from kvstore.mvcc.selection import ALL_KEYS, CREATE, LEASE, MOD, NOW, VERSION, Output, Selection
@@ -45,6 +48,7 @@ from tools import build_kernel
 
 _TREES = (REVISIONS, KEYS, Tree.LONG_KEYS)
 _TAG = 0x12
+_TAIL_BYTES_MAX = 13
 _STEPS_MAX = 100_000
 _SANITIZERS = ("-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 _WARNINGS = ("-Wall", "-Wextra", "-Wshadow", "-Werror")
@@ -92,6 +96,20 @@ def _range(query: RangeQuery, current: int, form: str, txn: Reader) -> object:
     return found if form == "list" else b"".join(found), tail
 
 
+def _body(queries: list[RangeQuery], current: int, kept_bytes_max: int, txn: Reader) -> bytes:
+    """Measure a response and send it; where a range resumes depends on the slices."""
+    view = ReadView(txn, revision=current, compact_revision=0, counts=None, cache=None)
+    handoff = Handoff()
+    body = MeasuredBody(view, kept_bytes_max, handoff)
+    reads = [DeferredRead(query, KVS_FIELD, has_tail=True, is_checked=True) for query in queries]
+    _drained(body.measure(reads), handoff)
+    kept_bytes = sum(len(part) for part in body.kept if isinstance(part, bytes))
+    assert kept_bytes <= kept_bytes_max + len(reads) * _TAIL_BYTES_MAX
+    sent = b"".join(body.pieces())
+    assert len(sent) == body.size_bytes
+    return sent
+
+
 def _hash(revision: int, compacted: int, txn: Reader) -> object:
     handoff = Handoff()
     slices = hash_slices(txn, revision=revision, compact_revision=compacted, handoff=handoff)
@@ -119,6 +137,9 @@ def _scans(generator: kernel.Generator, compacted: int, current: int, count: int
     for _ in range(count):
         form = random.choice(("list", "field", "size"))
         yield partial(_range, generator.query(compacted, current), current, form)
+    for _ in range(count // 5):
+        queries = [generator.query(compacted, current) for _ in range(2)]
+        yield partial(_body, queries, current, 1 << random.randrange(8, 18))
     for _ in range(count // 10):
         yield partial(_hash, random.randint(max(compacted, 1), current), compacted)
         low, high = sorted(random.choices((-7, 0, 1, 2, 7, current // 2, 1 << 62), k=2))
@@ -309,7 +330,8 @@ def _raw_scans(
         at, wanted = random.choice((NOW, random.randint(1, current))), random.choice((5, ALL_KEYS))
         conditions = random.choice(((), ((CREATE, 0, current // 2, True),)))
         options = (at, 2, reverse, keys_only, conditions, random.choice((0, 0, MOD)), wanted, True)
-        form, bounds, chain, passed = (random.choice((0, _TAG)), is_sizing), [b"", None], b"", 0
+        form = (random.choice((0, _TAG)), is_sizing, random.choice((1, 1 << 20)))
+        bounds, chain, passed = [b"", None], b"", 0
         while True:
             position = (*bounds, chain, passed)
             step = native.select(file, heads, history, options, position, form, work_max)

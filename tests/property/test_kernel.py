@@ -4,18 +4,23 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from random import Random
 
 import google_crc32c
 import pytest
 
+from kvstore.apply.deferred import MeasuredBody
+from kvstore.apply.reply import KVS_FIELD, DeferredRead, range_body
 from kvstore.backend.damage import DAMAGED_FILE
 from kvstore.mvcc import Handoff, handoff
 from kvstore.mvcc.fast import batch
 from kvstore.mvcc.layout import TOMBSTONE
 from kvstore.mvcc.long_values import head_bytes_max
+from kvstore.mvcc.range import RangeQuery, SortOrder, joined_range
 from tests.property import kernel_fuzz
 from tests.support import kernel
+from tests.support.keyspace import EVERYTHING
 
 pytestmark = pytest.mark.slow  # the first test compiles the kernel
 
@@ -98,6 +103,20 @@ def test_a_scan_on_another_thread_sees_its_view_while_the_file_grows(keyspace):
 
     assert end.value.value == expected
     assert offered > 5
+
+
+@pytest.mark.parametrize("order", [SortOrder.ASCEND, SortOrder.DESCEND])
+@pytest.mark.parametrize("limit", [0, 250])
+def test_a_large_range_resumes_after_the_keys_that_were_kept(keyspace, order, limit):
+    query = RangeQuery(keys=EVERYTHING, sort_order=order, limit=limit)
+    with closing(keyspace.store.view()) as view:
+        expected = range_body(joined_range(view.range_slices(query), view.revision))
+        body = MeasuredBody(view, len(expected) // 2)
+        list(body.measure([DeferredRead(query, KVS_FIELD, has_tail=True, is_checked=False)]))
+        kept_bytes = sum(len(part) for part in body.kept if isinstance(part, bytes))
+
+        assert len(expected) // 3 < kept_bytes < len(expected)
+        assert (b"".join(body.pieces()), body.size_bytes) == (expected, len(expected))
 
 
 def test_a_call_that_outlasts_its_view_is_discarded(keyspace, tmp_path):
