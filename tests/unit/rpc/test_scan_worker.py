@@ -7,6 +7,7 @@ import pytest
 from kvstore import kernel
 from kvstore.backend.damage import DAMAGED_FILE
 from kvstore.backend.lmdb_file import DATA_FILE
+from kvstore.base.errors import RequestHitDamage
 from kvstore.member.scans import ScanWorker
 from kvstore.mvcc import handoff
 from kvstore.rpc import list_reply
@@ -126,7 +127,7 @@ def test_a_cancelled_scan_releases_its_view(run, path, message):
 
 
 @LONG_SCANS
-def test_damage_that_the_worker_finds_fails_the_request(run, path, message, caplog):
+def test_damage_that_the_worker_finds_fails_the_request(run, path, message):
     async def test(member, worker):
         directory = member.member.machine.backend.directory
         await begin(member, worker, path, message)
@@ -137,6 +138,6 @@ def test_damage_that_the_worker_finds_fails_the_request(run, path, message, capl
         worker.release()
         await until(lambda: member.member.keyspace.readers == 0)
         assert "wrong checksum" in (directory / DAMAGED_FILE).read_text()
-        assert "a request failed" in caplog.text
+        await until(lambda: RequestHitDamage.message.encode() in member.socket.received)
 
     run(test)
