@@ -13,9 +13,9 @@ from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnread
 
 DAMAGED_FILE: Final = "damaged"
 NEXT_STEP: Final = (
-    "Check the disk. Unless this member repairs itself, replace it (`kvstorectl member remove`, "
-    "`member add`, and a start with an empty data directory), or restore a backup if no healthy "
-    "quorum is left"
+    "Check the disk. If no automatic repair follows, replace this member (`kvstorectl member "
+    "remove`, `member add`, and a start with an empty data directory), or restore a backup if no "
+    "healthy quorum is left"
 )
 
 

@@ -165,6 +165,7 @@ def test_a_profiler_gets_its_placeholders_replaced_and_keeps_other_braces() -> N
         ("production --only etcd --check-goals", 2, "omit --only"),
         ("production --etcd /nowhere/etcd", 1, "no etcd at /nowhere/etcd"),
         ("production get --etcd .", 1, "etcdctl not found"),
+        ("shapes --etcd /bin/false", 1, "/bin/false is not an etcd server"),
         ("soak --profiler perf", 2, "no such program: 'perf'"),
     ],
 )
@@ -172,6 +173,8 @@ def test_what_is_wrong_or_missing_is_reported_before_anything_starts(
     words: str, status: int, message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "etcd").write_text("#!/bin/sh\necho etcd Version: 3.7.4\n")
+    (tmp_path / "etcd").chmod(0o755)
     result = CliRunner().invoke(bench, words.replace(" .", f" {tmp_path}").split())
     assert (result.exit_code, message in result.output) == (status, True), result.output
 
