@@ -394,6 +394,14 @@ def _hash(view: ReadView, revision: int) -> HashResult:
             return result
 
 
+def test_a_replay_from_the_compact_revision_matches_the_model() -> None:
+    machine = MemoryMachine()
+    machine.start(keyspace_format=2)
+    machine.write([[("put", KeyRange.single(b"a"), b"", 0)]] * 2, commits=1)
+    machine.compact(back=1)
+    machine.replay(KeyRange(b"\x00", None), back=1, which=0, revisions_max=1)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("machine", "examples"), [(MemoryMachine, 80), (LmdbMachine, 6)])
 def test_the_keyspace_matches_its_model(machine: type[KeyspaceMachine], examples: int) -> None:

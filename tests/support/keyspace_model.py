@@ -111,7 +111,9 @@ class KeyspaceModel:
         found = []
         for main in range(since, until + 1):
             events = [
-                event if main > self.compact_revision else event._replace(previous=None)
+                event
+                if main > self.compact_revision
+                else Event(event.is_delete, event.key, event.key_value, None, event.is_create)
                 for event in self.events.get(main, [])
                 if event.key in keys
             ]
