@@ -206,7 +206,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
     def read(self, query: RangeQuery, back: int, which: int) -> None:
         with self._a_view(which) as (view, model):
             revision = model.revision + 1 - back % (model.revision + 2)
-            at_revision = _at(query, revision)
+            at_revision = replace(query, revision=revision)
             if revision > model.revision:
                 with pytest.raises(FutureRevision):
                     view.range(at_revision)
@@ -371,11 +371,6 @@ class LmdbMachine(KeyspaceMachine):
         super().teardown()
         self.backend.close()
         self.directory.cleanup()
-
-
-def _at(query: RangeQuery, revision: int) -> RangeQuery:
-    fields = {name: getattr(query, name) for name in RangeQuery.__slots__}
-    return RangeQuery(**fields | {"revision": revision})
 
 
 def _check_range(found: RangeResult, model: KeyspaceModel, query: RangeQuery) -> None:
