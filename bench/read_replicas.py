@@ -64,7 +64,7 @@ def measure(
     watched: Sequence[MemberProcess],
 ) -> Cost:
     """Run one round, with the watchers spread over the `watched` members."""
-    groups = [watch(one, given.watchers // len(watched), given.per_stream) for one in watched]
+    groups = [watch(member, given.watchers // len(watched), given.per_stream) for member in watched]
     measured = [leader, *replicas]
     with Client(leader.endpoint) as client:
         client.status()  # connects

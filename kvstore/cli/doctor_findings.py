@@ -317,8 +317,8 @@ def _clusters(seen: Sequence[MemberReport]) -> list[Finding]:
 
 
 def _backup(seen: Sequence[MemberReport]) -> list[Finding]:
-    may_lead = [one for one in seen if not one.is_read_replica]
-    reports = {one.endpoint: one.backup for one in may_lead if one.backup is not None}
+    may_lead = [member for member in seen if not member.is_read_replica]
+    reports = {member.endpoint: member.backup for member in may_lead if member.backup is not None}
     found = [_backup_progress(name, one) for name, one in reports.items() if one.is_active]
     without = [name for name, one in reports.items() if not one.has_target]
     if 0 < len(without) < len(reports):

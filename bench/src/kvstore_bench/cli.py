@@ -274,7 +274,9 @@ def soak(  # noqa: PLR0913  # one per option
         chosen = etcd_store(peer) if peer else KVSTORE
         trends = soaking.run(report, setup, chosen, seconds=round(60 * minutes), rate=rate)
     click.echo("\n".join(map(str, trends)))
-    conclude(report.file, [str(one) for one in trends if not one.is_flat], check_goals=check_goals)
+    conclude(
+        report.file, [str(trend) for trend in trends if not trend.is_flat], check_goals=check_goals
+    )
 
 
 @bench.command()

@@ -298,8 +298,8 @@ def _is_right(call: Call, response: bytes, workload: Workload) -> bool:
             if done.succeeded:
                 return len(done.responses) == len(request.success)
             if workload.shape is Shape.CREATE_OR_PUT:
-                return [one.HasField("response_put") for one in done.responses] == [True]
-            found = [one.response_range.kvs[0].key for one in done.responses]
+                return [op.HasField("response_put") for op in done.responses] == [True]
+            found = [op.response_range.kvs[0].key for op in done.responses]
             return found == [one.request_range.key for one in request.failure] != []
         case rpc_pb2.LeaseGrantRequest():
             return rpc_pb2.LeaseGrantResponse.FromString(response).TTL == request.TTL
