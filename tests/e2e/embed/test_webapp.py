@@ -17,7 +17,7 @@ LATE_WRITE = "0 delay_request@2.8/4"
 
 
 def simulate(directory: Path, *, fence: str = "[term.held]", **variables: str) -> str:
-    """Run the example's test with a fixed seed, in a copy; return pytest's output."""
+    """Run the example's test derandomized, in a copy; return pytest's output."""
     for file in (EXAMPLE / "test_billing.py", EXAMPLE.parent / "pytest.ini"):
         shutil.copy(file, directory)
     code = (EXAMPLE / "billing.py").read_text()
@@ -25,7 +25,7 @@ def simulate(directory: Path, *, fence: str = "[term.held]", **variables: str) -
     own = ("PYTEST_", "KVSTORE_REPLAY", "KVSTORE_SEEDS", "KVSTORE_SEARCH")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(own)}
     return subprocess.run(
-        [sys.executable, "-m", "pytest", "--color=no", "--hypothesis-seed=0"],
+        [sys.executable, "-m", "pytest", "--color=no", "--hypothesis-profile=ci"],
         cwd=directory,
         env=inherited | {"TMPDIR": str(directory)} | variables,
         stdout=subprocess.PIPE,
