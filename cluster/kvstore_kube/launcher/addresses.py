@@ -63,6 +63,11 @@ class Addresses:
         return f"{self._pods}.0.0/16"
 
     @property
+    def load_balancer_range(self) -> str:
+        """The CIDR of LoadBalancer Services: the last part of `pod_range`, which no node has."""
+        return f"{self._pods}.255.0/24"
+
+    @property
     def api_service(self) -> str:
         """The address of the service `kubernetes`: the first of the range."""
         return f"{self._services}.0.1"
