@@ -15,7 +15,7 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     grace_s,
     next_step,
 )
-from kvstore_kube.kubelet.pods.pod_status import Report, status
+from kvstore_kube.kubelet.pods.pod_status import Report, last_terminated, status
 from kvstore_kube.kubelet.runtime.interface import ContainerId, Phase, Run
 
 NOW = 1_700_000_000.0
@@ -280,3 +280,12 @@ def test_a_container_that_was_stopped_for_a_new_image_is_not_reported_as_termina
     stopped = seen(pod(policy="Never"), replace(ended("main", 143), image="older"))
     assert starts(stopped) == [Start("main", 1)]
     assert "waiting" in reported(stopped)["containerStatuses"][0]["state"]
+
+
+def test_the_previous_log_is_that_of_the_last_state() -> None:
+    crashing = pod()
+    assert last_terminated(crashing, "main") is None
+    crashing["status"] = reported(seen(crashing, ended("main", 1, attempt=5), failures={"main": 6}))
+    assert last_terminated(crashing, "main") == ContainerId("u", "main", 5)
+    crashing["status"] = reported(seen(crashing, running("main")))
+    assert last_terminated(crashing, "main") is None

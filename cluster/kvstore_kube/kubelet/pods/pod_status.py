@@ -24,7 +24,13 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     names,
 )
 from kvstore_kube.kubelet.pods.resizing import IN_PROGRESS, PENDING, Obstacle, is_resizing
-from kvstore_kube.kubelet.runtime.interface import UNKNOWN_END, UNKNOWN_EXIT_CODE, Phase, Run
+from kvstore_kube.kubelet.runtime.interface import (
+    UNKNOWN_END,
+    UNKNOWN_EXIT_CODE,
+    ContainerId,
+    Phase,
+    Run,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -300,3 +306,11 @@ class _Condition:
 def latest_runs(runs: Sequence[Run], pod_uid: str) -> dict[str, Run]:
     """Return the latest run of each container of a pod, by name."""
     return {run.id.name: run for run in runs if run.id.pod_uid == pod_uid}
+
+
+def last_terminated(pod: JsonObject, name: str) -> ContainerId | None:
+    """Return the run that a container's `lastState` describes, if any."""
+    shown = string_at(_former(pod, name), "lastState", "terminated", "containerID")
+    attempt = shown.rpartition(".")[2]
+    uid = string_at(pod, "metadata", "uid")
+    return ContainerId(uid, name, int(attempt)) if attempt.isdecimal() else None

@@ -19,8 +19,9 @@ from kvstore.base.clock import Clock
 from kvstore.base.trust import trust
 from kvstore_kube.kube_api.objects import string_at
 from kvstore_kube.kubelet.kubelet import Kubelet
+from kvstore_kube.kubelet.pods.pod_status import last_terminated
 from kvstore_kube.kubelet.pods.pod_worker import PodWorker
-from kvstore_kube.kubelet.runtime.interface import ContainerId, Phase, Run, Runtime
+from kvstore_kube.kubelet.runtime.interface import Phase, Run, Runtime
 from kvstore_kube.kubelet.runtime.logs import BadLogOptions, lines, read_options
 from kvstore_kube.kubelet.runtime.usage import machine_usage
 from kvstore_kube.kubelet.server.port_forward import Destination
@@ -169,10 +170,10 @@ class KubeletServer:
             raise web.HTTPBadRequest(text=str(error)) from error
         wanted = run.id
         if request.query.get("previous") in ("true", "1"):
-            wanted = ContainerId(uid, run.id.name, run.id.attempt - 1)
-            if wanted.attempt < 0:
+            if (previous := last_terminated(worker.pod, run.id.name)) is None:
                 what = f'previous terminated container "{run.id.name}"'
                 raise web.HTTPBadRequest(text=f'{what} in pod "{parts["pod"]}" not found')
+            wanted = previous
 
         def is_running() -> bool:
             latest = self._run(uid, wanted.name)
