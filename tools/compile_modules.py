@@ -39,7 +39,8 @@ MODULES = {
     " read_view handoff revision scan selection selection_model store write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
-    "rpc": "access header kv_checks list_reply pipeline quota step_queue streams txn_overlaps",
+    "rpc": "access clients header kv_checks list_reply pipeline quota step_queue streams"
+    " txn_overlaps",
     "rpc/fast": "gathered kv requests",
     "rpc/services": "kv lease member_leases watch",
     "server": "runtime",
@@ -47,7 +48,7 @@ MODULES = {
     "transport": "connection link session transport",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
     "watch": "catch_up encoding hub range_index stream",
-    "wire": "protobuf",
+    "wire": "origin protobuf",
     "wire/grpc": "calls dispatch fast framing metadata replies tallies",
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
     " request_head sender stream stream_ids",

@@ -7,7 +7,7 @@ here, against the users and roles that this member has applied.
 
 from collections.abc import Callable, Mapping
 from enum import Enum
-from typing import Final, Protocol
+from typing import Final
 
 from kvstore.apply.command import OperationKind, as_user
 from kvstore.apply.permits import Permits
@@ -18,10 +18,10 @@ from kvstore.base.key_range import KeyRange
 from kvstore.member import Member
 from kvstore.member.loop.proposals import Done
 from kvstore.rpc.call import StreamCall, StreamHandler
+from kvstore.rpc.clients import Caller, Clients, token_of
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import rpc_pb2
 
-_BEARER: Final = "Bearer "
 PROPOSAL_OVERHEAD_BYTES: Final = 18
 """The bytes that etcd's log entry adds to a request: its id, a tag and a length."""
 
@@ -34,20 +34,6 @@ class Need(Enum):
     ROOT = "the role root"
 
 
-class Caller(Protocol):
-    """The parts of a call that identify its caller."""
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        """Request metadata."""
-        ...
-
-    @property
-    def client_name(self) -> str:
-        """The common name of the client's verified certificate; empty without one."""
-        ...
-
-
 class AccessControl:
     """Authenticates callers and rejects calls that lack permission."""
 
@@ -57,6 +43,7 @@ class AccessControl:
         self._keyspace = member.keyspace
         self._tokens = tokens
         self._trusts_certificates = trusts_certificates
+        self.clients = Clients(member.keyspace, tokens, trusts_certificates=trusts_certificates)
 
     @property
     def store(self) -> AuthStore:
@@ -78,7 +65,7 @@ class AccessControl:
             AuthRevisionOld: it is a JWT, and its user's password has changed.
         """
         store = self.store
-        token = _token_of(caller.metadata)
+        token = token_of(caller.metadata)
         if token is not None:
             identity = self._tokens.identity_of(token, store)
             if identity is None:
@@ -93,7 +80,7 @@ class AccessControl:
 
         In that case this member may not even know yet that authentication is enabled.
         """
-        token = _token_of(metadata)
+        token = token_of(metadata)
         return token is not None and self._tokens.is_ahead(token, self._keyspace)
 
     def when_known(self, then: Callable[[RpcError | None], None]) -> None:
@@ -187,13 +174,6 @@ class AccessControl:
             return open_(call)
 
         return opened
-
-
-def _token_of(metadata: Mapping[str, str]) -> str | None:
-    token = metadata.get("token")
-    if token is None:
-        token = metadata.get("authorization")
-    return None if token is None else token.removeprefix(_BEARER)
 
 
 class _IgnoredStream:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol, runtime_checkable
 
 from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import Origin
 
 
 class UnaryCall(Protocol):
@@ -22,6 +23,11 @@ class UnaryCall(Protocol):
     @property
     def client_name(self) -> str:
         """The common name of the client's verified certificate; empty without one."""
+        ...
+
+    @property
+    def origin(self) -> Origin:
+        """The connection on which the call arrived."""
         ...
 
     @property
@@ -127,6 +133,11 @@ class StreamCall(Protocol):
     @property
     def client_name(self) -> str:
         """The common name of the client's verified certificate; empty without one."""
+        ...
+
+    @property
+    def origin(self) -> Origin:
+        """The connection on which the call arrived."""
         ...
 
     @property

@@ -15,6 +15,7 @@ from kvstore.member.failures import deliver_result, request_failed
 from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.call import BufferedBody, Method, StreamHandler, StreamMethod, UnaryMethod
 from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import Origin
 
 _Reply = TypeVar("_Reply", bound=Message)
 
@@ -29,6 +30,9 @@ class Client(Protocol):
 
     @property
     def client_name(self) -> str: ...
+
+    @property
+    def origin(self) -> Origin: ...
 
     @property
     def is_open(self) -> bool: ...
@@ -110,6 +114,10 @@ class _UnaryCall:
         return self._client.client_name
 
     @property
+    def origin(self) -> Origin:
+        return self._client.origin
+
+    @property
     def is_open(self) -> bool:
         # Stays open even if the client has left, because work done for it may need undoing.
         return self._done is not None
@@ -161,6 +169,10 @@ class _StreamCall:
     @property
     def client_name(self) -> str:
         return self._client.client_name
+
+    @property
+    def origin(self) -> Origin:
+        return self._client.origin
 
     @property
     def is_open(self) -> bool:

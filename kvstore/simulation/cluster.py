@@ -21,6 +21,7 @@ from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.machine import Machine, MachineProfile
 from kvstore.simulation.oracle import Oracle
 from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import NO_CONNECTION
 
 _REDIAL_S = 0.25
 _SETTLE_POLL_S = 0.05
@@ -42,6 +43,7 @@ class DetachedCall:
 
     timeout_s = None
     is_open = True
+    origin = NO_CONNECTION
 
     def __init__(
         self,

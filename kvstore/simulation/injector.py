@@ -424,6 +424,7 @@ class Injector:
             self.cluster.send(path, request, observed)
 
         observed = DetachedCall(done, dict(call.metadata))
+        observed.origin = call.origin
         if fate is None or fate.kind is Fault.LOSE_RESPONSE:
             method.handle(observed if fate else _Following(call, done), request)
         elif fate.kind is Fault.DELAY_REQUEST:
@@ -509,6 +510,7 @@ class _Following(DetachedCall):
 
     def __init__(self, call: UnaryCall, done: Callable[[bytes | tuple[int, str]], None]) -> None:
         super().__init__(done, call.metadata)
+        self.origin = call.origin
         self._call = call
 
     @property

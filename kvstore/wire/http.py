@@ -4,6 +4,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from kvstore.wire.origin import NO_CONNECTION, Origin
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HttpRequest:
@@ -16,6 +18,7 @@ class HttpRequest:
     body: bytes
     client_name: str = ""
     """The common name of the client's verified certificate; empty without one."""
+    origin: Origin = NO_CONNECTION
     is_secure: bool = False
     """Whether the request arrived over TLS."""
     upgrade: "Upgrade | None" = None

@@ -20,6 +20,7 @@ from kvstore.wire.http import (
     WebSocket,
     WebSocketEvents,
 )
+from kvstore.wire.origin import NO_CONNECTION, Origin
 from kvstore.wire.websocket import WebSocketConnection, acceptance, handshake_refusal, is_handshake
 
 _ERROR_HEADERS = [("content-type", "text/plain; charset=utf-8"), ("connection", "close")]
@@ -53,6 +54,7 @@ class Http1Connection:
         header_bytes_max: int,
         wake: Callable[[], None],
         client_name: str = "",
+        origin: Origin = NO_CONNECTION,
         is_secure: bool = False,
     ) -> None:
         """`client_name` is the common name in the client's verified certificate."""
@@ -78,6 +80,7 @@ class Http1Connection:
         self._is_reading = False
         self._is_draining = False
         self._client_name = client_name
+        self._origin = origin
         self._is_secure = is_secure
         self._exchange: _Exchange | None = None
         """The request being handled."""
@@ -229,6 +232,7 @@ class Http1Connection:
                 headers=headers,
                 body=bytes(self._body),
                 client_name=self._client_name,
+                origin=self._origin,
                 is_secure=self._is_secure,
                 upgrade=partial(self._upgrade, method, headers) if is_handshake(headers) else None,
             )

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from kvstore.rpc.call import BufferedBody
 from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import NO_CONNECTION
 
 
 class FakeUnaryCall:
@@ -12,6 +13,7 @@ class FakeUnaryCall:
     def __init__(self, metadata: Mapping[str, str] | None = None) -> None:
         self.metadata = metadata or {}
         self.client_name = ""
+        self.origin = NO_CONNECTION
         self.timeout_s: float | None = None
         self.is_open = True
         self.message: bytes | None = None
@@ -36,6 +38,7 @@ class FakeStreamCall:
     def __init__(self, metadata: Mapping[str, str] | None = None) -> None:
         self.metadata = metadata or {}
         self.client_name = ""
+        self.origin = NO_CONNECTION
         self.is_open = True
         self.is_paused = False
         self.unsent_bytes = 0

@@ -14,6 +14,7 @@ from kvstore.rpc.gateway.routes import GatewayRoute
 from kvstore.rpc.steps import step_soon
 from kvstore.wire.grpc.tallies import Tally
 from kvstore.wire.http import Body, BodyEvents, HttpResponse, Respond
+from kvstore.wire.origin import Origin
 
 _REQUESTS_PER_STEP: Final = 256
 _STATUS = {
@@ -35,8 +36,6 @@ _STATUS = {
     Code.DATA_LOSS: 500,
     Code.UNAUTHENTICATED: 401,
 }
-_CLIENT = "gateway"
-"""The client address under which slow gateway requests are logged."""
 _JSON = "application/json"
 _HEADERS = {"grpc-metadata-content-type": "application/grpc"}
 _HEAD = HttpResponse(status=200, content_type=_JSON, headers=_HEADERS)
@@ -54,6 +53,7 @@ class CallContext(NamedTuple):
 
     route: GatewayRoute
     metadata: Mapping[str, str]
+    origin: Origin
     respond: Respond
     tally: Tally
     scheduler: Scheduler
@@ -74,6 +74,7 @@ class JsonUnaryCall:
 
     def __init__(self, context: CallContext) -> None:
         self.metadata = context.metadata
+        self.origin = context.origin
         self._context = context
         self._started = _begin(context.tally)
         self._writer: JsonWriter | None = None
@@ -148,7 +149,7 @@ class JsonUnaryCall:
     def _end(self, code: int) -> None:
         tally = self._context.tally
         if tally.clock is not None:
-            tally.took(tally.clock() - self._started, _CLIENT)
+            tally.took(tally.clock() - self._started, self.origin.address)
         if not self.is_open:
             tally.ended[Code.CANCELLED] += 1
         elif code:
@@ -164,6 +165,7 @@ class JsonStreamCall:
 
     def __init__(self, context: CallContext) -> None:
         self.metadata = context.metadata
+        self.origin = context.origin
         self.is_open = True
         self._context = context
         self._started = _begin(context.tally)

@@ -6,6 +6,7 @@ opened as a WebSocket, which carries the same lines.
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 
 from kvstore.base.errors import Code, RpcError
@@ -72,20 +73,18 @@ class Gateway:
             text = f"unknown method {name} for service {service}"
             respond(error_response(Code.UNIMPLEMENTED, text))
         elif request.upgrade is None:
-            self._serve(route, request.headers, request.body, respond)
+            self._serve(route, request, respond)
         else:
-            self._serve_websocket(route, request.headers, request.upgrade)
+            self._serve_websocket(route, request, request.upgrade)
 
-    def _serve(
-        self, route: GatewayRoute, headers: Mapping[str, str], body: bytes, respond: Respond
-    ) -> None:
-        """Serve a call whose requests are all in `body`."""
+    def _serve(self, route: GatewayRoute, request: HttpRequest, respond: Respond) -> None:
+        """Serve a call whose requests are all in the body."""
 
         def parsed(requests: list[bytes] | RpcError) -> None:
             if isinstance(requests, RpcError):
                 respond(error_response(requests.code, requests.message))
                 return
-            method, context = self._methods[route.method], self._context(route, headers, respond)
+            method, context = self._methods[route.method], self._context(route, request, respond)
             if isinstance(method, UnaryMethod):
                 method.handle(JsonUnaryCall(context), requests[0])
             else:
@@ -93,25 +92,24 @@ class Gateway:
                 call.open(method)
                 call.receive(requests, then=call.half_close)
 
-        self._parser.parse(route, body, parsed, lambda: respond.is_open)
+        self._parser.parse(route, request.body, parsed, lambda: respond.is_open)
 
-    def _serve_websocket(
-        self, route: GatewayRoute, headers: Mapping[str, str], upgrade: Upgrade
-    ) -> None:
+    def _serve_websocket(self, route: GatewayRoute, request: HttpRequest, upgrade: Upgrade) -> None:
         exchange = WebSocketExchange()
-        socket = exchange.accept(upgrade, headers)
+        socket = exchange.accept(upgrade, request.headers)
         if socket is None:
             return
-        headers, method = with_token(headers), self._methods[route.method]
+        request = replace(request, headers=with_token(request.headers))
+        method = self._methods[route.method]
         if isinstance(method, UnaryMethod) or not route.has_request_stream:
 
             def serve_first(body: bytes) -> None:
                 exchange.received = lambda _: None
-                self._serve(route, headers, body, exchange)
+                self._serve(route, replace(request, body=body), exchange)
 
             exchange.received = serve_first
             return
-        call = JsonStreamCall(self._context(route, headers, exchange))
+        call = JsonStreamCall(self._context(route, request, exchange))
 
         def receive(body: bytes) -> None:
             socket.pause_reading()  # until the handler has consumed this message's requests
@@ -121,11 +119,10 @@ class Gateway:
         exchange.events, exchange.received = call, receive
         call.open(method)
 
-    def _context(
-        self, route: GatewayRoute, headers: Mapping[str, str], respond: Respond
-    ) -> CallContext:
+    def _context(self, route: GatewayRoute, request: HttpRequest, respond: Respond) -> CallContext:
         tally = self._tallies.of(route.method, UNKNOWN, is_stream=route.is_stream)
-        return CallContext(route, _metadata(headers), respond, tally, self._scheduler)
+        metadata = _metadata(request.headers)
+        return CallContext(route, metadata, request.origin, respond, tally, self._scheduler)
 
 
 def _metadata(headers: Mapping[str, str]) -> Mapping[str, str]:

@@ -16,8 +16,8 @@ from kvstore.base.errors import (
 from kvstore.base.ids import LeaseId
 from kvstore.base.limits import MIB
 from kvstore.lease import TTL_MAX_S, TimeToLive
-from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
+from kvstore.rpc.clients import Caller
 from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import rpc_pb2

@@ -13,7 +13,8 @@ from kvstore.base.errors import RpcError
 from kvstore.base.ids import LeaseId
 from kvstore.lease import TimeToLive
 from kvstore.member import LeaseKeeper, Member
-from kvstore.rpc.access import AccessControl, Caller, Need
+from kvstore.rpc.access import AccessControl, Need
+from kvstore.rpc.clients import Caller
 from kvstore.rpc.kv_checks import LEASE_COST_BYTES
 from kvstore.rpc.quota import Quota
 from kvstore.rpc.services.lease import LeaseStatus

@@ -9,8 +9,8 @@ from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
 from kvstore.member.failures import request_failed
-from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
+from kvstore.rpc.clients import Caller
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.watch import WatchHub, WatchSpec

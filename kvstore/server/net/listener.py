@@ -23,6 +23,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import Method, UnaryMethod
 from kvstore.server.net.acceptor import Acceptor, log_rejected, unix_socket
+from kvstore.server.net.origins import origin_of
 from kvstore.server.tls.contexts import name_of
 from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
 from kvstore.wire.grpc.dispatch import Dispatcher, OpenHttp, Routes
@@ -38,6 +39,7 @@ from kvstore.wire.http2.frames import PREFACE, is_only_handshake
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
+from kvstore.wire.origin import NO_CONNECTION, Origin
 
 logger = logging.getLogger(__name__)
 
@@ -282,6 +284,7 @@ class Connection(asyncio.Protocol):
         """The reasons why reading is paused."""
         self._client_name = ""
         """The common name of the client's verified certificate."""
+        self._origin: Origin = NO_CONNECTION
         self._tls: ssl.SSLObject | None = None
         self._speaks_grpc = False
 
@@ -292,6 +295,7 @@ class Connection(asyncio.Protocol):
         if not self._listener.admit(self):
             self._transport.abort()
             return
+        self._origin = origin_of(transport)
         sock = transport.get_extra_info("socket")
         if sock is not None and sock.family in {socket.AF_INET, socket.AF_INET6}:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -421,11 +425,10 @@ class Connection(asyncio.Protocol):
 
     def close_if_revoked(self, revocation: Callable[[ssl.SSLObject], str]) -> None:
         """Abort the connection if `revocation` returns a reason."""
-        transport = self._transport
-        if transport is None or self._tls is None:
+        if self._tls is None:
             return
         if why := revocation(self._tls):
-            log_rejected("client", _address(transport), why)
+            log_rejected("client", self._origin.address, why)
             self.abort()
 
     def fail(self, cause: Exception) -> None:
@@ -449,9 +452,7 @@ class Connection(asyncio.Protocol):
         certificate = tls.getpeercert()
         if not self._listener.admits(certificate):
             assert self._transport is not None
-            log_rejected(
-                "client", _address(self._transport), "client certificate authentication failed"
-            )
+            log_rejected("client", self._origin.address, "client certificate authentication failed")
             self._transport.set_protocol(_Discard(self._listener, self))
             self.abort()
             return
@@ -489,6 +490,7 @@ class Connection(asyncio.Protocol):
                 header_bytes_max=self._limits.header_list_bytes_max,
                 wake=self._wake,
                 client_name=self._client_name,
+                origin=self._origin,
                 is_secure=self._tls is not None,
             )
         self._first_bytes = b""
@@ -518,8 +520,7 @@ class Connection(asyncio.Protocol):
         )
         self._http2.sender.client_name = self._client_name
         self._http2.sender.is_secure = self._tls is not None
-        assert self._transport is not None
-        self._http2.sender.client_address = _address(self._transport)
+        self._http2.sender.origin = self._origin
 
     def _open_http(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
         self._speaks_grpc = False
@@ -580,9 +581,3 @@ class _Discard(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         del exc
         self._listener.leave(self._connection)
-
-
-def _address(transport: asyncio.Transport) -> str:
-    """Return the client's address, or "unix" for a Unix socket."""
-    name = transport.get_extra_info("peername")
-    return f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix"

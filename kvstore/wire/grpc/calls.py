@@ -21,6 +21,7 @@ from kvstore.wire.grpc.tallies import UNCOUNTED, Tally
 from kvstore.wire.http import BodyEvents
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Stream
+from kvstore.wire.origin import Origin
 
 _ARE_FAST: Final = fast_paths.ARE_ON
 
@@ -44,6 +45,11 @@ class _Call:
     def client_name(self) -> str:
         """The common name of the client's verified certificate; empty without one."""
         return self._sender.client_name
+
+    @property
+    def origin(self) -> Origin:
+        """The connection on which the call arrived."""
+        return self._sender.origin
 
     @property
     def timeout_s(self) -> float | None:
@@ -185,7 +191,7 @@ class TimedUnaryCall(UnaryCall):
 
     def _measure(self) -> None:
         tally = self._rpc.tally
-        tally.took(_now(tally) - self._started, self._sender.client_address)
+        tally.took(_now(tally) - self._started, self._sender.origin.address)
 
 
 def _now(tally: Tally) -> float:

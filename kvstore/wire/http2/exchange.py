@@ -64,6 +64,7 @@ class Http2Exchange:
             headers=headers,
             body=bytes(self._body),
             client_name=self._sender.client_name,
+            origin=self._sender.origin,
             is_secure=self._sender.is_secure,
         )
         self._serve(request, self)

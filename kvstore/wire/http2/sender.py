@@ -22,6 +22,7 @@ from kvstore.wire.http2.frames import (
 )
 from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder, RawField
 from kvstore.wire.http2.stream import Stream
+from kvstore.wire.origin import NO_CONNECTION, Origin
 
 UNFLUSHED_BYTES_MAX: Final = 1 << 20
 """The approximate limit of one flush; the rest stays queued, where `unsent_bytes` counts it."""
@@ -37,7 +38,6 @@ class Sender:
     __slots__ = (
         "_drained",
         "_wake",
-        "client_address",
         "client_name",
         "crowded_bytes",
         "decline_deferred",
@@ -51,6 +51,7 @@ class Sender:
         "is_secure",
         "is_writable",
         "on_reset",
+        "origin",
         "out",
         "queued_bytes",
         "streams",
@@ -70,8 +71,8 @@ class Sender:
     ) -> None:
         self.client_name = ""
         """The common name in the client's verified certificate; set by the I/O layer."""
-        self.client_address = ""
-        """The client's address, usually `host:port`; set by the I/O layer."""
+        self.origin: Origin = NO_CONNECTION
+        """The client's address; set by the I/O layer."""
         self.is_secure = False
         """Whether the connection uses TLS; set by the I/O layer."""
         self.encoder = HeaderEncoder(frequent)

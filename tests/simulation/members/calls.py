@@ -10,6 +10,7 @@ from kvstore.rpc.call import BufferedBody, StreamMethod, UnaryMethod
 from kvstore.simulation.fakes.simulator import Simulator
 from kvstore.simulation.machine import Machine
 from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import NO_CONNECTION
 
 REFUSED_CONNECTION = "connection refused"
 LOST_CONNECTION = "connection lost"
@@ -63,6 +64,7 @@ class UnaryRequest:
     ) -> None:
         self.metadata: Mapping[str, str] = {"token": token} if token else {}
         self.client_name = ROOT
+        self.origin = NO_CONNECTION
         self.is_open = True
         self.timeout_s = timeout_s
         self._wire = wire
@@ -138,6 +140,7 @@ class StreamRequest:
     ) -> None:
         self.metadata: Mapping[str, str] = {"hasleader": "true"}
         self.client_name = ROOT
+        self.origin = NO_CONNECTION
         self.is_open = True
         self.unsent_bytes = 0
         self._wire = wire

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from kvstore.rpc.call import BufferedBody, UnaryMethod
 from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import NO_CONNECTION
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import ROOT
 from tests.simulation.members.hosts import Host, Site
@@ -26,6 +27,7 @@ class _Read:
     """A unary call that checks the revision of its response."""
 
     client_name = ROOT
+    origin = NO_CONNECTION
     timeout_s = _INTERVAL_S
     is_open = True
 

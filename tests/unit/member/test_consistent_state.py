@@ -9,6 +9,7 @@ from kvstore.base.errors import SpaceExceeded, UserNameEmpty
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import UnaryMethod
 from kvstore.simulation.machine import Machine
+from kvstore.wire.origin import NO_CONNECTION
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.support.fast_paths import needs_fast_paths
@@ -28,6 +29,7 @@ class Call:
     """A call without a certificate or network delay. It also serves as a batch of one call."""
 
     client_name = ""
+    origin = NO_CONNECTION
     is_open = True
 
     def __init__(self, token: str = "") -> None:

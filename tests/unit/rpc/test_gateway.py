@@ -102,7 +102,7 @@ def test_a_put_is_counted_with_its_latency_and_reported_if_slow(world: World) ->
     tally = world.tally(PUT)
     assert (result.status, result.lines) == (200, [b"{}"])
     assert (tally.started, tally.sent, sum(tally.seconds.counts)) == (1, 1, 1)
-    assert world.slow == [(PUT, 0.5, "gateway")]
+    assert world.slow == [(PUT, 0.5, "local")]
 
 
 def test_rejected_and_canceled_calls_are_counted_by_status(world: World) -> None:

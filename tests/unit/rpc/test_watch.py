@@ -5,8 +5,8 @@ import pytest
 from kvstore.base.errors import NoLeader, RpcError
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
-from kvstore.rpc.access import Caller
 from kvstore.rpc.call import StreamCall, StreamHandler
+from kvstore.rpc.clients import Caller
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.streams import FailStream
