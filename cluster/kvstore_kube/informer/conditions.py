@@ -23,8 +23,8 @@ def with_conditions(
     before: Iterable[JsonObject], updates: Iterable[JsonObject], now: float
 ) -> list[JsonObject]:
     """Return the conditions in `before` with the given ones updated or appended."""
-    found = {string_at(one, "type"): one for one in before}
+    by_type = {string_at(old, "type"): old for old in before}
     for new in updates:
         kind = string_at(new, "type")
-        found[kind] = with_transition_time(new, found.get(kind), now)
-    return list(found.values())
+        by_type[kind] = with_transition_time(new, by_type.get(kind), now)
+    return list(by_type.values())

@@ -46,10 +46,10 @@ class Kinds:
         wanted = kind_of(reference)
         if wanted not in self._resources:
             try:
-                found = await self._discover()
+                resources = await self._discover()
             except IncompleteDiscovery as error:
-                found = error.found
-            self._resources = {(one.group, one.kind): one for one in found}
+                resources = error.found
+            self._resources = {(resource.group, resource.kind): resource for resource in resources}
         if wanted not in self._resources:
             raise UnknownKind(f"the server has no resource of kind {' '.join(wanted)}")
         return self._resources[wanted]
@@ -76,9 +76,9 @@ async def discover(reader: RawReader) -> list[Resource]:
     versions = ["v1"]
     for group in list_at(groups, "groups"):
         preferred = string_at(group, "preferredVersion", "groupVersion")
-        others = [string_at(one, "groupVersion") for one in list_at(group, "versions")]
-        versions += [preferred, *(one for one in others if one != preferred)]
-    found: dict[tuple[str, str], Resource] = {}
+        others = [string_at(served, "groupVersion") for served in list_at(group, "versions")]
+        versions += [preferred, *(other for other in others if other != preferred)]
+    resources: dict[tuple[str, str], Resource] = {}
     failed: list[str] = []
     for version in versions:
         path = f"/api/{version}" if "/" not in version else f"/apis/{version}"
@@ -87,22 +87,22 @@ async def discover(reader: RawReader) -> list[Resource]:
         except (ApiError, Unreachable) as error:
             failed.append(f"{version}: {error}")
             continue
-        for one in list_at(document, "resources"):
-            if "/" not in string_at(one, "name"):
-                resource = _resource(version, one)
-                found.setdefault((resource.group, resource.plural), resource)
+        for described in list_at(document, "resources"):
+            if "/" not in string_at(described, "name"):
+                resource = _resource(version, described)
+                resources.setdefault((resource.group, resource.plural), resource)
     if failed:
-        raise IncompleteDiscovery(list(found.values()), failed)
-    return list(found.values())
+        raise IncompleteDiscovery(list(resources.values()), failed)
+    return list(resources.values())
 
 
-def _resource(group_version: str, one: JsonObject) -> Resource:
+def _resource(group_version: str, described: JsonObject) -> Resource:
     group, _, version = group_version.rpartition("/")
     return Resource(
         group=group,
         version=version,
-        kind=string_at(one, "kind"),
-        plural=string_at(one, "name"),
-        is_namespaced=member(one, "namespaced") is True,
-        verbs=tuple(str(verb) for verb in list_at(one, "verbs")),
+        kind=string_at(described, "kind"),
+        plural=string_at(described, "name"),
+        is_namespaced=member(described, "namespaced") is True,
+        verbs=tuple(str(verb) for verb in list_at(described, "verbs")),
     )

@@ -100,10 +100,10 @@ class HttpApi:
     ) -> ObjectList:
         """Return a whole collection; adds the kind to each item, which the server leaves out."""
         query = _without_empty(labelSelector=labels, fieldSelector=fields)
-        found = await self._call("GET", path_of(resource, namespace), query)
+        response = await self._call("GET", path_of(resource, namespace), query)
         named = {"apiVersion": resource.api_version, "kind": resource.kind}
-        items = [named | item for item in list_at(found, "items")]
-        return ObjectList(items, string_at(found, "metadata", "resourceVersion"))
+        items = [named | item for item in list_at(response, "items")]
+        return ObjectList(items, string_at(response, "metadata", "resourceVersion"))
 
     async def watch(
         self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""

@@ -85,9 +85,9 @@ class Reflector:
 
     async def _relist(self) -> None:
         """Replace the store's contents with a fresh list, and report the differences as changes."""
-        found = await self._api.list(self._resource, fields=self._fields)
-        changes = self._store.replace(found.items)
-        self._resource_version = found.resource_version
+        listed = await self._api.list(self._resource, fields=self._fields)
+        changes = self._store.replace(listed.items)
+        self._resource_version = listed.resource_version
         self._notify(changes)
         self.synced.set()
 

@@ -54,7 +54,7 @@ def _wanted_label(service: JsonObject) -> list[str]:
     wanted = member(service, "spec", "selector")
     if not wanted:
         return []
-    name, value = max(wanted.items(), key=lambda one: (len(one[1]), one))
+    name, value = max(wanted.items(), key=lambda label: (len(label[1]), label))
     return [f"{string_at(service, 'metadata', 'namespace')}/{name}={value}"]
 
 

@@ -32,9 +32,9 @@ class Change:
     @property
     def object(self) -> JsonObject:
         """The last known state of the object."""
-        found = self.new if self.new is not None else self.old
-        assert found is not None, "a change has an old or a new object"
-        return found
+        latest = self.new if self.new is not None else self.old
+        assert latest is not None, "a change has an old or a new object"
+        return latest
 
 
 class Store:

@@ -53,7 +53,9 @@ def chosen(
         if is_free and is_meant and has_class and is_possible(volume):
             fitting.append(volume)
     return min(
-        fitting, key=lambda one: (_size(one).nano, string_at(one, "metadata", "name")), default=None
+        fitting,
+        key=lambda volume: (_size(volume).nano, string_at(volume, "metadata", "name")),
+        default=None,
     )
 
 

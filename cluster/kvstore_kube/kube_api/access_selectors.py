@@ -20,7 +20,11 @@ def evaluation_error(attributes: JsonObject, path: str) -> str:
     for name, is_read in ((_FIELDS, _is_field_selector), (_LABELS, _is_label_selector)):
         selector = attributes.get(name) or {}
         requirements = list_at(selector, "requirements")
-        understood = [one for one in requirements if _is_understood(one, of_labels=name == _LABELS)]
+        understood = [
+            requirement
+            for requirement in requirements
+            if _is_understood(requirement, of_labels=name == _LABELS)
+        ]
         if len(understood) < len(requirements) or not is_read(string_at(selector, "rawSelector")):
             partially = "partially " if understood else ""
             problems.append(f"{path}.{name} {partially}ignored due to parse error")

@@ -96,7 +96,7 @@ def to_stored(scaler: JsonObject) -> JsonObject:
     """Convert a v1 autoscaler to v2."""
     spec, status = dict(object_at(scaler, "spec")), dict(object_at(scaler, "status"))
     annotations = object_at(scaler, "metadata", "annotations")
-    metrics = [_from_draft(one, _TARGETS) for one in _read_list(annotations, METRICS)]
+    metrics = [_from_draft(draft, _TARGETS) for draft in _read_list(annotations, METRICS)]
     percent = spec.pop("targetCPUUtilizationPercentage", None)
     if percent is None and not metrics:
         percent = _DEFAULT_CPU_PERCENT
@@ -107,8 +107,10 @@ def to_stored(scaler: JsonObject) -> JsonObject:
         spec["behavior"] = _recased(behavior, str.lower)
     current = status.pop("currentCPUUtilizationPercentage", None)
     status["currentMetrics"] = None
-    if found := [_from_draft(one, _CURRENTS) for one in _read_list(annotations, CURRENT_METRICS)]:
-        status["currentMetrics"] = found
+    if currents := [
+        _from_draft(draft, _CURRENTS) for draft in _read_list(annotations, CURRENT_METRICS)
+    ]:
+        status["currentMetrics"] = currents
     elif current is not None:
         status["currentMetrics"] = [_cpu({"current": {"averageUtilization": current}})]
     if conditions := _read_list(annotations, CONDITIONS):
@@ -124,16 +126,20 @@ def to_served(scaler: JsonObject) -> JsonObject:
     spec, status = dict(object_at(scaler, "spec")), dict(object_at(scaler, "status"))
     metrics, currents = spec.pop("metrics", None) or [], status.pop("currentMetrics", None) or []
     percents = [_cpu_percent(metric, "target") for metric in metrics]
-    percent = next((one for one in percents if one is not None), None)
+    percent = next((target for target in percents if target is not None), None)
     if percent is not None:
         spec["targetCPUUtilizationPercentage"] = percent
-    found = [one for one in (_cpu_percent(one, "current") for one in currents) if one is not None]
-    if found:
-        status["currentCPUUtilizationPercentage"] = found[-1]
-    others = [one for one, known in zip(metrics, percents, strict=True) if known is None]
+    utilizations = [
+        current
+        for current in (_cpu_percent(metric, "current") for metric in currents)
+        if current is not None
+    ]
+    if utilizations:
+        status["currentCPUUtilizationPercentage"] = utilizations[-1]
+    others = [metric for metric, known in zip(metrics, percents, strict=True) if known is None]
     annotations = {
-        METRICS: [_to_draft(one, _TARGETS) for one in others],
-        CURRENT_METRICS: [_to_draft(one, _CURRENTS) for one in currents],
+        METRICS: [_to_draft(metric, _TARGETS) for metric in others],
+        CURRENT_METRICS: [_to_draft(metric, _CURRENTS) for metric in currents],
         BEHAVIOR: _behavior_in_go(spec.pop("behavior", None)),
         CONDITIONS: status.pop("conditions", None),
     }
@@ -167,11 +173,11 @@ def _with_annotations(scaler: JsonObject, entries: Mapping[str, JsonValue]) -> J
 def _as_in_go(value: JsonValue) -> str:
     """Return JSON with the keys in the order of Go's structs; those of maps are sorted."""
 
-    def ordered(one: JsonValue) -> JsonValue:
-        if isinstance(one, dict):
-            names = sorted(one, key=lambda name: (_RANKS.get(name, len(_RANKS)), name))
-            return {name: ordered(one[name]) for name in names}
-        return [ordered(item) for item in one] if isinstance(one, list) else one
+    def ordered(node: JsonValue) -> JsonValue:
+        if isinstance(node, dict):
+            names = sorted(node, key=lambda name: (_RANKS.get(name, len(_RANKS)), name))
+            return {name: ordered(node[name]) for name in names}
+        return [ordered(item) for item in node] if isinstance(node, list) else node
 
     return json.dumps(ordered(value), separators=(",", ":"), ensure_ascii=False)
 
@@ -186,9 +192,9 @@ def _read(annotations: JsonObject, name: str) -> JsonValue:
 
 def _read_list(annotations: JsonObject, name: str) -> list[JsonObject]:
     return [
-        one
-        for one in list_at({"found": _read(annotations, name)}, "found")
-        if isinstance(one, dict)
+        element
+        for element in list_at({"found": _read(annotations, name)}, "found")
+        if isinstance(element, dict)
     ]
 
 
@@ -232,11 +238,11 @@ def _recased(value: JsonValue, case: Any) -> JsonValue:
     """Change the case of the first letter of every key, recursively, and drop nulls."""
     if isinstance(value, dict):
         return {
-            case(name[:1]) + name[1:]: _recased(one, case)
-            for name, one in value.items()
-            if one is not None
+            case(name[:1]) + name[1:]: _recased(child, case)
+            for name, child in value.items()
+            if child is not None
         }
-    return [_recased(one, case) for one in value] if isinstance(value, list) else value
+    return [_recased(element, case) for element in value] if isinstance(value, list) else value
 
 
 def _behavior_in_go(behavior: JsonObject | None) -> JsonObject | None:
@@ -245,7 +251,10 @@ def _behavior_in_go(behavior: JsonObject | None) -> JsonObject | None:
         return None
     unset = dict.fromkeys(("StabilizationWindowSeconds", "SelectPolicy", "Policies", "Tolerance"))
     given = _recased(behavior, str.upper)
-    return {one: unset | given[one] if one in given else None for one in ("ScaleUp", "ScaleDown")}
+    return {
+        direction: unset | given[direction] if direction in given else None
+        for direction in ("ScaleUp", "ScaleDown")
+    }
 
 
 def _cpu(source: JsonObject) -> JsonObject:
@@ -256,5 +265,5 @@ def _cpu_percent(metric: JsonObject, where: str) -> int | None:
     """Return the target or current CPU utilization; None for any other metric."""
     if string_at(metric, "resource", "name") != "cpu":
         return None
-    found = member(metric, "resource", where, "averageUtilization")
-    return found if isinstance(found, int) else None
+    percent = member(metric, "resource", where, "averageUtilization")
+    return percent if isinstance(percent, int) else None

@@ -434,13 +434,17 @@ def served() -> tuple[Resource, ...]:
 @cache
 def _served(current: release.Release) -> tuple[Resource, ...]:
     known, chosen = release.table("resources", current.minor), dict(current.apis)
-    stable = [one for one in BUILT_IN if _path(one) in known and chosen.get(_path(one), True)]
+    stable = [
+        resource
+        for resource in BUILT_IN
+        if _path(resource) in known and chosen.get(_path(resource), True)
+    ]
     beta = [_beta(path) for path in sorted(chosen, reverse=True) if chosen[path]]
-    groups = [one.group for one in BUILT_IN]
+    groups = [resource.group for resource in BUILT_IN]
     return tuple(
-        _as_of(one, current.minor)
-        for one in sorted(stable + beta, key=lambda one: groups.index(one.group))
-        if one.kind not in _GATES or current.enabled(_GATES[one.kind])
+        _as_of(resource, current.minor)
+        for resource in sorted(stable + beta, key=lambda resource: groups.index(resource.group))
+        if resource.kind not in _GATES or current.enabled(_GATES[resource.kind])
     )
 
 
@@ -448,7 +452,7 @@ def _beta(path: str) -> Resource:
     """Return a beta version of a resource, which is stored as v1."""
     group, version, plural = path.split("/")
     stable = BY_PLURAL[group, "v1", plural]
-    parts = " ".join(one.name for one in stable.subresources)
+    parts = " ".join(subresource.name for subresource in stable.subresources)
     return replace(
         stable,
         version=version,
@@ -462,7 +466,11 @@ def _as_of(resource: Resource, minor: int) -> Resource:
     known, path = release.table("resources", minor), _path(resource)
     result = replace(
         resource,
-        subresources=tuple(one for one in resource.subresources if f"{path}/{one.name}" in known),
+        subresources=tuple(
+            subresource
+            for subresource in resource.subresources
+            if f"{path}/{subresource.name}" in known
+        ),
         fields={
             name: field
             for name, field in resource.fields.items()

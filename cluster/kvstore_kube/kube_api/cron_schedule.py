@@ -95,7 +95,7 @@ class Schedule:
         )
         last_time, count = None, 0
         while day >= first and count < count_max:
-            times = [one for one in self._times(day) if since < one <= now]
+            times = [instant for instant in self._times(day) if since < instant <= now]
             if times and last_time is None:
                 last_time = float(times[-1])
             count += len(times)
@@ -110,7 +110,7 @@ class Schedule:
         minutes, hours, *_ = self.fields
         if not self._is_day(day):
             return []
-        begin, end = (self._midnight(one) for one in (day, day + timedelta(days=1)))
+        begin, end = (self._midnight(midnight_of) for midnight_of in (day, day + timedelta(days=1)))
         if end - begin == _DAY_S:
             return [
                 begin + hour * 3600 + minute * 60
@@ -118,8 +118,15 @@ class Schedule:
                 for minute in sorted(minutes.values)
             ]
         # The clocks change on this day.
-        wall = ((one, datetime.fromtimestamp(one, self.zone)) for one in range(begin, end, 60))
-        return [one for one, at in wall if at.hour in hours.values and at.minute in minutes.values]
+        wall = (
+            (instant, datetime.fromtimestamp(instant, self.zone))
+            for instant in range(begin, end, 60)
+        )
+        return [
+            instant
+            for instant, at in wall
+            if at.hour in hours.values and at.minute in minutes.values
+        ]
 
     def _midnight(self, day: date) -> int:
         return int(datetime.combine(day, time(), self.zone).timestamp())
@@ -160,17 +167,17 @@ def read_schedule(text: str, zone_name: str = "") -> Schedule:
         raise BadSchedule(f"unrecognized descriptor: {text}")
     parts = _WORDS.get(text, text).split()
     if len(parts) != len(_BOUNDS):
-        found = f"found {len(parts)}: [{' '.join(parts)}]"
-        raise BadSchedule(f"expected exactly {len(_BOUNDS)} fields, {found}")
+        detail = f"found {len(parts)}: [{' '.join(parts)}]"
+        raise BadSchedule(f"expected exactly {len(_BOUNDS)} fields, {detail}")
     return Schedule(
         zone, [_field(part, bounds) for part, bounds in zip(parts, _BOUNDS, strict=True)]
     )
 
 
 def _field(text: str, bounds: _Bounds) -> _Field:
-    found = [_range(part, bounds) for part in text.split(",") if part]
-    values = frozenset[int]().union(*(one.values for one in found))
-    return _Field(values, is_open=any(one.is_open for one in found))
+    ranges = [_range(part, bounds) for part in text.split(",") if part]
+    values = frozenset[int]().union(*(part.values for part in ranges))
+    return _Field(values, is_open=any(part.is_open for part in ranges))
 
 
 def _range(text: str, bounds: _Bounds) -> _Field:

@@ -59,10 +59,10 @@ def parse_json(body: bytes, kind: str) -> tuple[JsonObject, list[str]]:
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) == len(pairs):
-        return found
-    marked = _Duplicated(found)
+    obj = dict(pairs)
+    if len(obj) == len(pairs):
+        return obj
+    marked = _Duplicated(obj)
     counts = Counter(name for name, _ in pairs)
     marked.duplicates = tuple(name for name, count in counts.items() if count > 1)
     return marked
@@ -84,12 +84,14 @@ def json_problem(body: bytes, error: Exception) -> str:
 def _duplicates(value: JsonValue, parents: list[str | int]) -> Iterator[str]:
     """Yield the paths of the fields that the parser marked as duplicates."""
     if isinstance(value, _Duplicated):
-        path = "".join(f"[{one}]" if isinstance(one, int) else f".{one}" for one in parents)
+        path = "".join(
+            f"[{parent}]" if isinstance(parent, int) else f".{parent}" for parent in parents
+        )
         yield from (_joined(path.removeprefix("."), name) for name in value.duplicates)
-    for step, one in value.items() if isinstance(value, dict) else enumerate(value):
-        if one and isinstance(one, dict | list):
+    for step, child in value.items() if isinstance(value, dict) else enumerate(value):
+        if child and isinstance(child, dict | list):
             parents.append(step)
-            yield from _duplicates(one, parents)
+            yield from _duplicates(child, parents)
             parents.pop()
 
 
@@ -115,15 +117,15 @@ def _check_levels(value: JsonValue, kind: str, depth_max: int) -> None:
     level: list[Any] = [value]
     total = 0
     for depth in range(1, depth_max + 1):
-        total += depth * sum(len(one) for one in level if isinstance(one, dict | list))
+        total += depth * sum(len(node) for node in level if isinstance(node, dict | list))
         if total > _TOTAL_DEPTH_MAX:
             break
         inner: list[Any] = []
-        for one in level:
-            if isinstance(one, dict):
-                inner += [item for item in one.values() if isinstance(item, dict | list)]
-            elif isinstance(one, list):
-                inner += [item for item in one if isinstance(item, dict | list)]
+        for node in level:
+            if isinstance(node, dict):
+                inner += [item for item in node.values() if isinstance(item, dict | list)]
+            elif isinstance(node, list):
+                inner += [item for item in node if isinstance(item, dict | list)]
         if not inner:
             return
         level = inner
@@ -191,13 +193,13 @@ def _struct(value: JsonValue, schema: Schema, way: _Path, reading: Reading) -> J
         raise _mistyped(value, schema, way)
     result: JsonObject = {}
     properties = schema.properties
-    for name, one in value.items():
+    for name, field_value in value.items():
         field = properties.get(name)
         if field is None:
             reading.unknown.append(_path((way, name)))
-        elif one is not None:
+        elif field_value is not None:
             try:
-                read = _READERS[field.form](one, field, (way, name), reading)
+                read = _READERS[field.form](field_value, field, (way, name), reading)
             except _Mistyped as error:
                 raise _in_struct(error, schema) from None
             if read or _is_kept_empty(schema, name, way) or not _is_dropped(read, field):
@@ -247,9 +249,9 @@ _NEVER_EMPTY = {
 
 
 def _always_printed(schema: Schema) -> list[tuple[str, Schema]]:
-    found: list[tuple[str, Schema]] | None = schema.__dict__.get("_always_printed")
-    if found is None:
-        found = [
+    fields: list[tuple[str, Schema]] | None = schema.__dict__.get("_always_printed")
+    if fields is None:
+        fields = [
             (name, field)
             for name, field in schema.properties.items()
             if field.go is not None
@@ -259,8 +261,8 @@ def _always_printed(schema: Schema) -> list[tuple[str, Schema]]:
                 or field.form in _NEVER_EMPTY - {Form.RAW, Form.SCHEMA_OR_OTHER}
             )
         ]
-        schema.__dict__["_always_printed"] = found
-    return found
+        schema.__dict__["_always_printed"] = fields
+    return fields
 
 
 def _zero(field: Schema) -> JsonValue:
@@ -285,8 +287,8 @@ def _map(value: JsonValue, schema: Schema, way: _Path, reading: Reading) -> Json
     values = schema.values
     read = _READERS[values.form]
     return {
-        name: _zero(values) if one is None else read(one, values, (way, _Key(name)), reading)
-        for name, one in value.items()
+        name: _zero(values) if child is None else read(child, values, (way, _Key(name)), reading)
+        for name, child in value.items()
     }
 
 
@@ -296,8 +298,8 @@ def _list(value: JsonValue, schema: Schema, way: _Path, reading: Reading) -> lis
     items = schema.items
     read = _READERS[items.form]
     return [
-        _zero(items) if one is None else read(one, items, (way, index), reading)
-        for index, one in enumerate(value)
+        _zero(items) if element is None else read(element, items, (way, index), reading)
+        for index, element in enumerate(value)
     ]
 
 
@@ -377,12 +379,12 @@ _RFC3339 = re.compile(
 
 
 def _moment(value: JsonValue) -> datetime:
-    found = _RFC3339.fullmatch(value) if isinstance(value, str) else None
-    if found is not None:
-        zone = "+00:00" if found[3] == "Z" else found[3]
-        fraction = (found[2] or "0")[:6].ljust(6, "0")
+    match = _RFC3339.fullmatch(value) if isinstance(value, str) else None
+    if match is not None:
+        zone = "+00:00" if match[3] == "Z" else match[3]
+        fraction = (match[2] or "0")[:6].ljust(6, "0")
         try:
-            return datetime.fromisoformat(f"{found[1]}.{fraction}{zone}").astimezone(UTC)
+            return datetime.fromisoformat(f"{match[1]}.{fraction}{zone}").astimezone(UTC)
         except (ValueError, OverflowError):
             pass  # not a calendar date: rejected below, like any other malformed time
     if not isinstance(value, str):

@@ -27,7 +27,7 @@ def forget_shared(definition: JsonObject, empties: Empties) -> None:
     """Forget the empty values in what all versions of a CRD share: only the first's are kept."""
     versions = list_at(definition, "spec", "versions")
     for part in ("schema", "subresources", "additionalPrinterColumns", "selectableFields"):
-        if all(one.get(part) == versions[0].get(part) for one in versions[1:]):
+        if all(version.get(part) == versions[0].get(part) for version in versions[1:]):
             for place in [at for at in empties if at[1:2] + at[3:4] == ("versions", part)]:
                 if place[2] != 0:
                     del empties[place]

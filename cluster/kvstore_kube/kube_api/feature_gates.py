@@ -65,7 +65,9 @@ def overrides(minor: int, wanted: Mapping[str, bool]) -> frozenset[tuple[str, bo
                 f" {_word(is_on=not is_on)}"
             )
         values[gate] = is_on
-    changed = frozenset(one for one in values.items() if one[1] != default.enabled(one[0]))
+    changed = frozenset(
+        setting for setting in values.items() if setting[1] != default.enabled(setting[0])
+    )
     if changed and (problems := list(_unmet_dependencies(Release(minor, changed)))):
         raise ReleaseError("\n".join(problems))
     return changed

@@ -102,7 +102,7 @@ class Level:
 
 def schemas(objects: Iterable[JsonObject]) -> list[FlowSchema]:
     """Parse FlowSchemas, and return them in matching order."""
-    found = [
+    parsed = [
         FlowSchema(
             name=string_at(obj, "metadata", "name"),
             uid=string_at(obj, "metadata", "uid"),
@@ -113,17 +113,17 @@ def schemas(objects: Iterable[JsonObject]) -> list[FlowSchema]:
         )
         for obj in objects
     ]
-    return sorted(found, key=lambda one: (one.precedence, one.name))
+    return sorted(parsed, key=lambda schema: (schema.precedence, schema.name))
 
 
 def levels(objects: Iterable[JsonObject]) -> dict[str, Level]:
     """Parse PriorityLevelConfigurations, and return them by name."""
-    found = {}
+    by_name = {}
     for obj in objects:
         limited = object_at(obj, "spec", "limited")
         queuing = object_at(limited, "limitResponse", "queuing")
         name = string_at(obj, "metadata", "name")
-        found[name] = Level(
+        by_name[name] = Level(
             name=name,
             uid=string_at(obj, "metadata", "uid"),
             is_exempt=string_at(obj, "spec", "type") == "Exempt",
@@ -134,18 +134,18 @@ def levels(objects: Iterable[JsonObject]) -> dict[str, Level]:
             lendable_percent=integer_at(limited, "lendablePercent"),
             borrowing_percent_max=limited.get("borrowingLimitPercent"),
         )
-    return found
+    return by_name
 
 
 def _rules(rules: JsonObject) -> _Rules:
     subjects = list_at(rules, "subjects")
     return _Rules(
-        users=frozenset(string_at(one, "user", "name") for one in subjects) - {""},
-        groups=frozenset(string_at(one, "group", "name") for one in subjects) - {""},
+        users=frozenset(string_at(subject, "user", "name") for subject in subjects) - {""},
+        groups=frozenset(string_at(subject, "group", "name") for subject in subjects) - {""},
         accounts=frozenset(
-            (string_at(one, "namespace"), string_at(one, "name"))
-            for one in (object_at(subject, "serviceAccount") for subject in subjects)
-            if one
+            (string_at(account, "namespace"), string_at(account, "name"))
+            for account in (object_at(subject, "serviceAccount") for subject in subjects)
+            if account
         ),
         resources=tuple(list_at(rules, "resourceRules")),
         paths=tuple(list_at(rules, "nonResourceRules")),

@@ -40,7 +40,8 @@ def go_fields(definition: str, minor: int) -> Mapping[str, GoField]:
         if name.startswith("^"):
             embedded = go_fields(name[1:] if "." in name else f"{package}.{name[1:]}", minor)
             fields |= {
-                one.name: replace(one, numbers=(number, *one.numbers)) for one in embedded.values()
+                inner.name: replace(inner, numbers=(number, *inner.numbers))
+                for inner in embedded.values()
             }
         else:
             fields[name] = GoField(name, (number,), "*" in word, "!" in word, "~" in word)

@@ -105,7 +105,7 @@ def go_literal(value: Any) -> Printed:
     if isinstance(value, dict):
         parts = [f"{quoted(key)}:{go_literal(value[key])!s}" for key in sorted(value)]
     elif isinstance(value, list):
-        parts = [go_literal(one) for one in value]
+        parts = [go_literal(element) for element in value]
     elif isinstance(value, str | None):
         return Printed("interface {}(nil)" if value is None else quoted(value))
     else:
@@ -140,7 +140,12 @@ def go_selector(selector: Any) -> Printed:
     return Printed(f"v1.LabelSelector{{MatchLabels:{labels!s}, MatchExpressions:{shown}}}")
 
 
-def _requirement(one: Any) -> str:
-    values = go_list(list_at(one, "values") if member(one, "values") is not None else None)
-    key, operator = quoted(string_at(one, "key")), quoted(string_at(one, "operator"))
+def _requirement(requirement: Any) -> str:
+    values = go_list(
+        list_at(requirement, "values") if member(requirement, "values") is not None else None
+    )
+    key, operator = (
+        quoted(string_at(requirement, "key")),
+        quoted(string_at(requirement, "operator")),
+    )
     return f"{_REQUIREMENT}{{Key:{key}, Operator:{operator}, Values:{values!s}}}"

@@ -156,8 +156,10 @@ def qualified_name(name: str) -> list[str]:
     if slash and not prefix:
         problems.append("prefix part must be non-empty")
     elif slash:
-        found = _checked(prefix, _SUBDOMAIN, _SUBDOMAIN_TEXT, SUBDOMAIN_CHARS_MAX, _label_unit())
-        problems += [f"prefix part {problem}" for problem in found]
+        prefix_problems = _checked(
+            prefix, _SUBDOMAIN, _SUBDOMAIN_TEXT, SUBDOMAIN_CHARS_MAX, _label_unit()
+        )
+        problems += [f"prefix part {problem}" for problem in prefix_problems]
     if not local:
         problems.append("name part must be non-empty")
     elif len(local) > LABEL_CHARS_MAX:

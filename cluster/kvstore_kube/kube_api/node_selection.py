@@ -25,10 +25,10 @@ def _tolerates(toleration: JsonObject, taint: Mapping[str, Any]) -> bool:
 def merged_tolerations(tolerations: Sequence[JsonObject]) -> list[JsonObject]:
     """Drop the tolerations that another one covers, keeping the first of any duplicates."""
     merged: list[JsonObject] = []
-    for index, one in enumerate(tolerations):
-        later = [other for other in tolerations[index + 1 :] if not same(one, other)]
-        if not any(_includes(other, one) for other in (*merged, *later)):
-            merged.append(one)
+    for index, toleration in enumerate(tolerations):
+        later = [other for other in tolerations[index + 1 :] if not same(toleration, other)]
+        if not any(_includes(other, toleration) for other in (*merged, *later)):
+            merged.append(toleration)
     return merged
 
 
@@ -73,8 +73,8 @@ def matches_term(term: JsonObject, labels: Mapping[str, Any], name: str) -> bool
     if not by_label and not by_field:
         return False
     fields = {"metadata.name": name}
-    return all(_fits(one, labels) for one in by_label) and all(
-        _fits(one, fields) for one in by_field
+    return all(_fits(requirement, labels) for requirement in by_label) and all(
+        _fits(requirement, fields) for requirement in by_field
     )
 
 

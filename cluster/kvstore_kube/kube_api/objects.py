@@ -38,7 +38,7 @@ def read_json(data: bytes, *, object_of: _ObjectOf | None = None) -> JsonValue:
     """
     text = data.decode()
     if _SURROGATE.search(text):
-        text = _ESCAPE.sub(lambda found: r"\ufffd" if found["lone"] else found[0], text)
+        text = _ESCAPE.sub(lambda match: r"\ufffd" if match["lone"] else match[0], text)
     return _decoder(object_of).decode(text)
 
 
@@ -117,9 +117,9 @@ def without_member(value: Mapping[str, Any], path: Sequence[str]) -> JsonObject:
 def copied(value: JsonValue) -> JsonValue:
     """Return a deep copy of a JSON value."""
     if isinstance(value, dict):
-        return {name: copied(one) for name, one in value.items()}
+        return {name: copied(child) for name, child in value.items()}
     if isinstance(value, list):
-        return [copied(one) for one in value]
+        return [copied(element) for element in value]
     return value
 
 

@@ -77,7 +77,9 @@ def document_v3(
         "openapi": "3.0.0",
         "info": _info(),
         "paths": {_item_path(resource): _item_v3(resource) for resource in resources},
-        "components": {"schemas": {name: _schema_v3(name, one) for name, one in schemas.items()}},
+        "components": {
+            "schemas": {name: _schema_v3(name, schema) for name, schema in schemas.items()}
+        },
     }
 
 
@@ -110,8 +112,8 @@ def _published(resources: Iterable[Resource]) -> Iterator[str]:
     for resource in resources:
         if resource.is_custom:
             continue
-        kinds = [resource.gvk, *(one.kind for one in resource.subresources)]
-        names = [catalogue.definition_name(one.group, one.version, one.kind) for one in kinds]
+        kinds = [resource.gvk, *(subresource.kind for subresource in resource.subresources)]
+        names = [catalogue.definition_name(kind.group, kind.version, kind.kind) for kind in kinds]
         if "watch" in resource.verbs:
             names += [
                 f"{_META}.{kind}" for kind in ("DeleteOptions", "Patch", "Status", "WatchEvent")
@@ -122,26 +124,26 @@ def _published(resources: Iterable[Resource]) -> Iterator[str]:
 
 def _closure(names: Iterable[str]) -> JsonObject:
     """Return the definitions of `names`, and all that they reference transitively."""
-    found: JsonObject = {}
+    reached: JsonObject = {}
     waiting = list(names)
     while waiting:
         name = waiting.pop()
-        if name not in found:
-            found[name] = definitions()[name]
-            waiting += references(found[name])
-    return dict(sorted(found.items()))
+        if name not in reached:
+            reached[name] = definitions()[name]
+            waiting += references(reached[name])
+    return dict(sorted(reached.items()))
 
 
 def _schema_v3(name: str, schema: JsonObject) -> JsonObject:
     """Convert a definition to OpenAPI v3, adding union types, defaults and enums."""
     if name in _EITHER:
-        return {"oneOf": [{"type": one} for one in _EITHER[name]]} | {
+        return {"oneOf": [{"type": type_name} for type_name in _EITHER[name]]} | {
             key: value for key, value in schema.items() if key != "type"
         }
     result: JsonObject = _referring(_with_defaults(name) if name in definitions() else schema)
-    for field, one in object_at(result, "properties").items():
+    for field, child in object_at(result, "properties").items():
         if texts := enum_values(name, field):
-            holder = one.get("items") or one.get("additionalProperties") or one
+            holder = child.get("items") or child.get("additionalProperties") or child
             holder["enum"] = texts
     return result
 
@@ -151,19 +153,21 @@ def _with_defaults(name: str) -> JsonObject:
     struct, declared = definition(name), release.table("field_defaults", release.current().minor)
     properties = {}
     for key, field in struct.properties.items():
-        one = properties[key] = dict(struct.raw["properties"][key])
+        published = properties[key] = dict(struct.raw["properties"][key])
         if f"{name}.{key}" in declared:
-            one["default"] = json.loads(declared[f"{name}.{key}"])
+            published["default"] = json.loads(declared[f"{name}.{key}"])
         elif (
             (go := field.go)
             and not go.is_pointer
             and (go.is_always_printed or field.form is Form.STRUCT)
         ):
-            one |= _zero(field)
+            published |= _zero(field)
         if field.form is Form.LIST and not release.since(37):
-            one["items"] = one["items"] | _zero(field.items)
+            published["items"] = published["items"] | _zero(field.items)
         elif field.form is Form.MAP and not release.since(37):
-            one["additionalProperties"] = one["additionalProperties"] | _zero(field.values)
+            published["additionalProperties"] = published["additionalProperties"] | _zero(
+                field.values
+            )
     return {**struct.raw, **({"properties": properties} if properties else {})}
 
 
@@ -175,14 +179,14 @@ def _zero(field: Schema) -> JsonObject:
 def _referring(value: Any) -> Any:
     """Return a copy with v3-style references, which may not have sibling fields."""
     if isinstance(value, list):
-        return [_referring(one) for one in value]
+        return [_referring(element) for element in value]
     if not isinstance(value, dict):
         return value
     reference = value.get("$ref")
     if not isinstance(reference, str):
-        return {name: _referring(one) for name, one in value.items()}
+        return {name: _referring(child) for name, child in value.items()}
     result = {"$ref": reference.replace(_V2_REF, _V3_REF)}
-    siblings = {name: one for name, one in value.items() if name != "$ref"}
+    siblings = {name: child for name, child in value.items() if name != "$ref"}
     return siblings | {"allOf": [result]} if siblings else result
 
 
@@ -272,7 +276,7 @@ def _children(schema: JsonObject, change: Any) -> JsonObject:
     """Return a copy of a schema with `change` applied to its direct subschemas."""
     result = dict(schema)
     if isinstance(result.get("properties"), Mapping):
-        result["properties"] = {name: change(one) for name, one in result["properties"].items()}
+        result["properties"] = {name: change(child) for name, child in result["properties"].items()}
     for name in ("items", "additionalProperties"):
         if isinstance(result.get(name), Mapping):
             result[name] = change(result[name])
@@ -294,7 +298,7 @@ def _with_embedded(schema: Mapping[str, Any]) -> JsonObject:
 
 def _in_v2(schema: JsonObject) -> JsonObject:
     properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
-    result = {name: one for name, one in schema.items() if name not in _NOT_IN_V2}
+    result = {name: value for name, value in schema.items() if name not in _NOT_IN_V2}
     needed = [
         name
         for name in list_at(schema, "required")

@@ -37,19 +37,24 @@ def encoded(document: JsonObject) -> bytes:
 
 
 def _path_item(item: JsonObject) -> bytes:
-    return b"".join(_field(_OPERATIONS[name], _operation(one)) for name, one in item.items())
+    return b"".join(
+        _field(_OPERATIONS[name], _operation(operation)) for name, operation in item.items()
+    )
 
 
 def _operation(operation: JsonObject) -> bytes:
     responses = (
-        _field(1, _named(code, _field(1, _response(one))))
-        for code, one in object_at(operation, "responses").items()
+        _field(1, _named(code, _field(1, _response(response))))
+        for code, response in object_at(operation, "responses").items()
     )
     return b"".join(
         [
-            *(_text(6, one) for one in list_at(operation, "produces")),
-            *(_text(7, one) for one in list_at(operation, "consumes")),
-            *(_field(8, _field(1, _parameter(one))) for one in list_at(operation, "parameters")),
+            *(_text(6, media_type) for media_type in list_at(operation, "produces")),
+            *(_text(7, media_type) for media_type in list_at(operation, "consumes")),
+            *(
+                _field(8, _field(1, _parameter(parameter)))
+                for parameter in list_at(operation, "parameters")
+            ),
             _field(9, b"".join(responses)),
             *_extensions(_OPERATION_EXTENSIONS, operation),
         ]
@@ -78,7 +83,7 @@ def _schema(schema: Mapping[str, Any]) -> bytes:
     if "default" in schema:
         parts.append(_field(5, _any(schema["default"])))
     parts += [_text(19, name) for name in list_at(schema, "required")]
-    parts += [_field(20, _any(one)) for one in list_at(schema, "enum")]
+    parts += [_field(20, _any(choice)) for choice in list_at(schema, "enum")]
     if isinstance(schema.get("additionalProperties"), Mapping):
         parts.append(_field(21, _field(1, _schema(schema["additionalProperties"]))))
     if "type" in schema:
@@ -87,7 +92,7 @@ def _schema(schema: Mapping[str, Any]) -> bytes:
         parts.append(_field(23, _field(1, _schema(schema["items"]))))
     if "properties" in schema:
         properties = (
-            _field(1, _named(name, _schema(one))) for name, one in schema["properties"].items()
+            _field(1, _named(name, _schema(child))) for name, child in schema["properties"].items()
         )
         parts.append(_field(25, b"".join(properties)))
     return b"".join([*parts, *_extensions(_SCHEMA_EXTENSIONS, schema)])

@@ -36,9 +36,9 @@ def merge_difference(before: JsonValue, after: JsonValue) -> JsonValue:
     if not (isinstance(before, dict) and isinstance(after, dict)):
         return after
     changed = {
-        name: merge_difference(before.get(name), one)
-        for name, one in after.items()
-        if not same(before.get(name), one)
+        name: merge_difference(before.get(name), value)
+        for name, value in after.items()
+        if not same(before.get(name), value)
     }
     return changed | {name: None for name in before if name not in after}
 

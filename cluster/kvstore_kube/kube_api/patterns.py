@@ -85,10 +85,10 @@ def extent(pattern: str) -> Extent:
     Raises:
         PatternError: it is too large.
     """
-    found = _measured(pattern) if len(pattern) <= _CHARACTERS_MAX else None
-    if found is None:
+    measured = _measured(pattern) if len(pattern) <= _CHARACTERS_MAX else None
+    if measured is None:
         raise _refusal("expression too large", pattern[:100])
-    return found
+    return measured
 
 
 @lru_cache(maxsize=2 * _SMALL_CACHED)
@@ -121,10 +121,10 @@ def _measured(pattern: str) -> Extent | None:
 
 def _compiled(pattern: str) -> "re2.Pattern":
     is_small = extent(pattern).cache_size == _SMALL_CACHED
-    found = _small(pattern, 1 << 20) if is_small else _large(pattern, 8 << 20)
-    if isinstance(found, str):
-        raise PatternError(found)
-    return found
+    compiled = _small(pattern, 1 << 20) if is_small else _large(pattern, 8 << 20)
+    if isinstance(compiled, str):
+        raise PatternError(compiled)
+    return compiled
 
 
 def _compile(pattern: str, memory_bytes_max: int) -> "re2.Pattern | str":
@@ -175,8 +175,8 @@ def spans(text: str, pattern: str) -> Iterator[tuple[int, int]]:
         PatternError: it is malformed.
     """
     last_end = -1
-    for one in _compiled(pattern).finditer(text):
-        start, end = one.span()
+    for match in _compiled(pattern).finditer(text):
+        start, end = match.span()
         if start < end or start != last_end:
             yield start, end
         last_end = end

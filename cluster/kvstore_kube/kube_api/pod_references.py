@@ -18,14 +18,14 @@ def references(pod: JsonObject) -> dict[str, set[str]]:
         *list_at(status, "resourceClaimStatuses"),
         object_at(status, "extendedResourceClaimStatus"),
     ]
-    found = {
+    by_resource = {
         "serviceaccounts": {string_at(spec, "serviceAccountName")},
         "secrets": secrets_of(spec),
         "configmaps": set(_sources(spec, "configMap")),
-        "resourceclaims": {string_at(one, "resourceClaimName") for one in claims},
+        "resourceclaims": {string_at(claim, "resourceClaimName") for claim in claims},
         "persistentvolumeclaims": set(claims_of(pod)),
     }
-    return {resource: names - {""} for resource, names in found.items()}
+    return {resource: names - {""} for resource, names in by_resource.items()}
 
 
 def secrets_of(spec: JsonObject) -> set[str]:
@@ -36,7 +36,7 @@ def secrets_of(spec: JsonObject) -> set[str]:
         for source in volume.values()
         for field in _SECRET_FIELDS
     )
-    of_images = (string_at(one, "name") for one in list_at(spec, "imagePullSecrets"))
+    of_images = (string_at(secret, "name") for secret in list_at(spec, "imagePullSecrets"))
     return {*of_volumes, *of_images, *_sources(spec, "secret")} - {""}
 
 

@@ -51,7 +51,9 @@ def can_overcommit(name: str) -> bool:
 
 def amounts(owner: JsonObject, part: str) -> Amounts:
     """Return the `limits` or the `requests` of a container, or of a pod's spec."""
-    return {name: parse_quantity(one) for name, one in object_at(owner, "resources", part).items()}
+    return {
+        name: parse_quantity(text) for name, text in object_at(owner, "resources", part).items()
+    }
 
 
 def has_pod_level(spec: JsonObject) -> bool:
@@ -73,13 +75,15 @@ def aggregated(spec: JsonObject, part: str) -> Amounts:
     total = _sum(total, sidecars)
     for stage in stages:
         total |= {
-            name: one for name, one in stage.items() if name not in total or one > total[name]
+            name: amount
+            for name, amount in stage.items()
+            if name not in total or amount > total[name]
         }
     return total
 
 
 def _sum(left: Amounts, right: Amounts) -> Amounts:
-    return left | {name: left.get(name, ZERO) + one for name, one in right.items()}
+    return left | {name: left.get(name, ZERO) + amount for name, amount in right.items()}
 
 
 def qos_class(spec: JsonObject) -> str:

@@ -98,10 +98,10 @@ class _Field:
 
 def _table(schema: Schema) -> dict[int, _Field]:
     """Return the fields of a struct by number."""
-    found: dict[int, _Field] | None = schema.__dict__.get("_protobuf_table")
-    if found is None:
-        found = schema.__dict__["_protobuf_table"] = _build_table(schema)
-    return found
+    table: dict[int, _Field] | None = schema.__dict__.get("_protobuf_table")
+    if table is None:
+        table = schema.__dict__["_protobuf_table"] = _build_table(schema)
+    return table
 
 
 def _build_table(schema: Schema) -> dict[int, _Field]:
@@ -185,18 +185,20 @@ def _read_message(data: bytes, table: dict[int, _Field], result: JsonObject, dep
     if depth == 0:
         raise ProtobufError("exceeded max depth")
     for number, _, value in _fields(data):
-        one = table.get(number)
-        if one is None:
+        declared = table.get(number)
+        if declared is None:
             continue  # a field of a newer release: dropped, as in JSON
-        if one.embedded:
-            _read_message(_bytes(value), one.embedded, result, depth - 1)
-        elif one.schema.form is Form.LIST:
-            result.setdefault(one.name, []).extend(_read_items(value, one.schema.items, depth))
-        elif one.schema.form is Form.MAP:
-            key, item = _read_entry(_bytes(value), one.schema.values, depth)
-            result.setdefault(one.name, {})[key] = item
+        if declared.embedded:
+            _read_message(_bytes(value), declared.embedded, result, depth - 1)
+        elif declared.schema.form is Form.LIST:
+            result.setdefault(declared.name, []).extend(
+                _read_items(value, declared.schema.items, depth)
+            )
+        elif declared.schema.form is Form.MAP:
+            key, item = _read_entry(_bytes(value), declared.schema.values, depth)
+            result.setdefault(declared.name, {})[key] = item
         else:
-            result[one.name] = _read(value, one.schema, depth)
+            result[declared.name] = _read(value, declared.schema, depth)
 
 
 def _read_items(value: int | bytes, schema: Schema, depth: int) -> list[JsonValue]:
@@ -315,21 +317,21 @@ def encoded_field(number: int, value: int | bytes) -> bytes:
 
 def _message(value: Mapping[str, Any], table: dict[int, _Field]) -> bytes:
     out = []
-    for number, one in sorted(table.items()):
-        if one.embedded:
-            out.append(encoded_field(number, _message(value, one.embedded)))
+    for number, declared in sorted(table.items()):
+        if declared.embedded:
+            out.append(encoded_field(number, _message(value, declared.embedded)))
             continue
-        held = value.get(one.name)
-        form = one.schema.form
+        held = value.get(declared.name)
+        form = declared.schema.form
         if form is Form.LIST:
-            out += [_written(number, item, one.schema.items) for item in held or ()]
+            out += [_written(number, item, declared.schema.items) for item in held or ()]
         elif form is Form.MAP:
             out += [
-                encoded_field(number, _entry(key, item, one.schema.values))
+                encoded_field(number, _entry(key, item, declared.schema.values))
                 for key, item in sorted((held or {}).items())
             ]
-        elif held is not None or (form not in _OMITTED_WHEN_NULL and not one.is_pointer):
-            out.append(_written(number, held, one.schema))
+        elif held is not None or (form not in _OMITTED_WHEN_NULL and not declared.is_pointer):
+            out.append(_written(number, held, declared.schema))
     return b"".join(out)
 
 

@@ -118,10 +118,10 @@ def parse_quantity(text: str) -> Quantity:
     Raises:
         QuantityError: `text` is malformed.
     """
-    found = _NUMBER.fullmatch(text) if 0 < len(text) <= _CHARS_MAX else None
-    if found is None:
+    match = _NUMBER.fullmatch(text) if 0 < len(text) <= _CHARS_MAX else None
+    if match is None:
         raise QuantityError(FORMAT_TEXT)
-    sign, whole, fraction, suffix = found[1], found[2], found[3] or "", found[4]
+    sign, whole, fraction, suffix = match[1], match[2], match[3] or "", match[4]
     if not whole and not fraction:
         raise QuantityError(FORMAT_TEXT)
     digits = int(whole + fraction)
@@ -136,11 +136,11 @@ def _scaled(digits: int, decimals: int, suffix: str) -> tuple[int, Family]:
     if suffix in _DECIMAL:
         exponent, family = _DECIMAL[suffix], Family.DECIMAL
     else:
-        found = _EXPONENT.fullmatch(suffix)
-        if found is None:
+        match = _EXPONENT.fullmatch(suffix)
+        if match is None:
             bad = re.fullmatch(r"[eEinumkKMGTP]*[-+]?[0-9]*", suffix) is None
             raise QuantityError(FORMAT_TEXT if bad else SUFFIX_TEXT)
-        exponent = max(-_EXPONENT_MAX, min(_EXPONENT_MAX, int(found[1])))
+        exponent = max(-_EXPONENT_MAX, min(_EXPONENT_MAX, int(match[1])))
         family = Family.EXPONENT
     shift = exponent + 9 - decimals
     if shift >= 0:

@@ -90,11 +90,11 @@ def minor_of(version: str) -> int:
     Raises:
         ReleaseError: the version is malformed, or is not served.
     """
-    found = re.fullmatch(r"v?1\.([0-9]{1,3})(\.([0-9]+|x|\*))?", version.strip())
-    if found is None or int(found[1]) not in MINORS:
+    match = re.fullmatch(r"v?1\.([0-9]{1,3})(\.([0-9]+|x|\*))?", version.strip())
+    if match is None or int(match[1]) not in MINORS:
         served = f"1.{MINORS[0]} to 1.{MINORS[-1]}"
         raise ReleaseError(f"Kubernetes {version!r} is not supported; use one of {served}")
-    return int(found[1])
+    return int(match[1])
 
 
 @cache
@@ -103,13 +103,13 @@ def table(name: str, minor: int) -> Mapping[str, str]:
 
     `tools/generate_kubernetes_data.py` describes the tables.
     """
-    found = {}
+    rows = {}
     for line in _lines(name):
         key, span, value = line.split(" ", 2)
         first, _, last = span[:-1].partition("-")
         if int(first) <= minor <= int(last or minor):
-            found[key] = value
-    return found
+            rows[key] = value
+    return rows
 
 
 @cache

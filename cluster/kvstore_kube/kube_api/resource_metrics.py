@@ -59,17 +59,20 @@ def readings(
     samples: Iterable[tuple[str, Mapping[str, str], float, float]],
 ) -> dict[Key, Reading]:
     """Group the samples of `/metrics/resource`, each a name, labels, value and time."""
-    found: dict[Key, dict[str, tuple[float, float]]] = {}
+    by_key: dict[Key, dict[str, tuple[float, float]]] = {}
     for name, labels, value, at in samples:
         scope, _, metric = name.partition("_")
         if scope in ("node", "container") and 0 <= value < _VALUE_MAX and 0 <= at < _VALUE_MAX:
             names = () if scope == "node" else ("namespace", "pod", "container")
-            found.setdefault(tuple(labels.get(one, "") for one in names), {})[metric] = value, at
+            by_key.setdefault(tuple(labels.get(label, "") for label in names), {})[metric] = (
+                value,
+                at,
+            )
     return {
-        key: Reading(cpu[1], cpu[0], memory[0], one.get("start_time_seconds", (0, 0))[0])
-        for key, one in found.items()
-        if (cpu := one.get("cpu_usage_seconds_total"))
-        and (memory := one.get("memory_working_set_bytes"))
+        key: Reading(cpu[1], cpu[0], memory[0], metrics.get("start_time_seconds", (0, 0))[0])
+        for key, metrics in by_key.items()
+        if (cpu := metrics.get("cpu_usage_seconds_total"))
+        and (memory := metrics.get("memory_working_set_bytes"))
     }
 
 
@@ -85,18 +88,18 @@ def usage(before: Reading | None, now: Reading) -> Usage | None:
 
 def node_metrics(usages: Mapping[Key, Usage]) -> JsonObject | None:
     """Return the fields of a NodeMetrics, if the node was measured."""
-    one = usages.get(NODE)
-    return None if one is None else _window(one) | {"usage": _quantities(one)}
+    used = usages.get(NODE)
+    return None if used is None else _window(used) | {"usage": _quantities(used)}
 
 
 def pod_metrics(pod: JsonObject, usages: Mapping[Key, Usage]) -> JsonObject | None:
     """Return the fields of a PodMetrics, if all of the pod's running containers were measured."""
-    namespace, name = (string_at(pod, "metadata", one) for one in ("namespace", "name"))
+    namespace, name = (string_at(pod, "metadata", field) for field in ("namespace", "name"))
     running = [
-        (namespace, name, string_at(one, "name"))
+        (namespace, name, string_at(container, "name"))
         for part in ("initContainerStatuses", "containerStatuses")
-        for one in list_at(pod, "status", part)
-        if "running" in object_at(one, "state")
+        for container in list_at(pod, "status", part)
+        if "running" in object_at(container, "state")
     ]
     if not running or not all(key in usages for key in running):
         return None
@@ -104,12 +107,12 @@ def pod_metrics(pod: JsonObject, usages: Mapping[Key, Usage]) -> JsonObject | No
     return _window(min(usages[key] for key in running)) | {"containers": containers}
 
 
-def _window(one: Usage) -> JsonObject:
-    return {"timestamp": timestamp(one.at), "window": f"{one.window_s:.3f}s"}
+def _window(used: Usage) -> JsonObject:
+    return {"timestamp": timestamp(used.at), "window": f"{used.window_s:.3f}s"}
 
 
-def _quantities(one: Usage) -> JsonObject:
+def _quantities(used: Usage) -> JsonObject:
     return {
-        "cpu": str(Quantity(round(one.cores * NANO), Family.DECIMAL)),
-        "memory": str(Quantity(math.ceil(one.memory_bytes) * NANO, Family.BINARY)),
+        "cpu": str(Quantity(round(used.cores * NANO), Family.DECIMAL)),
+        "memory": str(Quantity(math.ceil(used.memory_bytes) * NANO, Family.BINARY)),
     }

@@ -107,9 +107,9 @@ def _can_serve(path: str, minor: int) -> bool:
     if stable is None or _stage(path) != "beta":
         return False
     first = next(
-        one
-        for one in range(minor, release.MINORS.stop)
-        if f"{group}/v1/{plural}" in release.table("resources", one)
+        later
+        for later in range(minor, release.MINORS.stop)
+        if f"{group}/v1/{plural}" in release.table("resources", later)
     )
     with release.serve(Release(minor)):
         beta = definition(catalogue.definition_name(group, version, stable.kind))

@@ -233,10 +233,10 @@ class _Definitions(Mapping[str, JsonObject]):
         self._published: dict[str, JsonObject] = {}
 
     def __getitem__(self, name: str) -> JsonObject:
-        found = self._published.get(name)
-        if found is None:
-            found = self._published[name] = _published(self._stored[name], name)
-        return found
+        published = self._published.get(name)
+        if published is None:
+            published = self._published[name] = _published(self._stored[name], name)
+        return published
 
     def __contains__(self, name: object) -> bool:
         return name in self._stored
@@ -281,12 +281,12 @@ def _published(raw: Any, name: str) -> Any:
 
 def _without_nulls(raw: Any) -> Any:
     if isinstance(raw, list):
-        return [_without_nulls(one) for one in raw]
+        return [_without_nulls(element) for element in raw]
     if not isinstance(raw, dict):
         return raw
     changed = {key: _without_nulls(value) for key, value in raw.items()}
     if isinstance(changed.get("type"), list):
-        changed["type"] = next(one for one in changed["type"] if one != "null")
+        changed["type"] = next(type_name for type_name in changed["type"] if type_name != "null")
     if isinstance(changed.get("$ref"), str):
         changed["$ref"] = changed["$ref"].replace("#/$defs/", _REF)
     return changed

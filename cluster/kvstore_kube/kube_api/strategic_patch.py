@@ -101,14 +101,22 @@ def _without_directives(value: JsonValue) -> JsonValue:
     """Strip directives and nulls from a patch, giving the value that it sets on a missing field."""
     if isinstance(value, dict):
         return {
-            name: _without_directives(one)
-            for name, one in value.items()
-            if one is not None and not name.startswith((_PATCH, _RETAIN, _DELETE, _ORDER))
+            name: _without_directives(child)
+            for name, child in value.items()
+            if child is not None and not name.startswith((_PATCH, _RETAIN, _DELETE, _ORDER))
         }
     if isinstance(value, list):
-        kept = [one for one in value if not (isinstance(one, dict) and one.get(_PATCH) == "delete")]
-        kept = [one for one in kept if not (isinstance(one, dict) and set(one) == {_PATCH})]
-        return [_without_directives(one) for one in kept]
+        kept = [
+            element
+            for element in value
+            if not (isinstance(element, dict) and element.get(_PATCH) == "delete")
+        ]
+        kept = [
+            element
+            for element in kept
+            if not (isinstance(element, dict) and set(element) == {_PATCH})
+        ]
+        return [_without_directives(element) for element in kept]
     return value
 
 
@@ -116,30 +124,30 @@ def _without_scalars(target: JsonValue, gone: JsonValue) -> JsonValue:
     if not isinstance(target, list) or not isinstance(gone, list):
         raise bad_request("invalid patch format of primitive list")
     unwanted = set(map(_hashable, gone))
-    return [one for one in target if _hashable(one) not in unwanted]
+    return [element for element in target if _hashable(element) not in unwanted]
 
 
 def _merged_list(
     target: list[JsonValue], patch: list[JsonValue], schema: Schema
 ) -> list[JsonValue]:
-    if any(isinstance(one, list) for one in (*target, *patch)):
-        if not all(isinstance(one, list) for one in (*target, *patch)):
+    if any(isinstance(element, list) for element in (*target, *patch)):
+        if not all(isinstance(element, list) for element in (*target, *patch)):
             raise ApiError(500, "", "list element types are not identical")
         raise ApiError(422, "Invalid", "lists of lists are not supported")
-    if not any(isinstance(one, dict) for one in (*target, *patch)):
+    if not any(isinstance(element, dict) for element in (*target, *patch)):
         return _in_order(_united(target, patch), patch, target, "")
     key = schema.merge_key
     if not key:
         raise bad_request(f"cannot merge lists without merge key for {schema.items.go_name}")
     target, patch = _with_directives_done(target, patch, key)
     merged, places = list(target), _places(target, key)
-    for one in patch:
-        _key_of(one, key)
-        at = places.setdefault(_identity(one, key), len(merged))
+    for element in patch:
+        _key_of(element, key)
+        at = places.setdefault(_identity(element, key), len(merged))
         if at == len(merged):
-            merged.append(_without_directives(one))
+            merged.append(_without_directives(element))
         else:
-            merged[at] = _merged_object(merged[at], one, schema.items)
+            merged[at] = _merged_object(merged[at], element, schema.items)
     return _in_order(merged, patch, target, key)
 
 
@@ -150,23 +158,23 @@ def _with_directives_done(
     deleted: set[Hashable] = set()
     rest: list[JsonValue] = []
     replaces = False
-    for one in patch:
-        directive = one.get(_PATCH) if isinstance(one, dict) else None
+    for element in patch:
+        directive = element.get(_PATCH) if isinstance(element, dict) else None
         if directive == "delete":
-            deleted.add(_hashable(_key_of(one, key)))
+            deleted.add(_hashable(_key_of(element, key)))
         elif directive == "replace":
             replaces = True
-            rest += [{name: value for name, value in one.items() if name != _PATCH}]
+            rest += [{name: value for name, value in element.items() if name != _PATCH}]
         elif directive not in (None, "merge"):
             raise bad_request(f"unknown patch type found: {directive}")
         else:
-            rest.append(one)
+            rest.append(element)
     if replaces:  # elements with the same key are not merged
-        for one in filter(None, rest):
-            _key_of(one, key)
-        return [_without_directives(one) for one in rest if one], []
+        for element in filter(None, rest):
+            _key_of(element, key)
+        return [_without_directives(element) for element in rest if element], []
     if deleted:
-        target = [one for one in target if _hashable(_key_of(one, key)) not in deleted]
+        target = [element for element in target if _hashable(_key_of(element, key)) not in deleted]
     return target, rest
 
 
@@ -190,8 +198,8 @@ def _identity(element: JsonValue, key: str) -> Hashable:
 def _places(elements: Sequence[JsonValue], key: str) -> dict[Hashable, int]:
     """Return the first index of each identity."""
     places: dict[Hashable, int] = {}
-    for at, one in enumerate(elements):
-        places.setdefault(_identity(one, key), at)
+    for at, element in enumerate(elements):
+        places.setdefault(_identity(element, key), at)
     return places
 
 
@@ -207,7 +215,7 @@ def _put_in_order(
     if not isinstance(order, list) or not isinstance(patch, list | None):
         raise bad_request("invalid patch format of setElementOrder list")
     target = merged.get(field)
-    key = schema.merge_key if any(isinstance(one, dict) for one in order) else ""
+    key = schema.merge_key if any(isinstance(element, dict) for element in order) else ""
     if patch is not None:
         _check_order(patch, order, key)
     if isinstance(target, list):
@@ -221,16 +229,16 @@ def _put_in_order(
 
 def _check_order(patch: list[JsonValue], order: list[JsonValue], key: str) -> None:
     at, places = -1, _places(order, key)
-    for one in patch:
-        if isinstance(one, dict) and _PATCH in one:
+    for element in patch:
+        if isinstance(element, dict) and _PATCH in element:
             continue
-        found = places.get(_identity(one, key))
-        if found is None or found < at:
+        place = places.get(_identity(element, key))
+        if place is None or place < at:
             raise bad_request(
                 f"The order in patch list:\n{compact(patch)}\n doesn't match"
                 f" $setElementOrder list:\n{compact(order)}\n"
             )
-        at = found
+        at = place
 
 
 def _in_order(
@@ -241,15 +249,15 @@ def _in_order(
     If neither list orders two elements, the one in `order` comes first.
     """
     wanted, present = _places(order, key), _places(live, key)
-    named = [(_identity(one, key), one) for one in elements]
+    named = [(_identity(element, key), element) for element in elements]
     ordered = deque(
-        sorted((one for one in named if one[0] in wanted), key=lambda one: wanted[one[0]])
+        sorted((pair for pair in named if pair[0] in wanted), key=lambda pair: wanted[pair[0]])
     )
-    unordered = (one for one in named if one[0] not in wanted)
-    others = deque(sorted(unordered, key=lambda one: present.get(one[0], len(live))))
+    unordered = (pair for pair in named if pair[0] not in wanted)
+    others = deque(sorted(unordered, key=lambda pair: present.get(pair[0], len(live))))
     result = []
     while others and ordered:
         left, right = present.get(others[0][0]), present.get(ordered[0][0])
         is_left_first = left is not None and right is not None and left < right
         result.append(others.popleft() if is_left_first else ordered.popleft())
-    return [one for _, one in (*result, *ordered, *others)]
+    return [element for _, element in (*result, *ordered, *others)]

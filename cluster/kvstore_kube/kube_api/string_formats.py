@@ -42,10 +42,10 @@ def _uuid(version: str, variant: str) -> Callable[[str], bool]:
 
 
 def _is_date(text: str) -> bool:
-    found = re.fullmatch(r"(\d{4})-(0[1-9]|1[0-2])-(\d\d)", text, re.ASCII)
-    if found is None:
+    match = re.fullmatch(r"(\d{4})-(0[1-9]|1[0-2])-(\d\d)", text, re.ASCII)
+    if match is None:
         return False
-    year, month, day = map(int, found.groups())
+    year, month, day = map(int, match.groups())
     return 1 <= day <= monthrange(2000 + year % 400, month)[1]  # Python has no year 0
 
 
@@ -79,8 +79,8 @@ def _address_bits(text: str, *, allows_zeros: bool) -> int:
 def _is_cidr(text: str) -> bool:
     address, _, length = text.partition("/")
     bits = _address_bits(address, allows_zeros=True)
-    found = re.fullmatch(r"0*(\d{1,3})", length, re.ASCII)
-    return bits > 0 and found is not None and int(found[1]) <= bits
+    match = re.fullmatch(r"0*(\d{1,3})", length, re.ASCII)
+    return bits > 0 and match is not None and int(match[1]) <= bits
 
 
 _HEX = "[0-9A-Fa-f]"
@@ -99,7 +99,7 @@ def _is_hostname(text: str) -> bool:
     alone, label = f"{letter}-?{letter}*", f"{letter}({inner}*{letter})?"
     return (
         len(text.encode()) <= _HOSTNAME_BYTES_MAX
-        and all(len(one.encode()) <= _LABEL_BYTES_MAX for one in text.split("."))
+        and all(len(label.encode()) <= _LABEL_BYTES_MAX for label in text.split("."))
         and patterns.matches(text, rf"^({alone}|({label}\.)+\p{{L}}{{2,}})$")
     )
 
@@ -134,7 +134,7 @@ def _is_isbn_10(text: str) -> bool:
     code = re.sub(r"[\s-]", "", text)
     if re.fullmatch("[0-9]{9}[0-9X]", code) is None:
         return False
-    return sum(place * "0123456789X".index(one) for place, one in enumerate(code, 1)) % 11 == 0
+    return sum(place * "0123456789X".index(digit) for place, digit in enumerate(code, 1)) % 11 == 0
 
 
 def _is_isbn_13(text: str) -> bool:
@@ -151,7 +151,7 @@ _has_card_issuer = _matching(
 
 def _is_credit_card(text: str) -> bool:
     number = re.sub("[^0-9]", "", text)
-    doubled = (sum(divmod(2 * int(one), 10)) for one in number[-2::-2])
+    doubled = (sum(divmod(2 * int(digit), 10)) for digit in number[-2::-2])
     return _has_card_issuer(number) and (sum(map(int, number[::-2])) + sum(doubled)) % 10 == 0
 
 

@@ -22,7 +22,7 @@ def claim_of(pod: JsonObject, volume: JsonObject) -> str:
 
 def claims_of(pod: JsonObject) -> list[str]:
     """Return the names of a pod's claims."""
-    return [name for one in list_at(pod, "spec", "volumes") if (name := claim_of(pod, one))]
+    return [name for volume in list_at(pod, "spec", "volumes") if (name := claim_of(pod, volume))]
 
 
 def waits_for_consumer(storage_class: JsonObject | None) -> bool:

@@ -39,8 +39,8 @@ def read_yaml(text: bytes | str) -> tuple[Any, str]:
         value = None if node is None else loader.construct_document(node)
     finally:
         loader.dispose()
-    found = [f'  line {line}: key "{key}" already set in map' for line, key in _repeated(node)]
-    return value, "\n".join(["yaml: unmarshal errors:", *found]) if found else ""
+    repeats = [f'  line {line}: key "{key}" already set in map' for line, key in _repeated(node)]
+    return value, "\n".join(["yaml: unmarshal errors:", *repeats]) if repeats else ""
 
 
 @dataclass(slots=True)
@@ -99,20 +99,20 @@ def _repeated(node: Any) -> Iterator[tuple[int, str]]:
     """Yield (line, key) for each duplicate key, visiting aliased nodes only once."""
     waiting, seen = [node], set()
     while waiting:
-        one = waiting.pop()
-        if id(one) in seen or not isinstance(getattr(one, "value", None), list):
+        current = waiting.pop()
+        if id(current) in seen or not isinstance(getattr(current, "value", None), list):
             continue
-        seen.add(id(one))
-        if one.id == "sequence":
-            waiting += reversed(one.value)
+        seen.add(id(current))
+        if current.id == "sequence":
+            waiting += reversed(current.value)
             continue
         keys: set[str] = set()
-        for key, value in one.value:
+        for key, value in current.value:
             if key.id == "scalar" and key.value in keys:
                 yield value.start_mark.line + 1, key.value
             elif key.id == "scalar" and key.value != "<<":
                 keys.add(key.value)
-        waiting += reversed([value for _, value in one.value])
+        waiting += reversed([value for _, value in current.value])
 
 
 @cache

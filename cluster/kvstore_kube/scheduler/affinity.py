@@ -34,8 +34,8 @@ class InterPodAffinity:
         if not self._is_near_all(node):
             return [Reason("node(s) didn't match pod affinity rules", is_final=True)]
         if any(
-            self._anti_affinity_counts[found]
-            for found in self._domains(node, self._pod.required_anti_affinity)
+            self._anti_affinity_counts[place]
+            for place in self._domains(node, self._pod.required_anti_affinity)
         ):
             return [Reason("node(s) didn't match pod anti-affinity rules")]
         if any(
@@ -56,7 +56,7 @@ class InterPodAffinity:
         lowest, highest = min(sums.values(), default=0), max(sums.values(), default=0)
         reach = highest - lowest or 1
         # In floating point, as in kube-scheduler, to get the same rounding.
-        return {name: int(100 * ((found - lowest) / reach)) for name, found in sums.items()}
+        return {name: int(100 * ((total - lowest) / reach)) for name, total in sums.items()}
 
     def _sum(self, node: NodeInfo) -> int:
         return sum(
@@ -69,10 +69,10 @@ class InterPodAffinity:
         terms = self._pod.required_affinity
         if not terms:
             return True
-        found = [domain(node, term.topology_key) for term in terms]
-        if None in found:
+        places = [domain(node, term.topology_key) for term in terms]
+        if None in places:
             return False
-        if all(one is not None and self._affinity_counts[one] for one in found):
+        if all(place is not None and self._affinity_counts[place] for place in places):
             return True
         # The first pod of a group with affinity to itself can go anywhere.
         return not self._affinity_counts and all(self._selects(term, self._pod) for term in terms)
@@ -101,11 +101,11 @@ class InterPodAffinity:
     def _existing_anti_affinity(self) -> set[Domain]:
         """Return the domains in which an existing pod's anti-affinity excludes this pod."""
         return {
-            found
+            place
             for pod, node in self._snapshot.pods_with_affinity
             for term in pod.required_anti_affinity
             if self._selects(term, self._pod)
-            for found in self._domains(node, [term])
+            for place in self._domains(node, [term])
         }
 
     @cached_property
@@ -124,12 +124,12 @@ class InterPodAffinity:
         ]
         weights: Counter[Domain] = Counter()
         for node, term in preferences:
-            for found in self._domains(node, [term]):
-                weights[found] += term.weight or _REQUIRED_WEIGHT
+            for place in self._domains(node, [term]):
+                weights[place] += term.weight or _REQUIRED_WEIGHT
         return weights
 
     def _selects(self, term: PodTerm, pod: PodInfo) -> bool:
         return term.selects(pod, self._snapshot.namespaces)
 
     def _domains(self, node: NodeInfo, terms: Iterable[PodTerm]) -> Iterable[Domain]:
-        return (found for term in terms if (found := domain(node, term.topology_key)) is not None)
+        return (place for term in terms if (place := domain(node, term.topology_key)) is not None)

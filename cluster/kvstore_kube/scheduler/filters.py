@@ -78,14 +78,14 @@ def host_ports(pod: PodInfo, node: NodeInfo) -> list[Reason]:
 
 def resources(pod: PodInfo, node: NodeInfo) -> list[Reason]:
     """Exclude nodes without enough free resources."""
-    found: list[Reason] = []
+    reasons: list[Reason] = []
     if len(node.pods) + 1 > node.allocatable.get(PODS, 0):
-        found.append(Reason("Too many pods"))
-    for name in sorted(pod.requests, key=lambda one: (_RESOURCE_ORDER.get(one, 3), one)):
+        reasons.append(Reason("Too many pods"))
+    for name in sorted(pod.requests, key=lambda name: (_RESOURCE_ORDER.get(name, 3), name)):
         wanted = pod.requests[name]
         if wanted and wanted > node.allocatable.get(name, 0) - node.requested.get(name, 0):
-            found.append(Reason(f"Insufficient {name}"))
-    return found
+            reasons.append(Reason(f"Insufficient {name}"))
+    return reasons
 
 
 def volumes(pod: PodInfo, node: NodeInfo) -> list[Reason]:

@@ -82,22 +82,25 @@ class NodeInfo:
     @cached_property
     def _pods_by_label(self) -> Mapping[tuple[str, str, str], list[PodInfo]]:
         """The node's pods, indexed by namespace, label key and label value."""
-        found: dict[tuple[str, str, str], list[PodInfo]] = {}
+        by_label: dict[tuple[str, str, str], list[PodInfo]] = {}
         for pod in self.pods:
             for name, value in pod.labels.items():
-                found.setdefault((pod.namespace, name, value), []).append(pod)
-        return found
+                by_label.setdefault((pod.namespace, name, value), []).append(pod)
+        return by_label
 
     def pods_like(self, namespace: str, selector: LabelSelector) -> Sequence[PodInfo]:
         """Return the node's pods in a namespace that may match a selector.
 
         An equality or `In` requirement uses the label index, which avoids scanning all pods.
         """
-        for one in selector.requirements:
-            if one.operator is Operator.IN:
+        for requirement in selector.requirements:
+            if requirement.operator is Operator.IN:
                 by_label = self._pods_by_label
-                found = [by_label.get((namespace, one.key, value), ()) for value in one.values]
-                return [pod for pods in found for pod in pods]
+                groups = [
+                    by_label.get((namespace, requirement.key, value), ())
+                    for value in requirement.values
+                ]
+                return [pod for pods in groups for pod in pods]
         return [pod for pod in self.pods if pod.namespace == namespace]
 
     def without(self, removed: Iterable[PodInfo]) -> "NodeInfo":

@@ -171,24 +171,28 @@ class PodInfo:
     @cached_property
     def host_ports(self) -> tuple[HostPort, ...]:
         """The host ports of the pod's containers and sidecars."""
-        sidecars = [one for one in list_at(self.spec, "initContainers") if _is_sidecar(one)]
+        sidecars = [
+            container
+            for container in list_at(self.spec, "initContainers")
+            if _is_sidecar(container)
+        ]
         return tuple(_host_ports([*list_at(self.spec, "containers"), *sidecars], self.spec))
 
     @cached_property
     def named_nodes(self) -> frozenset[str] | None:
         """The node names that required affinity restricts the pod to; None if unrestricted."""
         path = ("affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution")
-        found: set[str] = set()
+        nodes: set[str] = set()
         for term in list_at(self.spec, *path, "nodeSelectorTerms"):
             names = [
-                frozenset(map(str, list_at(one, "values")))
-                for one in list_at(term, "matchFields")
-                if (one.get("key"), one.get("operator")) == ("metadata.name", "In")
+                frozenset(map(str, list_at(requirement, "values")))
+                for requirement in list_at(term, "matchFields")
+                if (requirement.get("key"), requirement.get("operator")) == ("metadata.name", "In")
             ]
             if not names:
                 return None  # this term allows other nodes, too
-            found |= frozenset.intersection(*names)
-        return frozenset(found) or None
+            nodes |= frozenset.intersection(*names)
+        return frozenset(nodes) or None
 
     @cached_property
     def tolerations(self) -> list[JsonObject]:
@@ -222,8 +226,10 @@ class PodInfo:
     def _weighted(self, kind: str, sign: int) -> tuple[PodTerm, ...]:
         path = ("affinity", kind, "preferredDuringSchedulingIgnoredDuringExecution")
         return tuple(
-            self._term(object_at(one, "podAffinityTerm"), sign * integer_at(one, "weight"))
-            for one in list_at(self.spec, *path)
+            self._term(
+                object_at(weighted, "podAffinityTerm"), sign * integer_at(weighted, "weight")
+            )
+            for weighted in list_at(self.spec, *path)
         )
 
     def _term(self, term: JsonObject, weight: int) -> PodTerm:
@@ -247,7 +253,9 @@ def with_label_keys(
     more = [Requirement(key, Operator.IN, (str(labels[key]),)) for key in keys if key in labels]
     if not more:
         return selector
-    return LabelSelector(tuple(sorted((*selector.requirements, *more), key=lambda one: one.key)))
+    return LabelSelector(
+        tuple(sorted((*selector.requirements, *more), key=lambda requirement: requirement.key))
+    )
 
 
 def _host_ports(containers: Iterable[JsonObject], spec: JsonObject) -> Iterable[HostPort]:

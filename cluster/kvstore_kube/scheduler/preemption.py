@@ -57,11 +57,11 @@ def preempt(
         if any(reason.is_final for reason in reasons):
             refusals[NOT_HELPFUL] += 1
             continue
-        found = _candidate(pod, node, snapshot, budgets)
-        if isinstance(found, Candidate):
-            candidates.append(found)
+        outcome = _candidate(pod, node, snapshot, budgets)
+        if isinstance(outcome, Candidate):
+            candidates.append(outcome)
         else:
-            refusals.update(found)
+            refusals.update(outcome)
     if candidates:
         return Preemption(min(candidates, key=_cost))
     shown = ", ".join(sorted(f"{count} {text}" for text, count in refusals.items()))

@@ -179,8 +179,8 @@ class Scheduler:
         if not volumes.undecided:
             return True
         labels = object_at(self._nodes.get(node_name), "metadata", "labels")
-        found = arranged(volumes, labels, node_name) or Arrangement()
-        for volume, claim in found.reserve:
+        arrangement = arranged(volumes, labels, node_name) or Arrangement()
+        for volume, claim in arrangement.reserve:
             if not is_for(volume, claim):
                 try:
                     await self._api.update(PERSISTENT_VOLUMES, reserved(volume, claim))
@@ -188,7 +188,7 @@ class Scheduler:
                     if is_conflict(error):  # another claim won, or the cache is stale
                         return False
                     raise
-        for claim in found.provision:
+        for claim in arrangement.provision:
             if SELECTED_NODE not in object_at(claim, "metadata", "annotations"):
                 patch = {"metadata": {"annotations": {SELECTED_NODE: node_name}}}
                 ref = ref_to(PERSISTENT_VOLUME_CLAIMS, claim)
@@ -199,9 +199,9 @@ class Scheduler:
         """Park a pod until its claims change, or retry it if that may already have happened."""
         volumes = self._volumes_of(pod)
         is_requested = all(
-            SELECTED_NODE in object_at(one.claim, "metadata", "annotations")
-            or any(is_for(volume, one.claim) for volume in volumes.present)
-            for one in volumes.undecided
+            SELECTED_NODE in object_at(wanted.claim, "metadata", "annotations")
+            or any(is_for(volume, wanted.claim) for volume in volumes.present)
+            for wanted in volumes.undecided
         )
         wait = self._queue.park if volumes.undecided and is_requested else self._queue.retry
         wait(key_of(pod), self._clock.monotonic())
@@ -264,26 +264,26 @@ class Scheduler:
 
     def _labels_of_namespaces(self) -> Mapping[str, JsonObject]:
         return {
-            string_at(one, "metadata", "name"): object_at(one, "metadata", "labels")
-            for one in self._namespaces.all()
+            string_at(namespace, "metadata", "name"): object_at(namespace, "metadata", "labels")
+            for namespace in self._namespaces.all()
         }
 
     def _kind_of(self, pod: JsonObject) -> LabelSelector | None:
         """Return the combined selector of a pod's Services and controller, if it has any."""
         namespace = string_at(pod, "metadata", "namespace")
-        found: list[Requirement] = []
+        requirements: list[Requirement] = []
         for service in services_for(pod, self._services):
-            found += equality_selector(member(service, "spec", "selector")).requirements
+            requirements += equality_selector(member(service, "spec", "selector")).requirements
         for reference in list_at(pod, "metadata", "ownerReferences"):
             store = self._owners.get(string_at(reference, "kind"))
             owner = store.get(f"{namespace}/{string_at(reference, 'name')}") if store else None
             if owner is not None and reference.get("controller") is True:
                 spec = member(owner, "spec", "selector")
                 is_label_map = reference["kind"] == "ReplicationController"
-                found += (
+                requirements += (
                     equality_selector(spec) if is_label_map else label_selector(spec)
                 ).requirements
-        return LabelSelector(tuple(found)) if found else None
+        return LabelSelector(tuple(requirements)) if requirements else None
 
     # --- unschedulable pods
 
@@ -292,12 +292,12 @@ class Scheduler:
         nominated = ""
         try:
             if snapshot.nodes and may_preempt(info, snapshot):
-                found = preempt(info, snapshot, decision, self._budgets.all())
-                if found.chosen is None:
-                    message += f" {found.why}"
+                preemption = preempt(info, snapshot, decision, self._budgets.all())
+                if preemption.chosen is None:
+                    message += f" {preemption.why}"
                 else:
-                    nominated = found.chosen.node_name
-                    await self._evict_victims(info, found.chosen)
+                    nominated = preemption.chosen.node_name
+                    await self._evict_victims(info, preemption.chosen)
             self._recorder.warning(info.pod, "FailedScheduling", message)
             await self._set_unschedulable(info.pod, message, nominated)
         except (ApiError, Unreachable) as error:

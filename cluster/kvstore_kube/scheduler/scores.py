@@ -37,7 +37,7 @@ def weighted(
     spread: TopologySpread,
 ) -> dict[str, Scores]:
     """Return the weighted node scores of each plugin, omitting plugins that do not apply."""
-    found: dict[str, Scores | None] = {
+    by_rule: dict[str, Scores | None] = {
         "TaintToleration": untolerated_taints(pod, feasible),
         "NodeAffinity": preferred_nodes(pod, feasible),
         "NodeResourcesFit": least_allocated(pod, feasible),
@@ -48,7 +48,7 @@ def weighted(
     }
     return {
         rule: {name: score * WEIGHTS[rule] for name, score in scores.items()}
-        for rule, scores in found.items()
+        for rule, scores in by_rule.items()
         if scores is not None
     }
 
@@ -89,7 +89,9 @@ def _balance(pod: PodInfo, node: NodeInfo) -> int:
 def untolerated_taints(pod: PodInfo, feasible: Sequence[NodeInfo]) -> Scores:
     """Prefer nodes with fewer PreferNoSchedule taints that the pod does not tolerate."""
     tolerations = [
-        one for one in pod.tolerations if string_at(one, "effect") in ("", "PreferNoSchedule")
+        toleration
+        for toleration in pod.tolerations
+        if string_at(toleration, "effect") in ("", "PreferNoSchedule")
     ]
     counts = {
         node.name: sum(
@@ -118,7 +120,7 @@ def preferred_nodes(pod: PodInfo, feasible: Sequence[NodeInfo]) -> Scores | None
         for node in feasible
     }
     most = max(sums.values(), default=0)
-    return {name: found * BEST // most if most else 0 for name, found in sums.items()}
+    return {name: total * BEST // most if most else 0 for name, total in sums.items()}
 
 
 def images(pod: PodInfo, feasible: Sequence[NodeInfo], snapshot: Snapshot) -> Scores:

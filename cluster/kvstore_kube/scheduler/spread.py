@@ -45,19 +45,19 @@ class Constraint:
 
 def constraints(pod: PodInfo) -> list[Constraint]:
     """Return the constraints in a pod's spec."""
-    return [_constraint(pod, one) for one in list_at(pod.spec, "topologySpreadConstraints")]
+    return [_constraint(pod, stated) for stated in list_at(pod.spec, "topologySpreadConstraints")]
 
 
-def _constraint(pod: PodInfo, one: JsonObject) -> Constraint:
-    selector = label_selector(one.get("labelSelector"))
+def _constraint(pod: PodInfo, stated: JsonObject) -> Constraint:
+    selector = label_selector(stated.get("labelSelector"))
     return Constraint(
-        key=string_at(one, "topologyKey"),
-        skew_max=integer_at(one, "maxSkew", default=1),
-        selector=with_label_keys(selector, pod.labels, list_at(one, "matchLabelKeys")),
-        is_required=string_at(one, "whenUnsatisfiable") != "ScheduleAnyway",
-        domains_min=integer_at(one, "minDomains", default=1),
-        heeds_affinity=string_at(one, "nodeAffinityPolicy") != "Ignore",
-        heeds_taints=string_at(one, "nodeTaintsPolicy") == "Honor",
+        key=string_at(stated, "topologyKey"),
+        skew_max=integer_at(stated, "maxSkew", default=1),
+        selector=with_label_keys(selector, pod.labels, list_at(stated, "matchLabelKeys")),
+        is_required=string_at(stated, "whenUnsatisfiable") != "ScheduleAnyway",
+        domains_min=integer_at(stated, "minDomains", default=1),
+        heeds_affinity=string_at(stated, "nodeAffinityPolicy") != "Ignore",
+        heeds_taints=string_at(stated, "nodeTaintsPolicy") == "Honor",
     )
 
 
@@ -79,8 +79,8 @@ class TopologySpread:
         self._pod = pod
         self._nodes = snapshot.nodes
         stated = constraints(pod)
-        self._required = [one for one in stated if one.is_required]
-        self._preferred = [one for one in stated if not one.is_required]
+        self._required = [constraint for constraint in stated if constraint.is_required]
+        self._preferred = [constraint for constraint in stated if not constraint.is_required]
         self._is_default = not stated and kind is not None
         if not stated and kind is not None:
             self._preferred = default_constraints(kind)
@@ -88,14 +88,14 @@ class TopologySpread:
 
     def rule(self, _pod: PodInfo, node: NodeInfo) -> list[Reason]:
         """Exclude nodes on which the pod would exceed `maxSkew`."""
-        for one in self._required:
-            found = domain(node, one.key)
-            if found is None:
+        for constraint in self._required:
+            place = domain(node, constraint.key)
+            if place is None:
                 return [Reason(f"{_TEXT} (missing required label)", is_final=True)]
-            counts = self._counts[one.key]
-            least = min(counts.values(), default=0) if len(counts) >= one.domains_min else 0
-            itself = one.selector.matches(self._pod.labels)
-            if counts.get(found, 0) + itself - least > one.skew_max:
+            counts = self._counts[constraint.key]
+            least = min(counts.values(), default=0) if len(counts) >= constraint.domains_min else 0
+            itself = constraint.selector.matches(self._pod.labels)
+            if counts.get(place, 0) + itself - least > constraint.skew_max:
                 return [Reason(_TEXT)]
         return []
 
@@ -105,15 +105,15 @@ class TopologySpread:
         Only nodes with all the keys count.
         """
         result: dict[str, dict[Domain, int]] = {}
-        for one in stated:
+        for constraint in stated:
             counts: Counter[Domain] = Counter()
             for node in self._nodes:
                 if not all(other.key in node.labels for other in stated):
                     continue
-                found = domain(node, one.key)
-                if found is not None and one.counts(node, self._pod):
-                    counts[found] += one.matching(node, self._pod.namespace)
-            result[one.key] = dict(counts)
+                place = domain(node, constraint.key)
+                if place is not None and constraint.counts(node, self._pod):
+                    counts[place] += constraint.matching(node, self._pod.namespace)
+            result[constraint.key] = dict(counts)
         return result
 
     def scores(self, feasible: Sequence[NodeInfo]) -> dict[str, int] | None:
@@ -124,12 +124,13 @@ class TopologySpread:
         ignored = {
             node.name
             for node in feasible
-            if needs_all and not all(one.key in node.labels for one in self._preferred)
+            if needs_all
+            and not all(constraint.key in node.labels for constraint in self._preferred)
         }
         rated = [node for node in feasible if node.name not in ignored]
         sums = dict.fromkeys((node.name for node in rated), 0.0)
-        for one in self._preferred:
-            self._add(one, rated, sums, needs_all=needs_all)
+        for constraint in self._preferred:
+            self._add(constraint, rated, sums, needs_all=needs_all)
         raw = {name: round(value) for name, value in sums.items()}
         highest, lowest = max(raw.values(), default=0), min(raw.values(), default=0)
         return {
@@ -142,21 +143,26 @@ class TopologySpread:
         }
 
     def _add(
-        self, one: Constraint, rated: Sequence[NodeInfo], sums: dict[str, float], *, needs_all: bool
+        self,
+        constraint: Constraint,
+        rated: Sequence[NodeInfo],
+        sums: dict[str, float],
+        *,
+        needs_all: bool,
     ) -> None:
         domains = {
-            domain(node, one.key) for node in rated
+            domain(node, constraint.key) for node in rated
         }  # nodes without the key are a domain, too
         counts: Counter[Domain] = Counter()
         for node in self._nodes:
             has_all = all(other.key in node.labels for other in self._preferred)
-            found = domain(node, one.key)
-            is_one = found in domains and (has_all or not needs_all)
-            if found is not None and is_one and one.counts(node, self._pod):
-                counts[found] += one.matching(node, self._pod.namespace)
-        size = len(rated) if one.key == HOSTNAME else len(domains)
+            place = domain(node, constraint.key)
+            is_one = place in domains and (has_all or not needs_all)
+            if place is not None and is_one and constraint.counts(node, self._pod):
+                counts[place] += constraint.matching(node, self._pod.namespace)
+        size = len(rated) if constraint.key == HOSTNAME else len(domains)
         weight = log(size + 2)
         for node in rated:
-            found = domain(node, one.key)
-            if found is not None:
-                sums[node.name] += counts[found] * weight + (one.skew_max - 1)
+            place = domain(node, constraint.key)
+            if place is not None:
+                sums[node.name] += counts[place] * weight + (constraint.skew_max - 1)

@@ -90,14 +90,14 @@ def volumes_of(pod: JsonObject, claims: Find, volumes: Volumes, classes: Find) -
             undecided.append(UnboundClaim(claim, storage_class))
         else:
             return PodVolumes("pod has unbound immediate PersistentVolumeClaims")
-    undecided.sort(key=lambda one: requested(one.claim).nano)
+    undecided.sort(key=lambda wanted: requested(wanted.claim).nano)
     present = tuple(volumes.all()) if undecided else ()
     return PodVolumes("", tuple(places), tuple(undecided), present, frozenset(exclusive))
 
 
 def arranged(volumes: PodVolumes, labels: Mapping[str, Any], node_name: str) -> Arrangement | None:
     """Match the unbound claims to volumes or provisioners on a node; None if one fails."""
-    found = Arrangement()
+    arrangement = Arrangement()
     taken: set[str] = set()
 
     def is_possible(volume: JsonObject) -> bool:
@@ -111,12 +111,12 @@ def arranged(volumes: PodVolumes, labels: Mapping[str, Any], node_name: str) -> 
         volume = None if selected else chosen(volumes.present, wanted.claim, is_possible)
         if volume is not None:
             taken.add(string_at(volume, "metadata", "name"))
-            found.reserve.append((volume, wanted.claim))
+            arrangement.reserve.append((volume, wanted.claim))
         elif _can_provision(wanted.storage_class, labels):
-            found.provision.append(wanted.claim)
+            arrangement.provision.append(wanted.claim)
         else:
             return None
-    return found
+    return arrangement
 
 
 def _can_provision(storage_class: JsonObject, labels: Mapping[str, Any]) -> bool:
@@ -126,8 +126,8 @@ def _can_provision(storage_class: JsonObject, labels: Mapping[str, Any]) -> bool
     terms = list_at(storage_class, "allowedTopologies")
     return not terms or any(
         all(
-            labels.get(string_at(one, "key")) in list_at(one, "values")
-            for one in list_at(term, "matchLabelExpressions")
+            labels.get(string_at(expression, "key")) in list_at(expression, "values")
+            for expression in list_at(term, "matchLabelExpressions")
         )
         for term in terms
     )

@@ -141,10 +141,11 @@ class SimulatedCluster:
         name = string_at(await self.api.create(DEFINITIONS, crd), "metadata", "name")
 
         def is_established() -> bool:
-            found = list_at(self.get(Ref(DEFINITIONS, "", name)), "status", "conditions")
-            assert any((one["type"], one["status"]) == ("Established", "True") for one in found), (
-                f"the CRD {name} is not established: {found}"
-            )
+            conditions = list_at(self.get(Ref(DEFINITIONS, "", name)), "status", "conditions")
+            assert any(
+                (condition["type"], condition["status"]) == ("Established", "True")
+                for condition in conditions
+            ), f"the CRD {name} is not established: {conditions}"
             return True
 
         await self.until(is_established, timeout=5)

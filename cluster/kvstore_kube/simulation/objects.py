@@ -33,11 +33,11 @@ class AppliedObjects:
         for event in self._world.history(self._prefix, after=self._revision):
             kv = event.previous if event.is_delete else event.kv
             assert kv is not None, "a deleted key had a value"
-            found = object_of(kv.value, kv.mod_revision)
+            obj = object_of(kv.value, kv.mod_revision)
             if self._built_in is not None:
-                found = served_form(self._built_in, found)
-            found["apiVersion"] = self._api_version
-            change = self.store.remove(key_of(found)) if event.is_delete else self.store.put(found)
+                obj = served_form(self._built_in, obj)
+            obj["apiVersion"] = self._api_version
+            change = self.store.remove(key_of(obj)) if event.is_delete else self.store.put(obj)
             assert change is not None, "a deleted object was stored"
             self.changes.append(change)
         self._revision = self._world.revision

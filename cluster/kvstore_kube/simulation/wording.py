@@ -38,26 +38,26 @@ def request_text(info: RequestInfo, query: Mapping[str, str], body: bytes) -> st
 
 def response_text(code: int, body: bytes) -> str:
     """Return a result such as `created a-x7k2p (version 31)` or `409 Conflict: ...`."""
-    found = parsed(body)
+    obj = parsed(body)
     if code >= HTTPStatus.BAD_REQUEST:
-        return one_line(f"{code} {string_at(found, 'reason')}: {string_at(found, 'message')}")
+        return one_line(f"{code} {string_at(obj, 'reason')}: {string_at(obj, 'message')}")
     if code == HTTPStatus.CREATED:
-        return f"created {string_at(found, 'metadata', 'name')}{_state(found)}"
-    if member(found, "items") is not None:
-        return f"{len(list_at(found, 'items'))} found{_state(found)}"
-    return f"ok{_state(found)}"
+        return f"created {string_at(obj, 'metadata', 'name')}{_state(obj)}"
+    if member(obj, "items") is not None:
+        return f"{len(list_at(obj, 'items'))} found{_state(obj)}"
+    return f"ok{_state(obj)}"
 
 
 def event_text(resource: str, line: bytes) -> str:
     """Return a line such as `sees ADDED pods/a (version 31)`; empty for a bookmark."""
     event = parsed(line)
-    kind, found = string_at(event, "type"), member(event, "object")
+    kind, obj = string_at(event, "type"), member(event, "object")
     if kind == "ERROR":
-        return f"sees its watch of {resource} fail: {member(found, 'code')} " + string_at(
-            found, "reason"
+        return f"sees its watch of {resource} fail: {member(obj, 'code')} " + string_at(
+            obj, "reason"
         )
-    name = string_at(found, "metadata", "name")
-    return f"sees {kind} {resource}/{name}{_state(found)}" if name else ""
+    name = string_at(obj, "metadata", "name")
+    return f"sees {kind} {resource}/{name}{_state(obj)}" if name else ""
 
 
 def one_line(text: str) -> str:
@@ -74,7 +74,7 @@ def parsed(body: bytes) -> JsonValue:
         return None
 
 
-def _state(found: JsonValue) -> str:
-    version = string_at(found, "metadata", "resourceVersion")
-    deleting = ", terminating" if member(found, "metadata", "deletionTimestamp") else ""
+def _state(obj: JsonValue) -> str:
+    version = string_at(obj, "metadata", "resourceVersion")
+    deleting = ", terminating" if member(obj, "metadata", "deletionTimestamp") else ""
     return f" (version {version}{deleting})" if version else ""

@@ -65,14 +65,14 @@ class Gone(web.StreamResponse):
         """Send nothing."""
 
 
-async def relay(one: Pipe, other: Pipe) -> None:
+async def relay(pipe: Pipe, other: Pipe) -> None:
     """Copy bytes in both directions until either side closes or fails."""
 
     async def copy(source: Pipe, sink: Pipe) -> None:
         while data := await source.read():
             await sink.write(data)
 
-    copying = [asyncio.ensure_future(copy(one, other)), asyncio.ensure_future(copy(other, one))]
+    copying = [asyncio.ensure_future(copy(pipe, other)), asyncio.ensure_future(copy(other, pipe))]
     try:
         await asyncio.wait(copying, return_when=asyncio.FIRST_COMPLETED)
     finally:

@@ -242,21 +242,21 @@ class AutoscalerController(Controller):
     async def _highest(self, sync: _Sync, meter: Meter) -> Measurement:
         """Return the metric that asks for most. While any fails, none may scale down."""
         statuses: list[JsonObject] = []
-        found, failures = [], []
+        proposals, failures = [], []
         for metric in list_at(sync.spec, "metrics"):
             try:
-                found.append(await meter.measure(metric))
-                statuses.append(found[-1].status)
+                proposals.append(await meter.measure(metric))
+                statuses.append(proposals[-1].status)
             except NoMetric as error:
                 failures.append(self._warned(sync, f"FailedGet{metric['type']}Metric", error))
                 statuses.append({"type": ""})  # clients match them with the spec by position
         sync.fields["currentMetrics"] = statuses
-        if failures and all(one.replicas < meter.workload.replicas for one in found):
+        if failures and all(proposal.replicas < meter.workload.replicas for proposal in proposals):
             count = f"{len(failures)} invalid out of {len(statuses)}"
             why = f"invalid metrics ({count}), first error is: {failures[0].args[1]}"
             self._recorder.warning(sync.autoscaler, "FailedComputeMetricsReplicas", why)
             raise failures[0]
-        return max(found, key=lambda one: one.replicas)
+        return max(proposals, key=lambda proposal: proposal.replicas)
 
     async def _rescale(
         self, sync: _Sync, ref: Ref, scale: JsonObject, count: int, why: str

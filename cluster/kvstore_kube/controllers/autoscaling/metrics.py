@@ -80,8 +80,10 @@ class Meter:
         if kind == "Pods":
             query = {"labelSelector": self.selector, "metricLabelSelector": labels}
             samples = {
-                string_at(one, "describedObject", "name"): Sample(_milli(member(one, "value")))
-                for one in await self._items("custom", "pods", "*", name, **query)
+                string_at(measured, "describedObject", "name"): Sample(
+                    _milli(member(measured, "value"))
+                )
+                for measured in await self._items("custom", "pods", "*", name, **query)
             }
             return replicas.for_average(workload, samples, _milli(target))
         if kind == "Object":
@@ -89,7 +91,7 @@ class Meter:
             items = (await self._items("custom", *path, name, metricLabelSelector=labels))[:1]
         else:
             items = await self._items("external", name, labelSelector=labels)
-        total = sum(_milli(member(one, "value")) for one in items)
+        total = sum(_milli(member(measured, "value")) for measured in items)
         propose = replicas.for_value if aim == "value" else replicas.for_share
         return propose(workload, total, _milli(target))
 
@@ -97,9 +99,9 @@ class Meter:
         samples = {}
         for pod in await self._items("resource", "pods", labelSelector=self.selector):
             used = [
-                member(one, "usage", name)
-                for one in list_at(pod, "containers")
-                if container in ("", string_at(one, "name"))
+                member(measured, "usage", name)
+                for measured in list_at(pod, "containers")
+                if container in ("", string_at(measured, "name"))
             ]
             if used and None not in used:
                 since = unix_of(string_at(pod, "timestamp")) - duration_s(string_at(pod, "window"))
@@ -114,15 +116,17 @@ class Meter:
 
     async def _items(self, api: str, *path: str, **query: str) -> list[JsonObject]:
         group = _GROUPS[api]
-        rest = "/".join(quote(one, safe="*") for one in ("namespaces", self.namespace, *path))
+        rest = "/".join(
+            quote(segment, safe="*") for segment in ("namespaces", self.namespace, *path)
+        )
         parameters = urlencode({name: value for name, value in query.items() if value})
         try:
             version = string_at(await self.read(f"/apis/{group}"), "preferredVersion", "version")
-            found = await self.read(f"/apis/{group}/{version}/{rest}?{parameters}")
+            response = await self.read(f"/apis/{group}/{version}/{rest}?{parameters}")
         except (ApiError, Unreachable) as error:
             why = f"unable to fetch metrics from {api} metrics API ({group}): {error}"
             raise NoMetric(why) from error
-        if not (items := list_at(found, "items")):
+        if not (items := list_at(response, "items")):
             raise NoMetric(f"no metrics returned from {api} metrics API")
         return items
 

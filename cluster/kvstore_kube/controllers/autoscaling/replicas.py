@@ -180,12 +180,12 @@ def _request(pod: JsonObject, resource: str, container: str) -> int:
             raise NoMetric(f"missing pod-level request for {resource} in Pod {_name(pod)}")
         return amount.milli + parse_quantity(string_at(spec, "overhead", resource) or "0").milli
     running = [*list_at(spec, "containers"), *filter(is_sidecar, list_at(spec, "initContainers"))]
-    if not (counted := [one for one in running if container in ("", one["name"])]):
+    if not (counted := [declared for declared in running if container in ("", declared["name"])]):
         raise NoMetric(f"container {container} not found in Pod {_name(pod)}")
     total = 0
-    for one in counted:
-        if (amount := amounts(one, "requests").get(resource)) is None:
-            where = f"container {one['name']} of Pod {_name(pod)}"
+    for declared in counted:
+        if (amount := amounts(declared, "requests").get(resource)) is None:
+            where = f"container {declared['name']} of Pod {_name(pod)}"
             raise NoMetric(f"missing request for {resource} in {where}")
         total += amount.milli
     return total

@@ -76,20 +76,20 @@ class CronJobController(Controller):
                 last, jobs = await self._run(cron_job, schedule, due, jobs)
         await self._write_status(cron_job, jobs, last)
         # Prune last: a Job deleted before the status records its time would be created again.
-        for one in cron_plan.surplus(cron_job, jobs):
-            await self._delete(one)
+        for job in cron_plan.surplus(cron_job, jobs):
+            await self._delete(job)
 
     async def _jobs_of(self, cron_job: JsonObject) -> list[JsonObject]:
         """Return the CronJob's Jobs, including those not yet in the informer cache."""
-        found = self._jobs.by_index("controller", uid_of(cron_job))
-        known = {uid_of(job) for job in found}
-        for one in list_at(cron_job, "status", "active"):
-            if string_at(one, "uid") not in known:
-                namespace = string_at(one, "namespace")
-                live = await self._live(Ref(JOBS, namespace, string_at(one, "name")))
-                if live is not None and uid_of(live) == string_at(one, "uid"):
-                    found = [*found, live]
-        return found
+        jobs = self._jobs.by_index("controller", uid_of(cron_job))
+        known = {uid_of(job) for job in jobs}
+        for reference in list_at(cron_job, "status", "active"):
+            if string_at(reference, "uid") not in known:
+                namespace = string_at(reference, "namespace")
+                live = await self._live(Ref(JOBS, namespace, string_at(reference, "name")))
+                if live is not None and uid_of(live) == string_at(reference, "uid"):
+                    jobs = [*jobs, live]
+        return jobs
 
     async def _live(self, ref: Ref) -> JsonObject | None:
         try:

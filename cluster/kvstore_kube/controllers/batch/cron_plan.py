@@ -111,15 +111,15 @@ def status(
 
 def surplus(cron_job: JsonObject, jobs: Sequence[JsonObject]) -> list[JsonObject]:
     """Return the finished Jobs that exceed the history limits, oldest first."""
-    found: list[JsonObject] = []
+    expired: list[JsonObject] = []
     for kind, limit, default in (
         ("Complete", "successfulJobsHistoryLimit", 3),
         ("Failed", "failedJobsHistoryLimit", 1),
     ):
         ended = sorted((job for job in jobs if has_condition(job, kind)), key=_started)
         kept = integer_at(cron_job, "spec", limit, default=default)
-        found += ended[: max(len(ended) - kept, 0)]
-    return found
+        expired += ended[: max(len(ended) - kept, 0)]
+    return expired
 
 
 def _started(job: JsonObject) -> tuple[float, str]:

@@ -103,7 +103,11 @@ class JobController(PodOwnerController):
         for pod in pods:
             if not job_plan.is_tracked(pod):
                 continue
-            kept = [one for one in list_at(pod, "metadata", "finalizers") if one != FINALIZER]
+            kept = [
+                finalizer
+                for finalizer in list_at(pod, "metadata", "finalizers")
+                if finalizer != FINALIZER
+            ]
             metadata = {
                 "uid": uid_of(pod),
                 "resourceVersion": string_at(pod, "metadata", "resourceVersion"),

@@ -111,12 +111,12 @@ def has_succeeded(pod: JsonObject) -> bool:
 
 def indexes_of(text: str) -> frozenset[int]:
     """Parse an index list such as `1,3-5`."""
-    found: set[int] = set()
+    indexes: set[int] = set()
     for part in text.split(","):
         first, _, last = part.partition("-")
         if first.isdecimal():
-            found.update(range(int(first), int(last or first) + 1))
-    return frozenset(found)
+            indexes.update(range(int(first), int(last or first) + 1))
+    return frozenset(indexes)
 
 
 def text_of(indexes: Iterable[int]) -> str:
@@ -283,7 +283,7 @@ def holds_failure_count(
     if not job_policy.has_per_index_limit(job) or index in ended.completed | ended.failed_indexes:
         return False
     failures = job_policy.failures_with(job, pod)
-    others = [one for one in pods if uid_of(one) != uid_of(pod)]
+    others = [other for other in pods if uid_of(other) != uid_of(pod)]
     return failures_of(job, others, index) < failures
 
 
@@ -297,14 +297,14 @@ def _missing_indexes(job: JsonObject, active: Sequence[JsonObject], ended: Count
 def _duplicates(active: Sequence[JsonObject], ended: Counts) -> list[JsonObject]:
     """Return the active pods whose index is missing, completed or held by another active pod."""
     seen = set(ended.completed)
-    found = []
+    duplicates = []
     for pod in sorted(active, key=_deletion_rank, reverse=True):
         index = index_of(pod)
         if index is None or index in seen:
-            found.append(pod)
+            duplicates.append(pod)
         else:
             seen.add(index)
-    return found
+    return duplicates
 
 
 def _deletion_rank(pod: JsonObject) -> tuple[bool, bool, float, str]:
@@ -330,8 +330,8 @@ def _backoff_until(pods: Sequence[JsonObject], ended: Counts) -> float:
 def _ended_at(pod: JsonObject) -> float:
     """Return when the pod's last container terminated, according to its status."""
     times = [
-        unix_of(string_at(one, "state", "terminated", "finishedAt"))
-        for one in list_at(pod, "status", "containerStatuses")
+        unix_of(string_at(container, "state", "terminated", "finishedAt"))
+        for container in list_at(pod, "status", "containerStatuses")
     ]
     known = max(times, default=0.0)
     return known or unix_of(string_at(condition(pod, "Ready"), "lastTransitionTime"))
@@ -359,6 +359,7 @@ def pod_of(job: JsonObject, index: int | None, failures: int = 0) -> JsonObject:
         for kind in ("containers", "initContainers"):
             if kind in spec:
                 spec[kind] = [
-                    {**one, "env": [*list_at(one, "env"), variable]} for one in spec[kind]
+                    {**container, "env": [*list_at(container, "env"), variable]}
+                    for container in spec[kind]
                 ]
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}

@@ -50,19 +50,21 @@ def _exit_code(rule: JsonObject, pod: JsonObject) -> str:
         return ""
     name, values = string_at(wanted, "containerName"), list_at(wanted, "values")
     statuses = list_at(pod, "status", "initContainerStatuses")
-    for one in [*statuses, *list_at(pod, "status", "containerStatuses")]:
-        code = integer_at(one, "state", "terminated", "exitCode")
-        applies = not name or string_at(one, "name") == name
+    for container in [*statuses, *list_at(pod, "status", "containerStatuses")]:
+        code = integer_at(container, "state", "terminated", "exitCode")
+        applies = not name or string_at(container, "name") == name
         if code and applies and (code in values) == (string_at(wanted, "operator") == "In"):
-            return f"Container {one['name']} for pod {_name(pod)} failed with exit code {code}"
+            return (
+                f"Container {container['name']} for pod {_name(pod)} failed with exit code {code}"
+            )
     return ""
 
 
 def _condition(rule: JsonObject, pod: JsonObject) -> str:
     """Describe the pod's condition that matches the rule; empty if there is none."""
     present = {
-        (string_at(one, "type"), string_at(one, "status"))
-        for one in list_at(pod, "status", "conditions")
+        (string_at(condition, "type"), string_at(condition, "status"))
+        for condition in list_at(pod, "status", "conditions")
     }
     for wanted in list_at(rule, "onPodConditions"):
         kind = string_at(wanted, "type")
@@ -73,8 +75,8 @@ def _condition(rule: JsonObject, pod: JsonObject) -> str:
 
 def fatal(job: JsonObject, pods: Iterable[JsonObject]) -> str:
     """Return the message of a matching FailJob rule, or "" if no failed pod matches one."""
-    found = (verdict(job, pod) for pod in pods if phase(pod) == "Failed")
-    return next((one.message for one in found if one.action == "FailJob"), "")
+    verdicts = (verdict(job, pod) for pod in pods if phase(pod) == "Failed")
+    return next((judged.message for judged in verdicts if judged.action == "FailJob"), "")
 
 
 def is_ignored(job: JsonObject, pod: JsonObject) -> bool:

@@ -121,7 +121,7 @@ def status(
             updates.append(_true_condition("Complete", reason, text))
             result["completionTime"] = timestamp(now)
     before = list_at(job, "status", "conditions")
-    conditions = with_conditions(before, [_probed(one, now) for one in updates], now)
+    conditions = with_conditions(before, [_probed(update, now) for update in updates], now)
     if conditions:
         result["conditions"] = _unchanged(conditions, before)
     return result
@@ -144,17 +144,17 @@ def _suspension(*, is_suspended: bool) -> JsonObject:
     return {**_true_condition("Suspended", "JobResumed", "Job resumed"), "status": "False"}
 
 
-def _probed(one: JsonObject, now: float) -> JsonObject:
-    return {**one, "lastProbeTime": timestamp(now)}
+def _probed(update: JsonObject, now: float) -> JsonObject:
+    return {**update, "lastProbeTime": timestamp(now)}
 
 
 def _unchanged(conditions: list[JsonObject], before: list[JsonObject]) -> list[JsonObject]:
     """Keep the old `lastProbeTime` of unchanged conditions, to avoid needless status updates."""
-    olds = {string_at(one, "type"): one for one in before}
+    olds = {string_at(old, "type"): old for old in before}
 
-    def kept(one: JsonObject) -> JsonObject:
-        old = olds.get(string_at(one, "type"), {})
+    def kept(new: JsonObject) -> JsonObject:
+        old = olds.get(string_at(new, "type"), {})
         names = ("status", "reason", "message")
-        return old if all(old.get(name) == one.get(name) for name in names) else one
+        return old if all(old.get(name) == new.get(name) for name in names) else new
 
-    return [kept(one) for one in conditions]
+    return [kept(new) for new in conditions]

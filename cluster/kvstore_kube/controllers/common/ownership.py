@@ -57,9 +57,9 @@ def candidates(store: Store, owner: JsonObject) -> list[JsonObject]:
     """
     namespace = string_at(owner, "metadata", "namespace")
     return store.by_index("controller", uid_of(owner)) + [
-        one
-        for one in store.by_index("controller", "")
-        if string_at(one, "metadata", "namespace") == namespace
+        orphan
+        for orphan in store.by_index("controller", "")
+        if string_at(orphan, "metadata", "namespace") == namespace
     ]
 
 
@@ -74,18 +74,18 @@ class Claims:
 
 def claims(owner: JsonObject, selector: LabelSelector, candidates: Iterable[JsonObject]) -> Claims:
     """Partition the candidates by the owner's selector, skipping those of other controllers."""
-    found = Claims()
+    sorted_out = Claims()
     is_terminating = is_deleting(owner)
     for candidate in candidates:
         controller = controller_of(candidate)
         is_wanted = selector.matches(member(candidate, "metadata", "labels") or {})
         if controller is None:
             if is_wanted and not is_terminating and not is_deleting(candidate):
-                found.to_adopt.append(candidate)
+                sorted_out.to_adopt.append(candidate)
         elif string_at(controller, "uid") == uid_of(owner):
             keep = is_wanted or is_terminating or is_deleting(candidate)
-            (found.owned if keep else found.to_release).append(candidate)
-    return found
+            (sorted_out.owned if keep else sorted_out.to_release).append(candidate)
+    return sorted_out
 
 
 async def claim(  # noqa: PLR0913  # two resources and their objects
@@ -93,7 +93,7 @@ async def claim(  # noqa: PLR0913  # two resources and their objects
     owners: Resource,
     owner: JsonObject,
     dependents: Resource,
-    found: Claims,
+    sorted_out: Claims,
     *,
     finalizer: str = "",
 ) -> list[JsonObject]:
@@ -104,13 +104,13 @@ async def claim(  # noqa: PLR0913  # two resources and their objects
     The cache may be stale, so the owner is read from the API server before the first adoption. An
     owner that is being deleted, or was recreated under the same name, adopts nothing.
     """
-    for dependent in found.to_release:
-        kept = [one for one in list_at(dependent, "metadata", "finalizers") if one != finalizer]
+    for dependent in sorted_out.to_release:
+        kept = [name for name in list_at(dependent, "metadata", "finalizers") if name != finalizer]
         await _set_owners(api, dependents, dependent, _others(dependent, uid_of(owner)), kept)
-    if not found.to_adopt or not await _is_alive(api, owners, owner):
-        return found.owned
+    if not sorted_out.to_adopt or not await _is_alive(api, owners, owner):
+        return sorted_out.owned
     adopted: list[JsonObject] = []
-    for dependent in found.to_adopt:
+    for dependent in sorted_out.to_adopt:
         wanted = [*list_at(dependent, "metadata", "ownerReferences"), controller_ref(owner)]
         held = list_at(dependent, "metadata", "finalizers")
         if finalizer and finalizer not in held:
@@ -118,7 +118,7 @@ async def claim(  # noqa: PLR0913  # two resources and their objects
         changed = await _set_owners(api, dependents, dependent, wanted, held)
         if changed is not None:
             adopted.append(changed)
-    return found.owned + adopted
+    return sorted_out.owned + adopted
 
 
 async def _is_alive(api: Api, owners: Resource, owner: JsonObject) -> bool:

@@ -81,9 +81,9 @@ class PodOwnerController(Controller):
             for pod in candidates(self._pods, owner)
             if controller_of(pod) is not None or is_active(pod)
         ]
-        found = claims(owner, self.selector(owner), pods)
+        sorted_out = claims(owner, self.selector(owner), pods)
         return await claim(
-            self._api, self._resource, owner, PODS, found, finalizer=self.pod_finalizer
+            self._api, self._resource, owner, PODS, sorted_out, finalizer=self.pod_finalizer
         )
 
     async def _check_overdue(self, owner: JsonObject) -> None:

@@ -84,18 +84,18 @@ class GarbageCollector(Controller):
         pause_s = _DISCOVER_NEW_S
         while True:
             try:
-                found = await self._discover()
+                resources = await self._discover()
             except IncompleteDiscovery as error:
-                found = error.found
+                resources = error.found
             except (ApiError, Unreachable) as error:
                 logger.warning("resources unknown", extra={"error": str(error)})
                 await asyncio.sleep(1.0)
                 continue
             wanted = {
-                (one.group, one.plural): one
-                for one in found
-                if {"delete", "list", "watch"} <= {*one.verbs}
-                and (one.group, one.plural) not in _IGNORED
+                (resource.group, resource.plural): resource
+                for resource in resources
+                if {"delete", "list", "watch"} <= {*resource.verbs}
+                and (resource.group, resource.plural) not in _IGNORED
             }
             for key in sorted(self._followed.keys() - wanted.keys()):
                 self._followed.pop(key).cancel()
@@ -227,7 +227,11 @@ class GarbageCollector(Controller):
                 await self._drop_owners(dependent, [node.uid])
             await self._drop_finalizer(node, live, ORPHAN)
         elif FOREGROUND in finalizers:
-            blocking = [one for one in self._graph.dependents(node.uid) if one.blocks(node.uid)]
+            blocking = [
+                dependent
+                for dependent in self._graph.dependents(node.uid)
+                if dependent.blocks(node.uid)
+            ]
             for dependent in self._graph.dependents(node.uid):
                 self.enqueue(dependent.uid)
             if not blocking:
@@ -235,7 +239,9 @@ class GarbageCollector(Controller):
 
     async def _drop_finalizer(self, node: Node, live: JsonObject, name: str) -> None:
         assert node.ref is not None, "a virtual object has no finalizers"
-        kept = [one for one in list_at(live, "metadata", "finalizers") if one != name]
+        kept = [
+            finalizer for finalizer in list_at(live, "metadata", "finalizers") if finalizer != name
+        ]
         await self._patch(
             node.ref,
             {"finalizers": kept, "resourceVersion": string_at(live, "metadata", "resourceVersion")},
@@ -248,14 +254,16 @@ class GarbageCollector(Controller):
         owners = list_at(live, "metadata", "ownerReferences")
         if not owners:
             return
-        found = await self._classify(live, owners)
-        if found.solid:
-            if found.dangling or found.waiting:
-                await self._drop_owners(node, found.dangling + found.waiting)
+        classified = await self._classify(live, owners)
+        if classified.solid:
+            if classified.dangling or classified.waiting:
+                await self._drop_owners(node, classified.dangling + classified.waiting)
             return
-        has_blockers = any(not one.is_terminating for one in self._graph.dependents(node.uid))
+        has_blockers = any(
+            not dependent.is_terminating for dependent in self._graph.dependents(node.uid)
+        )
         finalizers = list_at(live, "metadata", "finalizers")
-        if found.waiting and has_blockers:
+        if classified.waiting and has_blockers:
             policy = "Foreground"
         elif ORPHAN in finalizers:
             policy = "Orphan"
@@ -270,7 +278,7 @@ class GarbageCollector(Controller):
 
     async def _classify(self, dependent: JsonObject, owners: Sequence[JsonObject]) -> _Owners:
         namespace = string_at(dependent, "metadata", "namespace")
-        found = _Owners()
+        classified = _Owners()
         for owner in owners:
             uid = string_at(owner, "uid")
             ref = self._ref_of(
@@ -281,13 +289,13 @@ class GarbageCollector(Controller):
             )
             if ref is not None and ref.resource.is_namespaced and not namespace:
                 self._warn_invalid_namespace(dependent, owner)
-                found.solid.append(uid)  # it cannot be looked up, so it may exist
+                classified.solid.append(uid)  # it cannot be looked up, so it may exist
                 continue
             if self._graph.is_deleted(uid):
-                found.dangling.append(uid)
+                classified.dangling.append(uid)
                 continue
             if ref is None:
-                found.solid.append(uid)  # its kind is not served now, but it may exist
+                classified.solid.append(uid)  # its kind is not served now, but it may exist
                 self._verify_later(uid)
                 continue
             live = await self._owner(ref, uid)
@@ -295,13 +303,13 @@ class GarbageCollector(Controller):
                 node = self._graph.node(uid)
                 if node is not None and node.ref is not None and node.ref.namespace != namespace:
                     self._warn_invalid_namespace(dependent, owner)
-                found.dangling.append(uid)
+                classified.dangling.append(uid)
             elif self._waits(live):
-                found.waiting.append(uid)
+                classified.waiting.append(uid)
             else:
-                found.solid.append(uid)
+                classified.solid.append(uid)
                 self._verify_later(uid)
-        return found
+        return classified
 
     def _warn_invalid_namespace(self, dependent: JsonObject, owner: JsonObject) -> None:
         """Emit a warning event for an ownerReference that crosses namespaces."""
@@ -324,9 +332,9 @@ class GarbageCollector(Controller):
         if live is None:
             return
         kept = [
-            one
-            for one in list_at(live, "metadata", "ownerReferences")
-            if string_at(one, "uid") not in uids
+            owner
+            for owner in list_at(live, "metadata", "ownerReferences")
+            if string_at(owner, "uid") not in uids
         ]
         ref = ref_to(node.ref.resource, live)
         version = string_at(live, "metadata", "resourceVersion")

@@ -76,9 +76,13 @@ class NamespaceController(Controller):
         except IncompleteDiscovery as error:
             resources, content.discovery_error = error.found, str(error)
         deletable = [
-            one for one in resources if one.is_namespaced and {"delete", "list"} <= {*one.verbs}
+            resource
+            for resource in resources
+            if resource.is_namespaced and {"delete", "list"} <= {*resource.verbs}
         ]
-        pods_first = sorted(deletable, key=lambda one: (one.plural != "pods", one.plural))
+        pods_first = sorted(
+            deletable, key=lambda resource: (resource.plural != "pods", resource.plural)
+        )
         for resource in pods_first:
             try:
                 await self._delete_all(resource, name, content)
@@ -96,12 +100,16 @@ class NamespaceController(Controller):
             return
         group = f".{resource.group}" if resource.group else ""
         content.remaining[f"{resource.plural}{group}"] = len(left)
-        for one in left:
-            for finalizer in list_at(one, "metadata", "finalizers"):
+        for obj in left:
+            for finalizer in list_at(obj, "metadata", "finalizers"):
                 content.finalizers[finalizer] = content.finalizers.get(finalizer, 0) + 1
 
     async def _finalize(self, namespace: JsonObject) -> None:
-        kept = [one for one in list_at(namespace, "spec", "finalizers") if one != FINALIZER]
+        kept = [
+            finalizer
+            for finalizer in list_at(namespace, "spec", "finalizers")
+            if finalizer != FINALIZER
+        ]
         spec = {**object_at(namespace, "spec"), "finalizers": kept}
         try:
             await self._api.update(NAMESPACES, {**namespace, "spec": spec}, subresource="finalize")
@@ -164,8 +172,11 @@ def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[Js
             "All content-preserving finalizers finished",
         ),
     ]
-    before = {string_at(one, "type"): one for one in list_at(namespace, "status", "conditions")}
-    found = []
+    before = {
+        string_at(condition, "type"): condition
+        for condition in list_at(namespace, "status", "conditions")
+    }
+    updated = []
     for kind, problem, good, bad, text in conditions:
         state = "True" if problem else "False"
         new: JsonObject = {
@@ -174,5 +185,5 @@ def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[Js
             "reason": bad if problem else good,
             "message": problem or text,
         }
-        found.append(with_transition_time(new, before.get(kind), now))
-    return found
+        updated.append(with_transition_time(new, before.get(kind), now))
+    return updated

@@ -74,7 +74,11 @@ class OwnershipGraph:
     def dependents(self, uid: str) -> list[Node]:
         """Return the objects that name `uid` as an owner."""
         node = self._nodes.get(uid)
-        return [self._nodes[one] for one in sorted(node.dependents)] if node is not None else []
+        return (
+            [self._nodes[dependent] for dependent in sorted(node.dependents)]
+            if node is not None
+            else []
+        )
 
     def put(self, resource: Resource, value: JsonObject) -> set[str]:
         """Add or update an object, and return the UIDs to reconcile."""
@@ -123,10 +127,10 @@ class OwnershipGraph:
 
     def _affected(self, node: Node) -> set[str]:
         """Return the uids to reconcile after `node` has changed."""
-        found = {node.uid} if node.owners or node.is_terminating else set()
+        uids = {node.uid} if node.owners or node.is_terminating else set()
         if node.waits_for_dependents:
-            found |= node.dependents
-        return found | {string_at(owner, "uid") for owner in node.owners if self._is_waiting(owner)}
+            uids |= node.dependents
+        return uids | {string_at(owner, "uid") for owner in node.owners if self._is_waiting(owner)}
 
     def _is_waiting(self, owner: JsonObject) -> bool:
         node = self._nodes.get(string_at(owner, "uid"))

@@ -75,9 +75,9 @@ class AccountTokensController(Controller):
 
     async def _account(self, ref: Ref) -> JsonObject | None:
         """Return the ServiceAccount; None only if the API server confirms that it is gone."""
-        found = self._accounts.get(f"{ref.namespace}/{ref.name}")
-        if found is not None or not ref.name:
-            return found
+        cached = self._accounts.get(f"{ref.namespace}/{ref.name}")
+        if cached is not None or not ref.name:
+            return cached
         try:
             return await self._api.get(ref)
         except ApiError as error:

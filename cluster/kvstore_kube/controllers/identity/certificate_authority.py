@@ -43,15 +43,15 @@ class CertificateAuthority:
     def __init__(self, certificate: bytes, key: bytes) -> None:
         try:
             self._certificate = x509.load_pem_x509_certificate(certificate)
-            found = serialization.load_pem_private_key(key, None)
+            private_key = serialization.load_pem_private_key(key, None)
         except (ValueError, TypeError) as error:
             raise InvalidCa(f"cannot be read: {error}") from error
         kinds = (ec.EllipticCurvePrivateKey, rsa.RSAPrivateKey, ed25519.Ed25519PrivateKey)
-        if not isinstance(found, kinds):
+        if not isinstance(private_key, kinds):
             raise InvalidCa("the key type cannot sign certificates")
-        if found.public_key() != self._certificate.public_key():
+        if private_key.public_key() != self._certificate.public_key():
             raise InvalidCa("the key does not match the certificate")
-        self._key = found
+        self._key = private_key
 
     def sign(
         self,
@@ -106,10 +106,10 @@ def lifetime_of(seconds: int | None) -> timedelta:
 
 def _alternative_names(request: x509.CertificateSigningRequest) -> list[x509.GeneralName]:
     try:
-        found = request.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        extension = request.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
         return []
-    return list(found.value)
+    return list(extension.value)
 
 
 def check_client(_: x509.CertificateSigningRequest, usages: Collection[str]) -> None:
@@ -161,7 +161,7 @@ def check_kubelet_server(request: x509.CertificateSigningRequest, usages: Collec
 
 def _check_node(request: x509.CertificateSigningRequest) -> None:
     def values(oid: x509.ObjectIdentifier) -> list[str]:
-        return [str(one.value) for one in request.subject.get_attributes_for_oid(oid)]
+        return [str(attribute.value) for attribute in request.subject.get_attributes_for_oid(oid)]
 
     if values(NameOID.ORGANIZATION_NAME) != [_NODES]:
         raise CsrRejected(f"subject organization is not {_NODES}")

@@ -28,7 +28,9 @@ PENDING_S = 24 * _HOUR_S
 
 def _condition(request: JsonObject, *types: str) -> JsonObject:
     conditions = list_at(request, "status", "conditions")
-    return next((one for one in conditions if string_at(one, "type") in types), {})
+    return next(
+        (condition for condition in conditions if string_at(condition, "type") in types), {}
+    )
 
 
 class CertificateSigningController(Controller):
@@ -53,7 +55,7 @@ class CertificateSigningController(Controller):
         is_due = _condition(request, "Approved") and not _condition(request, "Denied", "Failed")
         if check is None or not is_due or status.get("certificate"):
             return
-        usages = [str(one) for one in list_at(spec, "usages")]
+        usages = [str(usage) for usage in list_at(spec, "usages")]
         now = self.clock.unix()
         try:
             csr = x509.load_pem_x509_csr(base64.b64decode(string_at(spec, "request")))

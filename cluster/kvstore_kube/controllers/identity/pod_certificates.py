@@ -105,11 +105,11 @@ class TrustBundlePublisher(_OfNewKind):
 
 def _authorities(text: str) -> bytes:
     """Return the distinct CAs in PEM text, which may also have the server's own certificate."""
-    found = [
+    certificates = [
         block.der
         for block in pem_blocks(text)
         if (certificate := block.certificate()) is not None
         for extension in certificate.extensions
         if isinstance(extension.value, x509.BasicConstraints) and extension.value.ca
     ]
-    return certificates_text(dict.fromkeys(found))
+    return certificates_text(dict.fromkeys(certificates))

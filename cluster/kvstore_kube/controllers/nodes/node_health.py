@@ -56,17 +56,17 @@ def is_out_of_service(node: JsonObject) -> bool:
 def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
     """Return the conditions of a node that has stopped sending heartbeats."""
     stamp = timestamp(unix)
-    found: list[JsonObject] = []
+    conditions: list[JsonObject] = []
     for kind in _HEARTBEAT_CONDITIONS:
         old = condition(node, kind)
         if string_at(old, "status") == "Unknown":
-            found.append(old)
+            conditions.append(old)
             continue
         cause = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
         if not old:
             cause = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
         reason, message = cause
-        found.append(
+        conditions.append(
             {
                 **old,
                 "type": kind,
@@ -78,11 +78,11 @@ def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
             }
         )
     others = [
-        one
-        for one in list_at(node, "status", "conditions")
-        if string_at(one, "type") not in _HEARTBEAT_CONDITIONS
+        present
+        for present in list_at(node, "status", "conditions")
+        if string_at(present, "type") not in _HEARTBEAT_CONDITIONS
     ]
-    return found + others
+    return conditions + others
 
 
 def taints(node: JsonObject, *, evicts: bool, stamp: str) -> list[JsonObject]:
@@ -104,8 +104,8 @@ def taints(node: JsonObject, *, evicts: bool, stamp: str) -> list[JsonObject]:
         if string_at(condition(node, kind), "status") == bad:
             wanted.append((pressure, "NoSchedule"))
     present = list_at(node, "spec", "taints")
-    kept = [one for one in present if string_at(one, "key") not in _OURS]
-    by_key = {(string_at(one, "key"), string_at(one, "effect")): one for one in present}
+    kept = [taint for taint in present if string_at(taint, "key") not in _OURS]
+    by_key = {(string_at(taint, "key"), string_at(taint, "effect")): taint for taint in present}
     return kept + [
         by_key.get((name, effect)) or {"key": name, "effect": effect, "timeAdded": stamp}
         for name, effect in wanted
@@ -126,14 +126,16 @@ def evictable_at(pod: JsonObject, node_taints: Sequence[JsonObject]) -> float | 
 
 def _tolerated_s(pod: JsonObject, taint: Mapping[str, object]) -> float | None:
     """Return how many seconds a pod tolerates a taint; None means forever."""
-    found: list[float] = []
-    for one in list_at(pod, "spec", "tolerations"):
-        effect, key = string_at(one, "effect"), string_at(one, "key")
+    durations_s: list[float] = []
+    for toleration in list_at(pod, "spec", "tolerations"):
+        effect, key = string_at(toleration, "effect"), string_at(toleration, "key")
         applies = effect in ("", "NoExecute") and key in ("", taint.get("key"))
-        exists = string_at(one, "operator") == "Exists"
-        if applies and (exists or (key and one.get("value", "") == (taint.get("value") or ""))):
-            seconds = one.get("tolerationSeconds")
+        exists = string_at(toleration, "operator") == "Exists"
+        if applies and (
+            exists or (key and toleration.get("value", "") == (taint.get("value") or ""))
+        ):
+            seconds = toleration.get("tolerationSeconds")
             if seconds is None:
                 return None
-            found.append(max(float(seconds), 0.0))
-    return min(found, default=0.0)
+            durations_s.append(max(float(seconds), 0.0))
+    return min(durations_s, default=0.0)

@@ -63,19 +63,21 @@ class _Schemas:
     async def of_matched(self, spec: JsonObject) -> dict[Kind, Type]:
         """Return the types of the first kinds that a policy names."""
         index = object_at(await self._document("/openapi/v3"), "paths")
-        found: dict[Kind, Type] = {}
+        by_kind: dict[Kind, Type] = {}
         named = islice(type_checking.matched_resources(spec), type_checking.RESOURCES_MAX)
         for group, version, plural in named:
             path = group_version_path(group, version)
             served = list_at(await self._document(f"/{path}"), "resources") if path in index else []
             for kind in (
-                Kind(group, version, one["kind"]) for one in served if one["name"] == plural
+                Kind(group, version, described["kind"])
+                for described in served
+                if described["name"] == plural
             ):
-                if kind not in found and (own := await self._of(kind)) is not None:
-                    found[kind] = own
-            if len(found) == type_checking.KINDS_MAX:
+                if kind not in by_kind and (own := await self._of(kind)) is not None:
+                    by_kind[kind] = own
+            if len(by_kind) == type_checking.KINDS_MAX:
                 break
-        return found
+        return by_kind
 
     async def of_params(self, spec: JsonObject) -> Type | None:
         """Return the type of a policy's parameters."""

@@ -107,8 +107,8 @@ class ResourceQuotaController(Controller):
 
     def _followed(self, namespace: str) -> Iterator[tuple[Resource, JsonObject]]:
         for resource in _FOLLOWED:
-            for one in self._stores[resource.plural].in_namespace(namespace):
-                yield resource, one
+            for obj in self._stores[resource.plural].in_namespace(namespace):
+                yield resource, obj
 
     def _names_of_others(self, quota: JsonObject) -> set[str]:
         """Return the counted resources that have no shared informer, such as `deployments.apps`."""
@@ -124,14 +124,14 @@ class ResourceQuotaController(Controller):
             resources = await self._discover()
         except IncompleteDiscovery as error:
             resources = error.found
-        found: Counted = []
+        counted: Counted = []
         for resource in resources:
             name = f"{resource.plural}.{resource.group}" if resource.group else resource.plural
             if name in names and resource.is_namespaced:
                 self._watch(resource)
                 listed = await self._api.list(resource, namespace=namespace)
-                found += [(resource, one) for one in listed.items]
-        return found
+                counted += [(resource, obj) for obj in listed.items]
+        return counted
 
     def _watch(self, resource: Resource) -> None:
         """Start watching a resource for deletions."""

@@ -99,11 +99,11 @@ class VolumeClaimsController(Controller):
         volumes = self._volumes.all()
         if not waits_for_consumer(storage_class):
             volume = chosen(volumes, claim)
-        elif own := next((one for one in volumes if is_for(one, claim)), None):
+        elif own := next((volume for volume in volumes if is_for(volume, claim)), None):
             volume = own  # pre-bound by the scheduler or a user
         elif node_name := self._node_of(claim):
             labels = object_at(self._nodes.get(node_name), "metadata", "labels")
-            volume = chosen(volumes, claim, lambda one: is_reached(one, labels, node_name))
+            volume = chosen(volumes, claim, lambda volume: is_reached(volume, labels, node_name))
         else:
             text = "waiting for first consumer to be created before binding"
             self._recorder.normal(claim, "WaitForFirstConsumer", text)

@@ -53,7 +53,7 @@ class _Protection(Controller):
             return
         finalizers = list_at(value, "metadata", "finalizers")
         if self.finalizer in finalizers and not await self._is_used(value):
-            left = [one for one in finalizers if one != self.finalizer]
+            left = [finalizer for finalizer in finalizers if finalizer != self.finalizer]
             metadata = {**object_at(value, "metadata"), "finalizers": left}
             await self._api.update(self.resource, {**value, "metadata": metadata})
 
@@ -137,7 +137,7 @@ class AttributesClassProtectionController(_Protection):
         for users in (PERSISTENT_VOLUMES, PERSISTENT_VOLUME_CLAIMS):
             listed = await self._api.list(users)
             if any(
-                string_at(value, "metadata", "name") in _classes_of(one) for one in listed.items
+                string_at(value, "metadata", "name") in _classes_of(user) for user in listed.items
             ):
                 return True
         return False

@@ -60,9 +60,9 @@ def node_name_of(pod: JsonObject) -> str:
         return name
     terms = list_at(pod, "spec", "affinity", "nodeAffinity", _REQUIRED, "nodeSelectorTerms")
     for term in terms:
-        for one in list_at(term, "matchFields"):
-            if string_at(one, "key") == "metadata.name" and list_at(one, "values"):
-                return str(one["values"][0])
+        for requirement in list_at(term, "matchFields"):
+            if string_at(requirement, "key") == "metadata.name" and list_at(requirement, "values"):
+                return str(requirement["values"][0])
     return ""
 
 
@@ -99,12 +99,12 @@ def place(owner: JsonObject, node: JsonObject) -> Placement:
 
 def by_node(pods: Sequence[JsonObject]) -> dict[str, list[JsonObject]]:
     """Group pods by their target node, oldest first."""
-    found: dict[str, list[JsonObject]] = {}
+    groups: dict[str, list[JsonObject]] = {}
     for pod in pods:
-        found.setdefault(node_name_of(pod), []).append(pod)
-    for group in found.values():
+        groups.setdefault(node_name_of(pod), []).append(pod)
+    for group in groups.values():
         group.sort(key=_age)
-    return found
+    return groups
 
 
 def _age(pod: JsonObject) -> tuple[float, str]:
@@ -149,21 +149,21 @@ def plan(
     groups = by_node(pods)
     result = Plan()
     for name, group in groups.items():
-        found = placements.get(name)
-        if found is None or not found.keeps:
+        placed = placements.get(name)
+        if placed is None or not placed.keeps:
             result.delete += [pod for pod in group if not is_deleting(pod)]
-    for name, found in placements.items():
-        if not found.keeps:
+    for name, placed in placements.items():
+        if not placed.keeps:
             continue
         group = groups.get(name, [])
         ended = [pod for pod in group if is_finished(pod) and not is_deleting(pod)]
         result.delete += ended
         alive = [pod for pod in group if not is_finished(pod)]
-        if not group and found.runs:
+        if not group and placed.runs:
             result.create.append(name)
         result.delete += _duplicates(owner, alive, revision, now=now)
     if string_at(owner, "spec", "updateStrategy", "type") != "OnDelete":
-        running = {name: groups.get(name, []) for name, found in placements.items() if found.runs}
+        running = {name: groups.get(name, []) for name, placed in placements.items() if placed.runs}
         _update(owner, running, Target(revision, now), result)
     return result
 
@@ -267,10 +267,10 @@ def status(
     """Compute the DaemonSet's new status."""
     groups = by_node([pod for pod in pods if not is_finished(pod)])
     counts = dict.fromkeys(("current", "desired", "misplaced", "ready", "updated", "available"), 0)
-    for name, found in placements.items():
+    for name, placed in placements.items():
         settled = [pod for pod in groups.get(name, []) if not is_deleting(pod)]
-        if not found.runs:
-            counts["misplaced"] += bool(groups.get(name)) and not found.keeps
+        if not placed.runs:
+            counts["misplaced"] += bool(groups.get(name)) and not placed.keeps
             continue
         counts["desired"] += 1
         counts["current"] += bool(settled)

@@ -46,7 +46,12 @@ class DaemonSetController(PodOwnerController):
         wanted = daemon_plan.status(owner, placements, pods, revision, now=now)
         if wanted != object_at(owner, "status"):
             await self._api.update(DAEMON_SETS, {**owner, "status": wanted}, subresource="status")
-        used = {name_of(one) for one in history.revisions for pod in pods if _made_from(one, pod)}
+        used = {
+            name_of(revision)
+            for revision in history.revisions
+            for pod in pods
+            if _made_from(revision, pod)
+        }
         await self._revisions.prune(owner, history, used)
         due = daemon_plan.next_available_at(owner, pods, now=now)
         if due is not None:

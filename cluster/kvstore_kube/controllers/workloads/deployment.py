@@ -64,7 +64,11 @@ class DeploymentController(Controller):
             return
         owned = await self._claimed(deployment)
         new = rollout.find_new(deployment, owned)
-        olds = [one for one in owned if new is None or uid_of(one) != uid_of(new)]
+        olds = [
+            replica_set
+            for replica_set in owned
+            if new is None or uid_of(replica_set) != uid_of(new)
+        ]
         progress: Progress | None = None
         if is_deleting(deployment):
             pass
@@ -79,8 +83,8 @@ class DeploymentController(Controller):
 
     async def _claimed(self, deployment: JsonObject) -> list[JsonObject]:
         selector = label_selector(member(deployment, "spec", "selector"))
-        found = claims(deployment, selector, candidates(self._replica_sets, deployment))
-        return await claim(self._api, DEPLOYMENTS, deployment, REPLICA_SETS, found)
+        sorted_out = claims(deployment, selector, candidates(self._replica_sets, deployment))
+        return await claim(self._api, DEPLOYMENTS, deployment, REPLICA_SETS, sorted_out)
 
     def _paused(self, deployment: JsonObject) -> Progress | None:
         if string_at(condition(deployment, "Progressing"), "reason") == "DeploymentPaused":
@@ -93,7 +97,7 @@ class DeploymentController(Controller):
         """Perform one rollout step. Return the new ReplicaSet and the progress to report."""
         is_recreated = string_at(deployment, "spec", "strategy", "type") == "Recreate"
         if is_recreated:
-            steps = [rollout.Scale(one, 0) for one in olds if wanted_replicas(one)]
+            steps = [rollout.Scale(old, 0) for old in olds if wanted_replicas(old)]
             await self._scale_all(deployment, steps)
             if steps or self._has_running_pods(olds):
                 return new, Progress(
@@ -116,20 +120,28 @@ class DeploymentController(Controller):
 
         The cache may lack the latest scaling, and scaling up from it could exceed `maxSurge`.
         """
-        found = await self._api.list(
+        listed = await self._api.list(
             REPLICA_SETS,
             namespace=string_at(deployment, "metadata", "namespace"),
             labels=str(label_selector(member(deployment, "spec", "selector"))),
         )
-        owned = [one for one in found.items if uid_of(deployment) in controller_uids(one)]
+        owned = [
+            replica_set
+            for replica_set in listed.items
+            if uid_of(deployment) in controller_uids(replica_set)
+        ]
         new = rollout.find_new(deployment, owned)
-        return new, [one for one in owned if new is None or uid_of(one) != uid_of(new)]
+        return new, [
+            replica_set
+            for replica_set in owned
+            if new is None or uid_of(replica_set) != uid_of(new)
+        ]
 
     def _has_running_pods(self, olds: Sequence[JsonObject]) -> bool:
         return any(
             is_active(pod) or is_deleting(pod)
-            for one in olds
-            for pod in self._pods.by_index("controller", uid_of(one))
+            for old in olds
+            for pod in self._pods.by_index("controller", uid_of(old))
         )
 
     async def _create_new(
@@ -163,11 +175,11 @@ class DeploymentController(Controller):
 
     async def _taken_name(self, deployment: JsonObject, wanted: JsonObject) -> JsonObject | None:
         """Handle AlreadyExists: either the cache is stale, or the template hash has collided."""
-        found = await self._api.get(ref_to(REPLICA_SETS, wanted))
-        controller = controller_of(found)
+        holder = await self._api.get(ref_to(REPLICA_SETS, wanted))
+        controller = controller_of(holder)
         is_ours = controller is not None and string_at(controller, "uid") == uid_of(deployment)
-        if is_ours and rollout.same_template(deployment, found):
-            return found
+        if is_ours and rollout.same_template(deployment, holder):
+            return holder
         collisions = integer_at(deployment, "status", "collisionCount") + 1
         await self._api.patch(
             ref_to(DEPLOYMENTS, deployment),
@@ -212,15 +224,15 @@ class DeploymentController(Controller):
             await self._scale(deployment, step)
 
     async def _scale(self, deployment: JsonObject, step: rollout.Scale) -> JsonObject:
-        one, before = step.replica_set, wanted_replicas(step.replica_set)
+        replica_set, before = step.replica_set, wanted_replicas(step.replica_set)
         sizes = rollout.size_annotations(deployment, wanted_replicas(deployment))
-        annotations = {**object_at(one, "metadata", "annotations"), **sizes}
+        annotations = {**object_at(replica_set, "metadata", "annotations"), **sizes}
         scaled = await self._api.update(
             REPLICA_SETS,
             {
-                **one,
-                "metadata": {**object_at(one, "metadata"), "annotations": annotations},
-                "spec": {**object_at(one, "spec"), "replicas": step.replicas},
+                **replica_set,
+                "metadata": {**object_at(replica_set, "metadata"), "annotations": annotations},
+                "spec": {**object_at(replica_set, "spec"), "replicas": step.replicas},
             },
         )
         if step.replicas != before:
@@ -228,7 +240,7 @@ class DeploymentController(Controller):
             self._recorder.normal(
                 deployment,
                 "ScalingReplicaSet",
-                f"Scaled {verb} replica set {string_at(one, 'metadata', 'name')}"
+                f"Scaled {verb} replica set {string_at(replica_set, 'metadata', 'name')}"
                 f" from {before} to {step.replicas}",
             )
         return scaled
@@ -254,9 +266,9 @@ class DeploymentController(Controller):
             self.enqueue_after(key_of(deployment), max(due - now, 0) + 1)
 
     async def _prune(self, deployment: JsonObject, olds: Sequence[JsonObject]) -> None:
-        for one in rollout.surplus_history(deployment, olds):
-            ref = ref_to(REPLICA_SETS, one)
-            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(one)))
+        for old in rollout.surplus_history(deployment, olds):
+            ref = ref_to(REPLICA_SETS, old)
+            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(old)))
 
     def _replica_set_changed(self, change: Change) -> None:
         for seen in (change.old, change.new):

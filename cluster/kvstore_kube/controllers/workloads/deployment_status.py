@@ -23,9 +23,13 @@ def counts(new: JsonObject | None, olds: Sequence[JsonObject]) -> JsonObject:
     """Return the replica counts of the status."""
     everything = [*([new] if new else []), *olds]
     numbers = {
-        "replicas": sum(integer_at(one, "status", "replicas") for one in everything),
+        "replicas": sum(
+            integer_at(replica_set, "status", "replicas") for replica_set in everything
+        ),
         "updatedReplicas": integer_at(new, "status", "replicas"),
-        "readyReplicas": sum(integer_at(one, "status", "readyReplicas") for one in everything),
+        "readyReplicas": sum(
+            integer_at(replica_set, "status", "readyReplicas") for replica_set in everything
+        ),
         "availableReplicas": available(everything),
         "unavailableReplicas": max(total(everything) - available(everything), 0),
     }
@@ -52,7 +56,8 @@ def status(
     """Compute the new status. `progress` is the rollout step just performed, if any."""
     numbers = counts(new, olds)
     conditions = {
-        string_at(one, "type"): one for one in list_at(deployment, "status", "conditions")
+        string_at(present, "type"): present
+        for present in list_at(deployment, "status", "conditions")
     }
     _set(conditions, _available(deployment, numbers), now)
     reported = progress or _progress(deployment, new, numbers, now=now)

@@ -104,9 +104,9 @@ def status(
         ),
     }
     kept = [
-        found
-        for found in object_at(owner, "status").get("conditions", [])
-        if string_at(found, "type") != "ReplicaFailure"
+        present
+        for present in object_at(owner, "status").get("conditions", [])
+        if string_at(present, "type") != "ReplicaFailure"
     ]
     conditions = kept if failure is None else [*kept, failure]
     return {

@@ -72,7 +72,9 @@ class ReplicaSetController(PodOwnerController):
         owners = (
             self._owners.by_index("controller", string_at(family, "uid")) if family else [owner]
         )
-        return [pod for one in owners for pod in self._pods.by_index("controller", uid_of(one))]
+        return [
+            pod for sibling in owners for pod in self._pods.by_index("controller", uid_of(sibling))
+        ]
 
     async def _write_status(
         self, owner: JsonObject, pods: Sequence[JsonObject], failure: Failure | None

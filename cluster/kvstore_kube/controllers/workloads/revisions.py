@@ -57,7 +57,7 @@ def data_of(owner: JsonObject) -> JsonObject:
 def _in_key_order(value: JsonValue) -> JsonValue:
     if isinstance(value, dict):
         return {key: _in_key_order(value[key]) for key in sorted(value)}
-    return [_in_key_order(one) for one in value] if isinstance(value, list) else value
+    return [_in_key_order(element) for element in value] if isinstance(value, list) else value
 
 
 def holds(revision: JsonObject, data: JsonObject) -> bool:
@@ -89,13 +89,13 @@ def number_of(revision: JsonObject) -> int:
 
 def in_order(revisions: Iterable[JsonObject]) -> list[JsonObject]:
     """Sort revisions, oldest first."""
-    return sorted(revisions, key=lambda one: (number_of(one), name_of(one)))
+    return sorted(revisions, key=lambda revision: (number_of(revision), name_of(revision)))
 
 
 def surplus(revisions: Sequence[JsonObject], used: Iterable[str], limit: int) -> list[JsonObject]:
     """Return the revisions to delete: the oldest unused ones beyond the limit."""
     kept = set(used)
-    unused = [one for one in in_order(revisions) if name_of(one) not in kept]
+    unused = [revision for revision in in_order(revisions) if name_of(revision) not in kept]
     return unused[: max(len(unused) - limit, 0)]
 
 
@@ -108,7 +108,9 @@ class History:
 
     def named(self, name: str) -> JsonObject:
         """Return the named revision, or `update` if it no longer exists."""
-        return next((one for one in self.revisions if name_of(one) == name), self.update)
+        return next(
+            (revision for revision in self.revisions if name_of(revision) == name), self.update
+        )
 
 
 class Revisions:
@@ -129,7 +131,7 @@ class Revisions:
         revisions = await self._claimed(owner)
         data = data_of(owner)
         newest = max(map(number_of, revisions), default=0)
-        equal = [one for one in in_order(revisions) if holds(one, data)]
+        equal = [revision for revision in in_order(revisions) if holds(revision, data)]
         if equal and number_of(equal[-1]) == newest:
             return History(equal[-1], revisions)
         if equal:
@@ -138,7 +140,9 @@ class Revisions:
                 {"revision": newest + 1},
                 kind=PatchKind.MERGE,
             )
-            return History(again, [one for one in revisions if one != equal[-1]] + [again])
+            return History(
+                again, [revision for revision in revisions if revision != equal[-1]] + [again]
+            )
         created = await self._create(owner, data, newest + 1)
         return None if created is None else History(created, [*revisions, created])
 
@@ -146,14 +150,14 @@ class Revisions:
         """Delete unused revisions beyond `revisionHistoryLimit`."""
         limit = integer_at(owner, "spec", "revisionHistoryLimit", default=10)
         kept = [*used, name_of(history.update)]
-        for one in surplus(history.revisions, kept, limit):
-            ref = ref_to(CONTROLLER_REVISIONS, one)
-            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(one)))
+        for revision in surplus(history.revisions, kept, limit):
+            ref = ref_to(CONTROLLER_REVISIONS, revision)
+            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(revision)))
 
     async def _claimed(self, owner: JsonObject) -> list[JsonObject]:
         selector = label_selector(member(owner, "spec", "selector"))
-        found = claims(owner, selector, candidates(self._store, owner))
-        return await claim(self._api, self._resource, owner, CONTROLLER_REVISIONS, found)
+        sorted_out = claims(owner, selector, candidates(self._store, owner))
+        return await claim(self._api, self._resource, owner, CONTROLLER_REVISIONS, sorted_out)
 
     async def _create(self, owner: JsonObject, data: JsonObject, number: int) -> JsonObject | None:
         template = object_at(owner, "spec", "template")

@@ -99,8 +99,8 @@ def same_template(deployment: JsonObject, replica_set: JsonObject) -> bool:
 def without_nulls(value: JsonValue) -> JsonValue:
     """Drop null fields, so that a template equals itself as 1.33 prints it, with a null time."""
     if isinstance(value, dict):
-        return {name: without_nulls(one) for name, one in value.items() if one is not None}
-    return [without_nulls(one) for one in value] if isinstance(value, list) else value
+        return {name: without_nulls(child) for name, child in value.items() if child is not None}
+    return [without_nulls(element) for element in value] if isinstance(value, list) else value
 
 
 def _without_hash(template: JsonObject) -> JsonObject:
@@ -116,16 +116,23 @@ def by_age(replica_sets: Sequence[JsonObject]) -> list[JsonObject]:
     """Sort ReplicaSets, oldest first."""
     return sorted(
         replica_sets,
-        key=lambda one: (
-            unix_of(string_at(one, "metadata", "creationTimestamp")),
-            string_at(one, "metadata", "name"),
+        key=lambda replica_set: (
+            unix_of(string_at(replica_set, "metadata", "creationTimestamp")),
+            string_at(replica_set, "metadata", "name"),
         ),
     )
 
 
 def find_new(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> JsonObject | None:
     """Return the ReplicaSet of the current template; the oldest if there are several."""
-    return next((one for one in by_age(replica_sets) if same_template(deployment, one)), None)
+    return next(
+        (
+            replica_set
+            for replica_set in by_age(replica_sets)
+            if same_template(deployment, replica_set)
+        ),
+        None,
+    )
 
 
 def revision_of(value: JsonObject) -> int:
@@ -201,12 +208,14 @@ def _ceiling(replica_sets: Sequence[JsonObject]) -> int | None:
     shows.
     """
     if any(
-        integer_at(one, "status", "observedGeneration") < integer_at(one, "metadata", "generation")
-        for one in replica_sets
+        integer_at(replica_set, "status", "observedGeneration")
+        < integer_at(replica_set, "metadata", "generation")
+        for replica_set in replica_sets
     ):
         return None
     return sum(
-        max(wanted_replicas(one), integer_at(one, "status", "replicas")) for one in replica_sets
+        max(wanted_replicas(replica_set), integer_at(replica_set, "status", "replicas"))
+        for replica_set in replica_sets
     )
 
 
@@ -217,14 +226,18 @@ def available(replica_sets: Sequence[JsonObject]) -> int:
     `spec.replicas`.
     """
     return sum(
-        min(integer_at(one, "status", "availableReplicas"), wanted_replicas(one))
-        for one in replica_sets
+        min(integer_at(replica_set, "status", "availableReplicas"), wanted_replicas(replica_set))
+        for replica_set in replica_sets
     )
 
 
 def was_resized(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> bool:
     """Whether the Deployment's `spec.replicas` changed since its ReplicaSets were last scaled."""
-    return any(_is_of_other_size(deployment, one) for one in replica_sets if wanted_replicas(one))
+    return any(
+        _is_of_other_size(deployment, replica_set)
+        for replica_set in replica_sets
+        if wanted_replicas(replica_set)
+    )
 
 
 def _is_of_other_size(deployment: JsonObject, replica_set: JsonObject) -> bool:
@@ -266,21 +279,21 @@ def shrunk(deployment: JsonObject, new: JsonObject, olds: Sequence[JsonObject]) 
     missing = wanted_replicas(new) - integer_at(new, "status", "availableReplicas")
     allowance = total([new, *olds]) - least - missing
     spare = available([new, *olds]) - least
-    sizes = {uid_of(one): wanted_replicas(one) for one in olds}
-    for one in by_age(olds):
-        unready = sizes[uid_of(one)] - integer_at(one, "status", "availableReplicas")
+    sizes = {uid_of(old): wanted_replicas(old) for old in olds}
+    for old in by_age(olds):
+        unready = sizes[uid_of(old)] - integer_at(old, "status", "availableReplicas")
         step = max(min(unready, allowance), 0)
-        sizes[uid_of(one)] -= step
+        sizes[uid_of(old)] -= step
         allowance -= step
     allowance = min(allowance, spare)
-    for one in by_age(olds):
-        step = max(min(sizes[uid_of(one)], allowance), 0)
-        sizes[uid_of(one)] -= step
+    for old in by_age(olds):
+        step = max(min(sizes[uid_of(old)], allowance), 0)
+        sizes[uid_of(old)] -= step
         allowance -= step
     return [
-        Scale(one, sizes[uid_of(one)])
-        for one in by_age(olds)
-        if sizes[uid_of(one)] != wanted_replicas(one)
+        Scale(old, sizes[uid_of(old)])
+        for old in by_age(olds)
+        if sizes[uid_of(old)] != wanted_replicas(old)
     ]
 
 
@@ -292,28 +305,34 @@ def proportional(
     A ReplicaSet that keeps its size also gets a step, because its annotations must be updated.
     """
 
-    def is_due(one: JsonObject, size: int) -> bool:
-        return size != wanted_replicas(one) or _is_of_other_size(deployment, one)
+    def is_due(replica_set: JsonObject, size: int) -> bool:
+        return size != wanted_replicas(replica_set) or _is_of_other_size(deployment, replica_set)
 
     everything = [*([new] if new else []), *olds]
-    active = [one for one in everything if wanted_replicas(one)]
+    active = [replica_set for replica_set in everything if wanted_replicas(replica_set)]
     wanted = wanted_replicas(deployment)
     if len(active) <= 1:
         only = active[0] if active else (new or (by_age(olds)[-1] if olds else None))
         return [Scale(only, wanted)] if only is not None and is_due(only, wanted) else []
     if new is not None and _is_saturated(deployment, new):
-        return [Scale(one, 0) for one in olds if wanted_replicas(one)]
+        return [Scale(old, 0) for old in olds if wanted_replicas(old)]
     allowed = wanted + bounds(deployment).surge if wanted else 0
     left = allowed - total(active)
     ordered = sorted(by_age(active), key=wanted_replicas, reverse=True)
     sizes: list[int] = []
-    for one in ordered:
-        share = _proportion(one, allowed, wanted_replicas(one)) - wanted_replicas(one)
+    for replica_set in ordered:
+        share = _proportion(replica_set, allowed, wanted_replicas(replica_set)) - wanted_replicas(
+            replica_set
+        )
         step = max(min(share, left), 0) if left > 0 else min(max(share, left), 0)
-        sizes.append(wanted_replicas(one) + step)
+        sizes.append(wanted_replicas(replica_set) + step)
         left -= step
     sizes[0] = max(sizes[0] + left, 0)  # the largest takes the rounding error
-    return [Scale(one, size) for one, size in zip(ordered, sizes, strict=True) if is_due(one, size)]
+    return [
+        Scale(replica_set, size)
+        for replica_set, size in zip(ordered, sizes, strict=True)
+        if is_due(replica_set, size)
+    ]
 
 
 def _proportion(replica_set: JsonObject, allowed: int, size: int) -> int:
@@ -335,13 +354,13 @@ def surplus_history(deployment: JsonObject, olds: Sequence[JsonObject]) -> list[
     """Return the old, empty ReplicaSets beyond `revisionHistoryLimit`."""
     limit = integer_at(deployment, "spec", "revisionHistoryLimit", default=10)
     idle = [
-        one
-        for one in olds
-        if not wanted_replicas(one)
-        and not integer_at(one, "status", "replicas")
-        and integer_at(one, "metadata", "generation")
-        <= integer_at(one, "status", "observedGeneration")
-        and not is_deleting(one)
+        old
+        for old in olds
+        if not wanted_replicas(old)
+        and not integer_at(old, "status", "replicas")
+        and integer_at(old, "metadata", "generation")
+        <= integer_at(old, "status", "observedGeneration")
+        and not is_deleting(old)
     ]
-    idle.sort(key=lambda one: (revision_of(one), string_at(one, "metadata", "name")))
+    idle.sort(key=lambda old: (revision_of(old), string_at(old, "metadata", "name")))
     return idle[: max(len(idle) - limit, 0)]

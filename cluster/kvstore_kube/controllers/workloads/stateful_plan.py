@@ -119,7 +119,9 @@ def _shrink(
     wanted = wanted_ordinals(owner)
     surplus = sorted((number for number in by_ordinal if number not in wanted), reverse=True)
     if string_at(owner, "spec", "podManagementPolicy") == "Parallel":
-        result.delete += [by_ordinal[one] for one in surplus if not is_deleting(by_ordinal[one])]
+        result.delete += [
+            by_ordinal[ordinal] for ordinal in surplus if not is_deleting(by_ordinal[ordinal])
+        ]
         return False
     if not surplus:
         return False
@@ -194,9 +196,11 @@ def pod_of(owner: JsonObject, template: JsonObject, new_pod: NewPod) -> JsonObje
     spec = {**object_at(template, "spec"), "hostname": name}
     if service := string_at(owner, "spec", "serviceName"):
         spec["subdomain"] = service
-    own = {string_at(one, "metadata", "name") for one in claim_templates(owner)}
+    own = {string_at(claim, "metadata", "name") for claim in claim_templates(owner)}
     if own:
-        others = [one for one in list_at(spec, "volumes") if string_at(one, "name") not in own]
+        others = [
+            volume for volume in list_at(spec, "volumes") if string_at(volume, "name") not in own
+        ]
         spec["volumes"] = others + [
             {
                 "name": claim,
@@ -255,7 +259,7 @@ def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[
     elif string_at(policy, "whenDeleted") == "Delete":
         new = owner
     present = list_at(claim, "metadata", "ownerReferences")
-    wanted = [one for one in present if string_at(one, "uid") not in ours]
+    wanted = [reference for reference in present if string_at(reference, "uid") not in ours]
     if new is not None:
         wanted.append(controller_ref(new))
     return None if wanted == present else wanted
@@ -264,7 +268,9 @@ def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[
 def is_stale_claim(claim: JsonObject, pod: str) -> bool:
     """Whether a PVC is being deleted, or will be because an earlier pod of this name owns it."""
     owners = list_at(claim, "metadata", "ownerReferences")
-    is_owned = any((one.get("kind"), one.get("name")) == ("Pod", pod) for one in owners)
+    is_owned = any(
+        (reference.get("kind"), reference.get("name")) == ("Pod", pod) for reference in owners
+    )
     return is_owned or is_deleting(claim)
 
 

@@ -70,8 +70,8 @@ class StatefulSetController(PodOwnerController):
     async def _create(self, owner: JsonObject, history: History, new_pod: NewPod) -> None:
         template = template_of(history.named(new_pod.revision))
         pod = stateful_plan.pod_of(owner, template, new_pod)
-        for one in stateful_plan.claims_of(owner, new_pod.ordinal):
-            if not await self._has_claim(one, string_at(pod, "metadata", "name")):
+        for claim in stateful_plan.claims_of(owner, new_pod.ordinal):
+            if not await self._has_claim(claim, string_at(pod, "metadata", "name")):
                 self.enqueue_after(key_of(owner), STALE_CLAIM_POLL_S)
                 return
         metadata = {**pod["metadata"], "ownerReferences": [controller_ref(owner)]}
@@ -93,8 +93,8 @@ class StatefulSetController(PodOwnerController):
     async def _is_ours(self, owner: JsonObject, pod: JsonObject) -> bool:
         live = await self._api.get(ref_to(PODS, pod))
         return any(
-            string_at(one, "uid") == uid_of(owner)
-            for one in object_at(live, "metadata").get("ownerReferences", [])
+            string_at(reference, "uid") == uid_of(owner)
+            for reference in object_at(live, "metadata").get("ownerReferences", [])
         )
 
     async def _has_claim(self, body: JsonObject, pod: str) -> bool:

@@ -99,11 +99,11 @@ def _environment(
     return Environment(declared, has_patch_types=use in ("applyConfiguration", "jsonPatch"))
 
 
-def variable_type(found: Type) -> Type:
+def variable_type(checked: Type) -> Type:
     """Return the type of a variable, which keeps only scalars, lists and maps."""
-    if found.kind is Kind.CONTAINER:
-        return Type(found.name, found.kind, tuple(map(variable_type, found.parameters)))
-    return found if found.kind is Kind.SCALAR else DYN
+    if checked.kind is Kind.CONTAINER:
+        return Type(checked.name, checked.kind, tuple(map(variable_type, checked.parameters)))
+    return checked if checked.kind is Kind.SCALAR else DYN
 
 
 class Declarations:
@@ -115,13 +115,13 @@ class Declarations:
 
     def declare(self, name: str, text: str, *, is_stored: bool) -> Program:
         """Compile and declare a variable; raises as `compile` does."""
-        found = DYN
+        declared = DYN
         try:
             program = self.compile(text, "variable", is_stored=is_stored)
-            found = variable_type(program.type)
+            declared = variable_type(program.type)
             return program
         finally:
-            self._variables += ((name, found),)
+            self._variables += ((name, declared),)
 
     def compile(self, text: str, use: Use, *, is_stored: bool) -> Program:
         """Compile an expression.
@@ -132,7 +132,9 @@ class Declarations:
         spend(10 + 4 * len(self._variables))
         environment = _environment(use, self._variables, has_params=self._has_params)
         program, wanted = compile_expression(text, environment, is_stored=is_stored), _RESULTS[use]
-        if wanted and not any(program.returns(one, is_stored=is_stored) for one in wanted):
+        if wanted and not any(
+            program.returns(result_type, is_stored=is_stored) for result_type in wanted
+        ):
             names = f"one of [{' '.join(map(str, wanted))}]" if wanted[1:] else str(wanted[0])
             raise CompileError(f"must evaluate to {names} but got {program.type}")
         return program

@@ -16,13 +16,19 @@ Amounts = Mapping[str, Any]
 
 
 def _limits(limit_range: JsonObject, kind: str) -> list[JsonObject]:
-    return [one for one in list_at(limit_range, "spec", "limits") if string_at(one, "type") == kind]
+    return [
+        limit
+        for limit in list_at(limit_range, "spec", "limits")
+        if string_at(limit, "type") == kind
+    ]
 
 
 def set_defaults(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> None:
     """Set missing requests and limits of a pod's containers, in place."""
     applied: list[str] = []
-    for limit in [one for found in limit_ranges for one in _limits(found, "Container")]:
+    for limit in [
+        limit for limit_range in limit_ranges for limit in _limits(limit_range, "Container")
+    ]:
         for field, word in (("containers", "container"), ("initContainers", "init container")):
             for container in list_at(pod, "spec", field):
                 applied += _given(container, limit, word)
@@ -53,12 +59,12 @@ def pod_violations(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> list[
     """Return a message for each LimitRange constraint that a pod or its containers violate."""
     violations = []
     containers = [*list_at(pod, "spec", "containers"), *list_at(pod, "spec", "initContainers")]
-    for found in limit_ranges:
-        for limit in _limits(found, "Container"):
+    for limit_range in limit_ranges:
+        for limit in _limits(limit_range, "Container"):
             for container in containers:
                 resources = object_at(container, "resources")
                 violations += _violations(limit, "Container", resources)
-        for limit in _limits(found, "Pod"):
+        for limit in _limits(limit_range, "Pod"):
             violations += _violations(limit, "Pod", pod_resources(object_at(pod, "spec")))
     return violations
 
@@ -71,10 +77,10 @@ def claim_violations(claim: JsonObject, limit_ranges: Iterable[JsonObject]) -> l
         "limits": object_at(resources, "requests"),
     }
     return [
-        one
-        for found in limit_ranges
-        for limit in _limits(found, "PersistentVolumeClaim")
-        for one in _violations(limit, "PersistentVolumeClaim", amounts)
+        violation
+        for limit_range in limit_ranges
+        for limit in _limits(limit_range, "PersistentVolumeClaim")
+        for violation in _violations(limit, "PersistentVolumeClaim", amounts)
     ]
 
 
@@ -96,15 +102,15 @@ def _pod_amounts(spec: JsonObject, field: str) -> JsonObject:
 
 def _violations(limit: JsonObject, kind: str, resources: JsonObject) -> list[str]:
     requests, limits = object_at(resources, "requests"), object_at(resources, "limits")
-    found = [
+    violations = [
         _below(f"minimum {name} usage per {kind} is {bound}", bound, requests, limits, name)
         for name, bound in object_at(limit, "min").items()
     ]
-    found += [
+    violations += [
         _above(f"maximum {name} usage per {kind} is {bound}", bound, requests, limits, name)
         for name, bound in object_at(limit, "max").items()
     ]
-    found += [
+    violations += [
         _ratio(
             f"{name} max limit to request ratio per {kind} is {bound}",
             bound,
@@ -114,7 +120,7 @@ def _violations(limit: JsonObject, kind: str, resources: JsonObject) -> list[str
         )
         for name, bound in object_at(limit, "maxLimitRequestRatio").items()
     ]
-    return [one for one in found if one]
+    return [violation for violation in violations if violation]
 
 
 def _below(what: str, bound: Any, requests: Amounts, limits: Amounts, name: str) -> str:

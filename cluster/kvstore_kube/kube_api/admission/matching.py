@@ -96,8 +96,13 @@ def matched(rules: Sequence[JsonObject], matcher: JsonObject, request: Request) 
         return own
     if string_at(matcher, "matchPolicy") == "Exact":
         return None
-    found = (one for rule in rules for one in request.equivalents if _is_about(rule, request, one))
-    return next(found, None)
+    matching = (
+        equivalent
+        for rule in rules
+        for equivalent in request.equivalents
+        if _is_about(rule, request, equivalent)
+    )
+    return next(matching, None)
 
 
 def _is_about(rule: JsonObject, request: Request, resource: Resource) -> bool:
@@ -183,7 +188,7 @@ def meets_conditions(matcher: JsonObject, inputs: Mapping[str, Any]) -> bool:
             problems[str(failure)] = True
         except OutOfBudget as failure:
             raise ConditionFailed(str(failure)) from None
-    if any(one is not True for one in values):
+    if any(value is not True for value in values):
         return False
     if problems:
         joined = ", ".join(problems)

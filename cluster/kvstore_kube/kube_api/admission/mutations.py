@@ -94,8 +94,8 @@ def _spend_on_copy(value: JsonValue) -> None:
     """Account for the object that a mutation changes, which may be much larger than the change."""
     if isinstance(value, dict | list):
         spend(_UNITS_PER_VALUE * len(value))
-        for one in value.values() if isinstance(value, dict) else value:
-            _spend_on_copy(one)
+        for child in value.values() if isinstance(value, dict) else value:
+            _spend_on_copy(child)
     elif isinstance(value, str):
         spend(len(value) // 64)
 
@@ -110,12 +110,12 @@ def _json(value: Any, type_path: str, depth: int = 0) -> JsonValue:
         if value.type_name != own:
             why = f"unexpected type name {quoted(value.type_name)}, expected {quoted(own)}, which"
             raise _Failed(f"type mismatch: {why} matches field name path from root Object type")
-        return {name: _json(one, f"{own}.{name}", depth + 1) for name, one in value.items()}
+        return {name: _json(child, f"{own}.{name}", depth + 1) for name, child in value.items()}
     if isinstance(value, list):
-        return [_json(one, type_path, depth + 1) for one in value]
+        return [_json(element, type_path, depth + 1) for element in value]
     if isinstance(value, dict) and all(isinstance(key, str) for key in value):
         spend_on_text(sum(map(len, value)))
-        return {key: _json(one, type_path, depth + 1) for key, one in value.items()}
+        return {key: _json(child, type_path, depth + 1) for key, child in value.items()}
     if type(value) is Optional:
         return _json(value.value, type_path, depth + 1)
     return _scalar(value)
@@ -157,11 +157,11 @@ def _null_paths(value: Any, path: str) -> Iterator[str]:
     if value is None:
         yield path
     elif type(value) is ObjectLiteral:
-        for name, one in value.items():
-            yield from _null_paths(one, f"{path}.{name}")
+        for name, child in value.items():
+            yield from _null_paths(child, f"{path}.{name}")
     elif isinstance(value, list):
-        for index, one in enumerate(value):
-            yield from _null_paths(one, f"{path}[{index}]")
+        for index, element in enumerate(value):
+            yield from _null_paths(element, f"{path}[{index}]")
 
 
 def _check(value: JsonObject, shape: Shape, role: str) -> None:
@@ -177,15 +177,15 @@ def _atomic_paths(value: JsonValue, shape: Shape, path: str) -> Iterator[str]:
     if isinstance(value, dict):
         if shape.is_atomic:
             yield path
-        for name, one in value.items():
+        for name, inner in value.items():
             child = shape.field(name) if name in shape.named else None
             if child is not None:
-                yield from _atomic_paths(one, child, f"{path}.{name}")
+                yield from _atomic_paths(inner, child, f"{path}.{name}")
     elif isinstance(value, list):
         if not shape.is_associative:
             yield path
-        for index, one in enumerate(value):
-            yield from _atomic_paths(one, shape.item, f"{path}[{index}]")
+        for index, element in enumerate(value):
+            yield from _atomic_paths(element, shape.item, f"{path}[{index}]")
 
 
 def _operation(literal: Any) -> JsonObject:
@@ -193,13 +193,13 @@ def _operation(literal: Any) -> JsonObject:
         raise _Failed(
             "type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch"
         )
-    return {"op": "", "path": ""} | {name: _json(one, "") for name, one in literal.items()}
+    return {"op": "", "path": ""} | {name: _json(value, "") for name, value in literal.items()}
 
 
 def _patched(obj: JsonObject, value: Any) -> JsonObject:
     if not isinstance(value, list):
         raise _Failed("type mismatch: JSONPatchType.expression should evaluate to array")
-    operations = [_operation(one) for one in value]
+    operations = [_operation(literal) for literal in value]
     patched = _attempt(obj, operations)
     if isinstance(patched, dict):
         return patched
@@ -234,7 +234,7 @@ def _found(value: JsonValue, pointer: str) -> JsonValue:
     """Return the value at a JSON pointer, or None."""
     for token in pointer.split("/")[1:]:
         if isinstance(value, list):
-            value = {str(index): one for index, one in enumerate(value)}
+            value = {str(index): element for index, element in enumerate(value)}
         value = (
             value.get(token.replace("~1", "/").replace("~0", "~"))
             if isinstance(value, dict)
@@ -263,6 +263,6 @@ def _problem(name: str, path: str, parent: JsonValue) -> str:
 def refusal(request: Request, messages: Sequence[str], *, is_misconfigured: bool) -> ApiError:
     """Return the error for a request whose mutations failed. Its code is 403 for any reason."""
     error = forbidden(request.own.plural, request.own.group, request.name or "Unknown", "")
-    details = (error.details or {}) | {"causes": [{"message": one} for one in messages]}
+    details = (error.details or {}) | {"causes": [{"message": message} for message in messages]}
     reason = "Forbidden" if is_misconfigured else "Invalid"
     return ApiError(HTTPStatus.FORBIDDEN, reason, messages[0], details=details)

@@ -108,12 +108,12 @@ def _standard(labels: Mapping[str, Any], mode: str, errors: list[FieldError]) ->
     level, minor = Level.PRIVILEGED, None
     name = f"{LABEL}{mode}"
     if name in labels:
-        found = {str(one): one for one in Level}.get(str(labels[name]))
-        if found is None:
+        labeled = {str(known): known for known in Level}.get(str(labels[name]))
+        if labeled is None:
             why = f"must be one of {', '.join(map(str, Level))}"
             errors.append(invalid(f"metadata.labels[{name}]", labels[name], why))
-            found = Level.RESTRICTED if mode == "enforce" else Level.PRIVILEGED
-        level = found
+            labeled = Level.RESTRICTED if mode == "enforce" else Level.PRIVILEGED
+        level = labeled
     name = f"{LABEL}{mode}-version"
     version = str(labels.get(name, "latest"))
     digits = version.removeprefix("v1.")
@@ -172,9 +172,9 @@ class _Pod:
     def bad(self, is_bad: Callable[[JsonObject], bool]) -> str:
         """List the containers whose security context fails `is_bad`: `container "a"`, or ""."""
         names = [
-            string_at(one, "name")
-            for one in self.containers()
-            if is_bad(object_at(one, "securityContext"))
+            string_at(container, "name")
+            for container in self.containers()
+            if is_bad(object_at(container, "securityContext"))
         ]
         return _some("container", names) if names else ""
 
@@ -185,8 +185,10 @@ class _Pod:
 
     def values(self, *path: str) -> set[str]:
         """Return the values at a path of the security contexts of a pod and its containers."""
-        contexts = [object_at(one, "securityContext") for one in (self.spec, *self.containers())]
-        return {text for one in contexts if (text := string_at(one, *path))}
+        contexts = [
+            object_at(owner, "securityContext") for owner in (self.spec, *self.containers())
+        ]
+        return {text for context in contexts if (text := string_at(context, *path))}
 
 
 def _some(noun: str, names: list[str]) -> str:
@@ -222,8 +224,10 @@ def _added(pod: _Pod, allowed: frozenset[str]) -> str:
         return set(map(str, list_at(context, "capabilities", "add"))) - allowed
 
     bad = pod.bad(lambda context: bool(others(context)))
-    found = set().union(*(others(object_at(one, "securityContext")) for one in pod.containers()))
-    added = joined_quoted(sorted(found))
+    capabilities = set().union(
+        *(others(object_at(container, "securityContext")) for container in pod.containers())
+    )
+    added = joined_quoted(sorted(capabilities))
     return f"{bad} must not include {added} in securityContext.capabilities.add" if bad else ""
 
 
@@ -242,24 +246,28 @@ def _capabilities_dropped(pod: _Pod) -> Violation | None:
 
 
 def _host_namespaces(pod: _Pod) -> Violation | None:
-    shared = [one for one in ("hostNetwork", "hostPID", "hostIPC") if pod.spec.get(one) is True]
-    why = ", ".join(f"{one}=true" for one in shared)
+    shared = [flag for flag in ("hostNetwork", "hostPID", "hostIPC") if pod.spec.get(flag) is True]
+    why = ", ".join(f"{flag}=true" for flag in shared)
     return Violation("host namespaces", why) if shared else None
 
 
 def _host_paths(pod: _Pod) -> Violation | None:
     volumes = list_at(pod.spec, "volumes")
-    names = [string_at(one, "name") for one in volumes if member(one, "hostPath") is not None]
+    names = [
+        string_at(volume, "name") for volume in volumes if member(volume, "hostPath") is not None
+    ]
     return Violation("hostPath volumes", _some("volume", names)) if names else None
 
 
 def _host_ports(pod: _Pod) -> Violation | None:
     names, ports = list[str](), set[str]()
     for container in pod.containers():
-        found = {str(one["hostPort"]) for one in list_at(container, "ports") if one.get("hostPort")}
-        if found:
+        own_ports = {
+            str(port["hostPort"]) for port in list_at(container, "ports") if port.get("hostPort")
+        }
+        if own_ports:
             names.append(string_at(container, "name"))
-            ports |= found
+            ports |= own_ports
     if not names:
         return None
     verb, noun = "use" if len(names) > 1 else "uses", f"hostPort{'s' if len(ports) > 1 else ''}"
@@ -270,14 +278,18 @@ def _host_ports(pod: _Pod) -> Violation | None:
 def _probe_hosts(pod: _Pod) -> Violation | None:
     names, hosts = set[str](), set[str]()
     for container in pod.containers() if pod.minor >= 34 else ():  # noqa: PLR2004  1.34
-        handlers = [container.get(f"{one}Probe") for one in ("liveness", "readiness", "startup")]
-        handlers += [member(container, "lifecycle", one) for one in ("postStart", "preStop")]
-        found = {
-            string_at(one, way, "host") for one in handlers for way in ("httpGet", "tcpSocket")
+        handlers = [
+            container.get(f"{probe}Probe") for probe in ("liveness", "readiness", "startup")
+        ]
+        handlers += [member(container, "lifecycle", hook) for hook in ("postStart", "preStop")]
+        own_hosts = {
+            string_at(handler, way, "host")
+            for handler in handlers
+            for way in ("httpGet", "tcpSocket")
         }
-        if found := found - {""}:
+        if own_hosts := own_hosts - {""}:
             names.add(string_at(container, "name"))
-            hosts |= found
+            hosts |= own_hosts
     if not names:
         return None
     reason, verb = "probe or lifecycle host", "use" if len(names) > 1 else "uses"
@@ -316,7 +328,9 @@ def _selinux(pod: _Pod) -> Violation | None:
     types = sorted(pod.values("seLinuxOptions", "type") - allowed)
     set_ = [_some("type", types)] if types else []
     set_ += [
-        f"{one} may not be set" for one in ("user", "role") if pod.values("seLinuxOptions", one)
+        f"{option} may not be set"
+        for option in ("user", "role")
+        if pod.values("seLinuxOptions", option)
     ]
     why = f"{setters} set forbidden securityContext.seLinuxOptions: {'; '.join(set_)}"
     return Violation("seLinuxOptions", why)
@@ -337,7 +351,9 @@ def _seccomp(pod: _Pod) -> Violation | None:
 
 
 def _seccomp_annotations(pod: _Pod) -> Violation | None:
-    names = {f"{_SECCOMP_CONTAINER}{string_at(one, 'name')}" for one in pod.containers()}
+    names = {
+        f"{_SECCOMP_CONTAINER}{string_at(container, 'name')}" for container in pod.containers()
+    }
     bad = sorted(
         f"{name}={quoted(str(value))}"
         for name, value in pod.annotations.items()
@@ -365,7 +381,9 @@ def _seccomp_set(pod: _Pod) -> Violation | None:
 
 
 def _sysctls(pod: _Pod) -> Violation | None:
-    names = [string_at(one, "name") for one in list_at(pod.spec, "securityContext", "sysctls")]
+    names = [
+        string_at(sysctl, "name") for sysctl in list_at(pod.spec, "securityContext", "sysctls")
+    ]
     bad = [name for name in names if _SYSCTLS.get(name, _NEVER) > pod.minor]
     return Violation("forbidden sysctls", ", ".join(bad)) if bad else None
 
@@ -458,4 +476,4 @@ def violations(obj: JsonObject, standard: Standard) -> list[Violation]:
         checks = [check for check, until in _BASELINE if minor < until]
         checks += [check for check, since in _RESTRICTED if minor >= since]
     pod = _Pod(obj, minor)
-    return [found for check in checks if (found := check(pod)) is not None]
+    return [violation for check in checks if (violation := check(pod)) is not None]

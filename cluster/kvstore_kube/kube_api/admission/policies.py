@@ -97,7 +97,7 @@ def _failed(spec: JsonObject, why: str, index: int = 0) -> list[ValidationFailur
 
 
 def _without_authorizer(inputs: Mapping[str, Any]) -> Mapping[str, Any]:
-    return {name: one for name, one in inputs.items() if not name.startswith("authorizer")}
+    return {name: value for name, value in inputs.items() if not name.startswith("authorizer")}
 
 
 def _validate(spec: JsonObject, inputs: Mapping[str, Any]) -> Iterator[ValidationFailure]:

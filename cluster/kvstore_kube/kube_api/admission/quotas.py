@@ -111,7 +111,7 @@ def _is_in_one_scope(scope: JsonObject, pod: JsonObject) -> bool:
     is_ending = member(spec, "activeDeadlineSeconds") is not None
     resources = pod_resources(spec)
     is_best_effort = not any(
-        amounts.get(one) for amounts in resources.values() for one in ("cpu", "memory")
+        amounts.get(resource) for amounts in resources.values() for resource in ("cpu", "memory")
     )
     return {
         "Terminating": is_ending,
@@ -167,7 +167,7 @@ def unspecified(quota: JsonObject, pod: JsonObject) -> str:
 
 def exceeded(quota: JsonObject, used: Mapping[str, Quantity], delta: Usage) -> str:
     """Return the error message if `used` plus `delta` exceeds the quota; otherwise ""."""
-    hard = {name: parse_quantity(str(one)) for name, one in hard_of(quota).items()}
+    hard = {name: parse_quantity(str(amount)) for name, amount in hard_of(quota).items()}
     over = [
         name
         for name, amount in sorted(delta.items())
@@ -177,9 +177,9 @@ def exceeded(quota: JsonObject, used: Mapping[str, Quantity], delta: Usage) -> s
         return ""
     zero = Quantity.of(0)
     name = string_at(quota, "metadata", "name")
-    requested = ",".join(f"{one}={delta[one]}" for one in over)
-    before = ",".join(f"{one}={used.get(one, zero)}" for one in over)
-    limited = ",".join(f"{one}={hard[one]}" for one in over)
+    requested = ",".join(f"{resource}={delta[resource]}" for resource in over)
+    before = ",".join(f"{resource}={used.get(resource, zero)}" for resource in over)
+    limited = ",".join(f"{resource}={hard[resource]}" for resource in over)
     return f"exceeded quota: {name}, requested: {requested}, used: {before}, limited: {limited}"
 
 
@@ -193,7 +193,7 @@ def used_of(quota: JsonObject) -> Usage | None:
     status = object_at(quota, "status")
     if not hard_of(quota).keys() <= object_at(status, "hard").keys():
         return None
-    return {name: parse_quantity(str(one)) for name, one in object_at(status, "used").items()}
+    return {name: parse_quantity(str(amount)) for name, amount in object_at(status, "used").items()}
 
 
 def total(quota: JsonObject, objects: Iterable[tuple[Resource, JsonObject]]) -> Usage:

@@ -28,8 +28,10 @@ def matched_resources(spec: JsonObject) -> Iterator[tuple[str, str, str]]:
     """Yield the group, version and plural of each resource that a policy names without `*`."""
     for rule in list_at(spec, "matchConstraints", "resourceRules"):
         groups, versions = list_at(rule, "apiGroups"), list_at(rule, "apiVersions")
-        if not any("*" in one for one in (*groups, *versions)):
-            plurals = [one for one in list_at(rule, "resources") if not {"*", "/"} & set(one)]
+        if not any("*" in pattern for pattern in (*groups, *versions)):
+            plurals = [
+                plural for plural in list_at(rule, "resources") if not {"*", "/"} & set(plural)
+            ]
             yield from product(sorted(groups), sorted(versions), sorted(plurals))
 
 
@@ -46,7 +48,7 @@ def published_type(document: JsonObject, kind: Kind) -> Type | None:
 
 def _resolved(schema: Any, schemas: JsonObject, within: tuple[str, ...]) -> JsonObject:
     """Inline the references of a schema. One that leads into itself is an object without fields."""
-    references = (string_at(one, "$ref") for one in (schema, *list_at(schema, "allOf")))
+    references = (string_at(part, "$ref") for part in (schema, *list_at(schema, "allOf")))
     if name := next(filter(None, references), "").rpartition("/")[2]:
         if name in within:
             return {"type": "object"}
@@ -59,7 +61,7 @@ def _resolved(schema: Any, schemas: JsonObject, within: tuple[str, ...]) -> Json
             result[keyword] = _resolved(result[keyword], schemas, within)
     properties = object_at(result, "properties").items()
     return result | {
-        "properties": {key: _resolved(one, schemas, within) for key, one in properties}
+        "properties": {key: _resolved(child, schemas, within) for key, child in properties}
     }
 
 
@@ -77,7 +79,7 @@ def warnings(spec: JsonObject, kinds: Mapping[Kind, Type], params: Type | None) 
     problems: dict[str, list[str]] = {path: [] for path in texts}
     try:
         with effort.bounded(effort.Effort(_UNITS_MAX)):
-            for kind in sorted(kinds, key=lambda one: (one.group, one.version, one.kind)):
+            for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
                 typed = declared | {"object": kinds[kind], "oldObject": kinds[kind]}
                 environment = _with_variables(typed, list_at(spec, "variables"))
                 name = f"{kind.group}/{kind.version}, Kind={kind.kind}"
@@ -91,12 +93,12 @@ def warnings(spec: JsonObject, kinds: Mapping[Kind, Type], params: Type | None) 
 
 def _with_variables(declared: Mapping[str, Type], variables: list[JsonObject]) -> Environment:
     """Add the policy's variables, each of which sees those before it. Their errors are ignored."""
-    found: dict[str, Type] = {}
-    whole = types.object_type("kubernetes.variables", found)
+    fields: dict[str, Type] = {}
+    whole = types.object_type("kubernetes.variables", fields)
     environment = Environment({**declared, "variables": whole})
-    for one in variables:
-        own, _ = _checked(string_at(one, "expression"), environment)
-        found[string_at(one, "name")] = variable_type(own)
+    for variable in variables:
+        own, _ = _checked(string_at(variable, "expression"), environment)
+        fields[string_at(variable, "name")] = variable_type(own)
     return environment
 
 

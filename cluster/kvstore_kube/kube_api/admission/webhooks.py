@@ -82,7 +82,7 @@ def parse_response(webhook: JsonObject, request: Request, body: bytes) -> Webhoo
     response = object_at(document, "response")
     if version == "v1":  # v1beta1 does not require the fields below
         _check_envelope(document, request)
-    warnings = tuple(str(one) for one in list_at(response, "warnings"))
+    warnings = tuple(str(warning) for warning in list_at(response, "warnings"))
     if response.get("allowed") is not True:
         return WebhookResponse(False, None, warnings, _refusal(name, object_at(response, "status")))  # noqa: FBT003
     if version == "v1beta1":

@@ -36,10 +36,12 @@ def with_last_applied(obj: JsonObject, config: JsonObject) -> JsonObject:
     if LAST_APPLIED in object_at(config, *_ANNOTATIONS):
         config = with_member(config, _ANNOTATIONS, _other_annotations(config))
     annotations = object_at(obj, *_ANNOTATIONS) | {LAST_APPLIED: go_json(config) + "\n"}
-    size = sum(len(f"{key}{one}".encode()) for key, one in annotations.items())
+    size = sum(len(f"{key}{value}".encode()) for key, value in annotations.items())
     kept = annotations if size <= ANNOTATIONS_BYTES_MAX else _other_annotations(obj)
     return with_member(obj, _ANNOTATIONS, kept)
 
 
 def _other_annotations(obj: JsonObject) -> JsonObject:
-    return {key: one for key, one in object_at(obj, *_ANNOTATIONS).items() if key != LAST_APPLIED}
+    return {
+        key: value for key, value in object_at(obj, *_ANNOTATIONS).items() if key != LAST_APPLIED
+    }

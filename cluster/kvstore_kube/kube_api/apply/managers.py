@@ -71,10 +71,10 @@ def read(entries: object) -> Managers:
             string_at(entry, "subresource"),
         )
         try:
-            found = paths_of(entry.get("fieldsV1") or {})
+            owned_paths = paths_of(entry.get("fieldsV1") or {})
         except ValueError as error:
             raise ManagedFieldsError(str(error)) from None
-        managers[manager] = Owned(found, string_at(entry, "time"), api_version)
+        managers[manager] = Owned(owned_paths, string_at(entry, "time"), api_version)
     return managers
 
 
@@ -89,7 +89,13 @@ def written(managers: Mapping[Manager, Owned]) -> list[JsonObject]:
     """Encode `managedFields` in Kubernetes' order: appliers first, then by time and name."""
     in_order = sorted(
         managers.items(),
-        key=lambda one: (one[0].operation, one[1].time, one[0].name, one[1].api_version, one[0]),
+        key=lambda pair: (
+            pair[0].operation,
+            pair[1].time,
+            pair[0].name,
+            pair[1].api_version,
+            pair[0],
+        ),
     )
     return [_entry(manager, owned) for manager, owned in in_order if owned.paths]
 
@@ -107,12 +113,12 @@ def _entry(manager: Manager, owned: Owned) -> JsonObject:
 
 def capped(managers: Managers) -> Managers:
     """Cap the number of update managers by merging the oldest into one per API version."""
-    updaters = [one for one in managers.items() if one[0].operation == UPDATE]
+    updaters = [pair for pair in managers.items() if pair[0].operation == UPDATE]
     surplus = len(updaters) - UPDATE_MANAGERS_MAX
     if surplus <= 0:
         return managers
     kept = dict(managers)
-    updaters.sort(key=lambda one: (one[1].time, one[0]))
+    updaters.sort(key=lambda pair: (pair[1].time, pair[0]))
     oldest: dict[str, Manager] = {}
     for manager, owned in updaters:
         first = oldest.setdefault(owned.api_version, manager)

@@ -63,9 +63,9 @@ class Writer:
     empties: Empties = field(default_factory=dict)
     """The empty lists and maps that an update was sent with."""
 
-    def ownable(self, found: set[Path] | PathSet) -> set[Path]:
+    def ownable(self, written: set[Path] | PathSet) -> set[Path]:
         """Return those of some paths that this write can own."""
-        return paths.without(found - _UNTRACKED, self.ignored)
+        return paths.without(written - _UNTRACKED, self.ignored)
 
     def typed(self, obj: JsonObject, shape: Shape) -> Typed:
         """Return an object of the writer's version, without its managedFields."""
@@ -96,7 +96,7 @@ def _after_update(
 ) -> Managers:
     shape = shape_of(schema)
     # Kubernetes compares the items of an atomic list as Go values, where empty is not absent.
-    atomic = {at: one for at, one in writer.empties.items() if _is_in_atomic_list(at, shape)}
+    atomic = {at: empty for at, empty in writer.empties.items() if _is_in_atomic_list(at, shape)}
     after = writer.typed(restored(without_late_defaults(new, writer.empties), atomic), shape)
     before = writer.typed(_empty_like(new, schema) if live is None else live, shape)
     if not schema.name:  # built-in objects were decoded, which checks their types
@@ -213,7 +213,7 @@ def readable(sent: JsonValue) -> Managers:
 
 def _with_entries(obj: JsonObject, managed: JsonValue) -> JsonObject:
     metadata = {
-        name: one for name, one in object_at(obj, "metadata").items() if name != "managedFields"
+        name: value for name, value in object_at(obj, "metadata").items() if name != "managedFields"
     }
     return obj | {"metadata": metadata | ({"managedFields": managed} if managed else {})}
 
@@ -237,21 +237,21 @@ def _changes(old: Typed, new: Typed, managers: Managers, writer: Writer) -> dict
     """
     changes = {}
     for version in dict.fromkeys(
-        [writer.api_version, *(one.api_version for one in managers.values())]
+        [writer.api_version, *(owned.api_version for owned in managers.values())]
     ):
         before = old.existing(version, "failed to convert old object")
         after = new.existing(version, "failed to convert new object")
-        found = difference(before.value, after.value, after.shape)
+        change = difference(before.value, after.value, after.shape)
         if version == writer.api_version or (writer.manager.subresource and release.since(35)):
-            found = Difference(writer.ownable(found.taken), writer.ownable(found.removed))
-        changes[version] = found
+            change = Difference(writer.ownable(change.taken), writer.ownable(change.removed))
+        changes[version] = change
     return changes
 
 
 def _remainder(owned: Owned, changes: Mapping[str, Difference]) -> Owned:
     """Return what a manager still owns after somebody else's changes."""
-    found = changes[owned.api_version]
-    return replace(owned, paths=owned.paths - found.taken - found.removed)
+    change = changes[owned.api_version]
+    return replace(owned, paths=owned.paths - change.taken - change.removed)
 
 
 def _refuse_conflicts(
@@ -264,7 +264,7 @@ def _refuse_conflicts(
     ]
     if conflicts and applier.name == KUBECTL:
         allowed = applied_by_client(live.value, live.shape)
-        conflicts = [one for one in conflicts if one[1] not in allowed]
+        conflicts = [conflict for conflict in conflicts if conflict[1] not in allowed]
     if conflicts:
         raise apply_conflict(
             [
@@ -287,9 +287,9 @@ def _empty(value: JsonValue, schema: Schema) -> JsonValue:
     if not isinstance(value, dict):
         return None if isinstance(value, list) else value
     return {
-        name: _empty(one, schema.properties[name])
-        for name, one in value.items()
-        if name in schema.properties and _is_always_there(one, schema.properties[name])
+        name: _empty(child, schema.properties[name])
+        for name, child in value.items()
+        if name in schema.properties and _is_always_there(child, schema.properties[name])
     }
 
 

@@ -17,7 +17,7 @@ PathSet = frozenset[Path]
 
 _SELF = "."
 _encode = json.JSONEncoder(separators=(",", ":"), sort_keys=True, ensure_ascii=False).encode
-_ESCAPES = {ord(one): f"\\u{ord(one):04x}" for one in "<>&\u2028\u2029"}
+_ESCAPES = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
 
 
 def go_json(item: JsonValue) -> str:
@@ -59,24 +59,24 @@ def paths_of(fields: object) -> PathSet:
     Raises:
         ValueError: it is malformed.
     """
-    found: set[Path] = set()
-    _collect(fields, (), found)
-    return frozenset(found)
+    paths: set[Path] = set()
+    _collect(fields, (), paths)
+    return frozenset(paths)
 
 
-def _collect(node: object, path: Path, found: set[Path]) -> None:
+def _collect(node: object, path: Path, paths: set[Path]) -> None:
     if not isinstance(node, dict) or len(path) > DEPTH_MAX:
         raise ValueError("not a FieldsV1 object")
     if not node and path:
-        found.add(path)
+        paths.add(path)
     for name, child in node.items():
         if name == _SELF:
-            found.add(path)
+            paths.add(path)
         elif name[:2] in ("f:", "i:"):
-            _collect(child, (*path, name), found)
+            _collect(child, (*path, name), paths)
         elif name[:2] in ("k:", "v:"):
             is_short = len(name) <= _CACHED_CHARS_MAX
-            _collect(child, (*path, (_cached if is_short else _canonical)(name)), found)
+            _collect(child, (*path, (_cached if is_short else _canonical)(name)), paths)
         elif name[1:2] != ":":  # other kinds of elements are for later versions
             raise ValueError(f"invalid path element: {name!r}")
 
@@ -107,19 +107,22 @@ def _element_text(element: str) -> str:
         return f".{rest}"
     if kind == "k:":
         keys: dict[str, Any] = json.loads(rest)
-        pairs = (f"{name}={json.dumps(one, ensure_ascii=False)}" for name, one in keys.items())
+        pairs = (
+            f"{name}={json.dumps(key_value, ensure_ascii=False)}"
+            for name, key_value in keys.items()
+        )
         return f"[{','.join(pairs)}]"
     return f"[={compact(json.loads(rest))}]" if kind == "v:" else f"[{rest}]"
 
 
 def in_order(paths: Iterable[Path]) -> list[Path]:
     """Sort paths as messages list them: a node's own members before those of its children."""
-    return sorted(paths, key=lambda path: [*((1, one) for one in path[:-1]), (0, path[-1])])
+    return sorted(paths, key=lambda path: [*((1, element) for element in path[:-1]), (0, path[-1])])
 
 
 def without(paths: Iterable[Path], removed: PathSet) -> set[Path]:
     """Return `paths` without those that are in `removed`, or below one of them."""
     kept = set(paths)
-    for length in {len(one) for one in removed}:
+    for length in {len(prefix) for prefix in removed}:
         kept = {path for path in kept if path[:length] not in removed}
     return kept

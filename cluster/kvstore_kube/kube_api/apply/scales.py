@@ -18,7 +18,7 @@ _REPLICAS: Path = ("f:spec", "f:replicas")
 
 def scale_managers(managed: JsonValue, replicas: Path) -> list[JsonObject]:
     """Return the managedFields of a Scale; `replicas` is the path of the field in its workload."""
-    owners = [one for one in readable(managed).items() if replicas in one[1].paths]
+    owners = [pair for pair in readable(managed).items() if replicas in pair[1].paths]
     return entries.written(
         {
             manager.writing_in(_VERSION): Owned(frozenset({_REPLICAS}), owned.time, _VERSION)
@@ -39,16 +39,16 @@ def workload_managers(
         for manager, owned in readable(scaled).items()
         if _REPLICAS in owned.paths
     }
-    found: Managers = {}
+    updated: Managers = {}
     for manager, owned in readable(managed).items():
         if replicas in owned.paths:
             time = owners.pop(replace(manager, api_version=""), None)
             paths = owned.paths if time is not None else owned.paths - {replicas}
-            found[manager] = Owned(paths, time or owned.time, owned.api_version)
+            updated[manager] = Owned(paths, time or owned.time, owned.api_version)
         else:
-            found[manager] = owned
+            updated[manager] = owned
     for owner, time in owners.items():
         manager = owner.writing_in(api_version)
-        before = found.get(manager, Owned(frozenset()))
-        found[manager] = Owned(before.paths | {replicas}, time, api_version)
-    return entries.written(found)
+        before = updated.get(manager, Owned(frozenset()))
+        updated[manager] = Owned(before.paths | {replicas}, time, api_version)
+    return entries.written(updated)

@@ -65,9 +65,9 @@ class Shape:
 
     def field(self, name: str) -> "Shape | None":
         """Return the shape of an object's field, or None if it is not declared."""
-        found = self._children.get(name)
-        if found is not None:
-            return found
+        child = self._children.get(name)
+        if child is not None:
+            return child
         if name in self.named:
             return self._child(name, self.named[name])
         if self._values is not None:
@@ -167,16 +167,16 @@ def check(value: JsonValue, shape: Shape, *, allows_duplicates: bool = False) ->
 def _problems(value: JsonValue, shape: Shape, *, allows_duplicates: bool) -> list[tuple[str, str]]:
     """Return pairs of a relative path and a message."""
     if isinstance(value, dict) and shape.is_map:
-        found: list[tuple[str, str]] = []
-        for name, one in value.items():
+        problems: list[tuple[str, str]] = []
+        for name, field_value in value.items():
             child = shape.field(name)
             if child is None:
-                return [*found, (f".{name}", "field not declared in schema")]
-            if (type(one) is str and child.scalar == "string") or child is _ANY:
+                return [*problems, (f".{name}", "field not declared in schema")]
+            if (type(field_value) is str and child.scalar == "string") or child is _ANY:
                 continue
-            if inner := _problems(one, child, allows_duplicates=allows_duplicates):
-                found += [(f".{name}{where}", why) for where, why in inner]
-        return found
+            if inner := _problems(field_value, child, allows_duplicates=allows_duplicates):
+                problems += [(f".{name}{where}", why) for where, why in inner]
+        return problems
     if isinstance(value, list) and shape.is_list:
         return _item_problems(value, shape, allows_duplicates=allows_duplicates)
     if value is None or type(value) in _SCALARS.get(shape.scalar, ()):
@@ -193,7 +193,7 @@ def _problems(value: JsonValue, shape: Shape, *, allows_duplicates: bool) -> lis
 def _item_problems(
     items: list[Any], shape: Shape, *, allows_duplicates: bool
 ) -> list[tuple[str, str]]:
-    found: list[tuple[str, str]] = []
+    problems: list[tuple[str, str]] = []
     seen: set[str] = set()
     for index, item in enumerate(items):
         element = f"i:{index}"
@@ -201,10 +201,10 @@ def _item_problems(
             try:
                 element = shape.element(item)
             except StructureError as error:
-                return [*found, ("", f"element {index}: {error}")]
+                return [*problems, ("", f"element {index}: {error}")]
             if element in seen and not allows_duplicates:
-                found.append(("", f"duplicate entries for key {paths.text((element,))}"))
+                problems.append(("", f"duplicate entries for key {paths.text((element,))}"))
             seen.add(element)
         if inner := _problems(item, shape.item, allows_duplicates=allows_duplicates):
-            found += [(paths.text((element,)) + where, why) for where, why in inner]
-    return found
+            problems += [(paths.text((element,)) + where, why) for where, why in inner]
+    return problems

@@ -29,58 +29,58 @@ def _items(value: JsonValue, shape: Shape) -> list[Any]:
 
 
 def _by_element(items: list[Any], shape: Shape) -> dict[str, list[Any]]:
-    found: dict[str, list[Any]] = {}
+    groups: dict[str, list[Any]] = {}
     for item in items:
-        found.setdefault(shape.element(item), []).append(item)
-    return found
+        groups.setdefault(shape.element(item), []).append(item)
+    return groups
 
 
 def field_set(value: JsonObject, shape: Shape) -> PathSet:
     """Return the fields that an object sets: its leaves, map keys and associative items."""
-    found: set[Path] = set()
-    _collect(value, shape, (), found)
-    return frozenset(found)
+    paths: set[Path] = set()
+    _collect(value, shape, (), paths)
+    return frozenset(paths)
 
 
-def _collect(value: JsonValue, shape: Shape, path: Path, found: set[Path]) -> None:
+def _collect(value: JsonValue, shape: Shape, path: Path, paths: set[Path]) -> None:
     if fields := _fields(value, shape):
-        for name, one in fields.items():
+        for name, child in fields.items():
             inner = (*path, f"f:{name}")
             if name not in shape.named:
-                found.add(inner)
-            _collect(one, shape.field(name) or _ANY, inner, found)
+                paths.add(inner)
+            _collect(child, shape.field(name) or _ANY, inner, paths)
     elif isinstance(value, list) and shape.is_associative:
         for element, items in _by_element(value, shape).items():
-            found.add((*path, element))
+            paths.add((*path, element))
             if len(items) == 1:  # duplicates are owned together, as one value
-                _collect(items[0], shape.item, (*path, element), found)
+                _collect(items[0], shape.item, (*path, element), paths)
     elif path:
-        found.add(path)
+        paths.add(path)
 
 
 def with_named_parents(paths: Iterable[Path], shape: Shape) -> set[Path]:
     """Return `paths` and those of their ancestors that are fields which the schema names."""
-    found = set(paths)
+    extended = set(paths)
     shapes: dict[Path, Shape] = {(): shape}
-    for path in sorted(_ancestors(found), key=len):
+    for path in sorted(_ancestors(extended), key=len):
         if not path:
             continue
         parent, name = shapes[path[:-1]], path[-1][2:]
         is_field = path[-1].startswith("f:")
         shapes[path] = (parent.field(name) or _ANY) if is_field else parent.item
         if is_field and name in parent.named:
-            found.add(path)
-    return found
+            extended.add(path)
+    return extended
 
 
 def _ancestors(paths: Iterable[Path]) -> set[Path]:
-    found: set[Path] = set()
+    ancestors: set[Path] = set()
     for path in paths:
         parent = path[:-1]
-        while parent not in found:
-            found.add(parent)
+        while parent not in ancestors:
+            ancestors.add(parent)
             parent = parent[:-1]
-    return found
+    return ancestors
 
 
 def reconciled(paths: PathSet, shape: Shape) -> PathSet:
@@ -111,9 +111,9 @@ class Difference:
 
 def difference(old: JsonObject, new: JsonObject, shape: Shape) -> Difference:
     """Compare `new` with `old`. An added or removed value counts with all its parts."""
-    found = Difference()
-    _compare(old, new, shape, (), found)
-    return found
+    change = Difference()
+    _compare(old, new, shape, (), change)
+    return change
 
 
 def _compare(old: JsonValue, new: JsonValue, shape: Shape, path: Path, to: Difference) -> None:
@@ -156,8 +156,8 @@ def merged(live: JsonValue, config: JsonValue, shape: Shape) -> JsonValue:
     """Return `live` merged with `config`, whose values win. Null empties no granular value."""
     if (fields := _fields(live, shape)) and isinstance(config, dict | None):
         return fields | {
-            name: merged(fields.get(name), one, shape.field(name) or _ANY)
-            for name, one in (config or {}).items()
+            name: merged(fields.get(name), child, shape.field(name) or _ANY)
+            for name, child in (config or {}).items()
         }
     if (items := _items(live, shape)) and isinstance(config, list | None):
         return _merged_items(items, config or [], shape)
@@ -170,7 +170,7 @@ def _merged_items(live: list[Any], config: list[Any], shape: Shape) -> list[Any]
     counts = Counter(element for element, _ in present)
     single = {element: item for element, item in present if counts[element] == 1}
     wanted = {shape.element(item): item for item in config}
-    waiting, shared = deque(wanted), deque(one for one in wanted if one in counts)
+    waiting, shared = deque(wanted), deque(element for element in wanted if element in counts)
     result = []
     while present or waiting:
         if present and present[0][0] not in wanted:
@@ -199,10 +199,12 @@ def _removed(value: JsonValue, shape: Shape, path: Path, gone: set[Path], above:
     if path not in above or not isinstance(value, dict | list):
         return value
     if isinstance(value, dict):
-        fields = ((name, (*path, f"f:{name}"), one) for name, one in _fields(value, shape).items())
+        fields = (
+            (name, (*path, f"f:{name}"), child) for name, child in _fields(value, shape).items()
+        )
         return {
-            name: _removed(one, shape.field(name) or _ANY, inner, gone, above)
-            for name, inner, one in fields
+            name: _removed(child, shape.field(name) or _ANY, inner, gone, above)
+            for name, inner, child in fields
             if inner not in gone
         } or None
     items = (((*path, shape.element(item)), item) for item in _items(value, shape))

@@ -37,21 +37,21 @@ class Typed:
         """
         if api_version == self.api_version or self.convert is None:
             return self
-        found = self.convert(self.value, api_version)
-        if found is None:
+        converted = self.convert(self.value, api_version)
+        if converted is None:
             return None
-        shape = shape_of(found[1])
-        check(found[0], shape)
-        return Typed(found[0], shape, api_version, self.convert)
+        shape = shape_of(converted[1])
+        check(converted[0], shape)
+        return Typed(converted[0], shape, api_version, self.convert)
 
     def existing(self, api_version: str, failure: str) -> "Typed":
         """Like `to` for a version that is known to exist; `failure` begins the error's message."""
         try:
-            found = self.to(api_version)
+            converted = self.to(api_version)
         except StructureError as error:
             raise StructureError(f"{failure}: {error}") from None
-        assert found is not None, "the managers of versions that are gone were dropped"
-        return found
+        assert converted is not None, "the managers of versions that are gone were dropped"
+        return converted
 
     def holding(self, value: JsonObject) -> "Typed":
         """Return another object in the same version."""
@@ -77,8 +77,8 @@ def without_abandoned(merged: Typed, last: Owned, managers: Managers) -> Typed:
         StructureError: a conversion fails.
     """
     owned: dict[str, set[Path]] = {last.api_version: {_NAME}}
-    for one in managers.values():
-        owned.setdefault(one.api_version, {_NAME}).update(one.paths)
+    for share in managers.values():
+        owned.setdefault(share.api_version, {_NAME}).update(share.paths)
     if last.paths <= owned[last.api_version]:
         return merged
     failure = "failed to convert merged object to last applied version"

@@ -35,7 +35,7 @@ class _Cache:
 
     def add(self, key: _Key, entry: _Entry) -> None:
         error = entry.outcome if isinstance(entry.outcome, str) else ""
-        fields = sum(len(one.fields or ()) for one in key[1].variables.values())
+        fields = sum(len(declared.fields or ()) for declared in key[1].variables.values())
         # Huge types and environments take memory that the length of the text does not show.
         size = _ENTRY_CHARACTERS + max(len(key[0]), entry.units // _UNITS_PER_CHARACTER)
         size += len(error) + fields // 8

@@ -44,13 +44,13 @@ class _Dispatcher(dict[tuple[type, ...], tuple[Callable[..., Any], Callable[...,
         self, classes: tuple[type, ...]
     ) -> tuple[Callable[..., Any], Callable[..., int] | None]:
         names = [class_type_name(cls) for cls in classes]
-        for one in self._overloads:
-            if one.run is not None and all(map(_accepts, one.parameters, names)):
-                is_charged = len(self._overloads) == 1 or one.cost.is_by_name
-                cost = one.cost.actual if is_charged else None
-                is_free = cost is None and one.name not in _NOT_READING
+        for overload in self._overloads:
+            if overload.run is not None and all(map(_accepts, overload.parameters, names)):
+                is_charged = len(self._overloads) == 1 or overload.cost.is_by_name
+                cost = overload.cost.actual if is_charged else None
+                is_free = cost is None and overload.name not in _NOT_READING
                 reads = is_free and any(map(_holds_text, classes))
-                self[classes] = partial(_reading, one.run) if reads else one.run, cost
+                self[classes] = partial(_reading, overload.run) if reads else overload.run, cost
                 return self[classes]
         raise EvaluationError(self._refusal(names))
 
@@ -99,9 +99,9 @@ _dispatcher = lru_cache(maxsize=1024)(_Dispatcher)
 
 def function_call(overloads: tuple[Overload, ...], arguments: Sequence[Code]) -> Code:
     """Compile a call whose arguments are all evaluated first."""
-    table, runs = _dispatcher(overloads), [one.run for one in arguments]
+    table, runs = _dispatcher(overloads), [argument.run for argument in arguments]
     first, last = (runs[0], runs[-1]) if runs else (len, len)
-    is_quick = all(one.cost.is_quick for one in overloads)
+    is_quick = all(overload.cost.is_quick for overload in overloads)
 
     def unary(frame: Frame) -> Any:
         value = first(frame)
@@ -118,14 +118,14 @@ def function_call(overloads: tuple[Overload, ...], arguments: Sequence[Code]) ->
         return run(left, right)
 
     def general(frame: Frame) -> Any:
-        values = [one(frame) for one in runs]
+        values = [run_argument(frame) for run_argument in runs]
         run, cost = table[tuple(map(type, values))]
         if cost is not None:
             charge(frame, cost(*values) - 1)
         return run(*values)
 
     chosen = {1: unary, 2: binary}.get(len(runs), general)
-    return Code(chosen, 1 + sum(one.cost for one in arguments))
+    return Code(chosen, 1 + sum(argument.cost for argument in arguments))
 
 
 def equality(left: Code, right: Code, *, is_negated: bool) -> Code:
@@ -133,16 +133,16 @@ def equality(left: Code, right: Code, *, is_negated: bool) -> Code:
     first, second = left.run, right.run
 
     def run(frame: Frame) -> bool:
-        one, other = first(frame), second(frame)
-        cls = type(one)
-        if cls is str and type(other) is str and len(one) < LONG_TEXT:
-            frame[COST] += ceil(min(len(one), len(other)) * TRAVERSAL)
-            return (one == other) is not is_negated
-        if cls is int and type(other) is int:
+        left_value, right_value = first(frame), second(frame)
+        cls = type(left_value)
+        if cls is str and type(right_value) is str and len(left_value) < LONG_TEXT:
+            frame[COST] += ceil(min(len(left_value), len(right_value)) * TRAVERSAL)
+            return (left_value == right_value) is not is_negated
+        if cls is int and type(right_value) is int:
             frame[COST] += 1
-            return (one == other) is not is_negated
-        frame[COST] += ceil(min(size_of(one), size_of(other)) * TRAVERSAL)
-        return equal(one, other) is not is_negated
+            return (left_value == right_value) is not is_negated
+        frame[COST] += ceil(min(size_of(left_value), size_of(right_value)) * TRAVERSAL)
+        return equal(left_value, right_value) is not is_negated
 
     return Code(run, left.cost + right.cost)
 
@@ -166,23 +166,25 @@ def logic(left: Code, right: Code, *, decisive: bool) -> Code:
 
     def run(frame: Frame) -> Any:
         try:
-            one = first(frame)
+            left_value = first(frame)
         except EvaluationError as error:
-            one = error.with_traceback(None)
-        if one is decisive:
+            left_value = error.with_traceback(None)
+        if left_value is decisive:
             return decisive
         frame[COST] += second_cost
         try:
-            other = second(frame)
+            right_value = second(frame)
         except EvaluationError:
-            if one is neutral:
+            if left_value is neutral:
                 raise
-            other = None
-        if other is decisive:
+            right_value = None
+        if right_value is decisive:
             return decisive
-        if one is neutral and other is neutral:
+        if left_value is neutral and right_value is neutral:
             return neutral
-        raise one if isinstance(one, EvaluationError) else EvaluationError(NO_OVERLOAD)
+        raise (
+            left_value if isinstance(left_value, EvaluationError) else EvaluationError(NO_OVERLOAD)
+        )
 
     return Code(run, left.cost)
 
@@ -190,7 +192,7 @@ def logic(left: Code, right: Code, *, decisive: bool) -> Code:
 def conditional(condition: Code, if_true: Code, if_false: Code) -> Code:
     """Compile `a ? b : c`."""
     test = condition.run
-    branches = [(one.run, one.inner_cost) for one in (if_false, if_true)]
+    branches = [(branch.run, branch.inner_cost) for branch in (if_false, if_true)]
 
     def run(frame: Frame) -> Any:
         value = test(frame)

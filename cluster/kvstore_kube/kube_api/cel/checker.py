@@ -32,9 +32,11 @@ def check(tree: Node, declarations: Declarations) -> list[Issue]:
     return checker.issues
 
 
-def mismatch(node: Node, wanted: Type, found: Type) -> Issue:
+def mismatch(node: Node, wanted: Type, actual: Type) -> Issue:
     """Return the issue that a node has the wrong type."""
-    return Issue(node.offset, f"expected type '{wanted.short_name}' but found '{found.short_name}'")
+    return Issue(
+        node.offset, f"expected type '{wanted.short_name}' but found '{actual.short_name}'"
+    )
 
 
 class _Checker:
@@ -67,10 +69,10 @@ class _Checker:
         return self._fail(node, f"undeclared reference to '{node.name}' (in container '')")
 
     def _expect(self, node: Node, wanted: Type) -> bool:
-        found = self.type_of(node)
-        fits = self._bindings.unify([wanted], [found])
+        actual = self.type_of(node)
+        fits = self._bindings.unify([wanted], [actual])
         if not fits:
-            self.issues.append(mismatch(node, wanted, found))
+            self.issues.append(mismatch(node, wanted, actual))
         return fits
 
     def literal(self, node: Node) -> Type:
@@ -107,9 +109,9 @@ class _Checker:
         """Check `a.b`, which may also be a name with a dot."""
         name = dotted_name(node)
         if name and name.partition(".")[0] not in self._locals:
-            found = self._global(node, name)
-            if found is not None:
-                return found
+            global_type = self._global(node, name)
+            if global_type is not None:
+                return global_type
         return self._field(node, self.type_of(node.operands[0]), node.name, is_optional=False)
 
     def has(self, node: Node) -> Type:
@@ -121,24 +123,24 @@ class _Checker:
         owner = self._bindings.resolved(owner)
         if owner.name == "optional_type":
             owner, is_optional = owner.parameters[0], True
-        found = DYN
+        field_type = DYN
         if owner.name == "map":
-            found = owner.parameters[1]
+            field_type = owner.parameters[1]
         elif owner.kind is Kind.OBJECT:
-            found = self._object_field(node, owner, name)
+            field_type = self._object_field(node, owner, name)
         elif owner.kind in _UNKNOWN:
             self._bindings.unify([DYN], [owner])
         else:
             self._fail(node, f"type '{owner.short_name}' does not support field selection")
-        return types.optional_of(found) if is_optional else found
+        return types.optional_of(field_type) if is_optional else field_type
 
     def _object_field(self, node: Node, owner: Type, name: str) -> Type:
         if owner.fields is None:
             return DYN
-        found = owner.fields.get(name)
-        if found is None and name in types.RESERVED:
-            found = owner.fields.get(f"__{name}__")
-        return found or self._fail(node, f"undefined field '{name}'")
+        field_type = owner.fields.get(name)
+        if field_type is None and name in types.RESERVED:
+            field_type = owner.fields.get(f"__{name}__")
+        return field_type or self._fail(node, f"undefined field '{name}'")
 
     def call(self, node: Node) -> Type:
         """Check a call of a function or an operator."""
@@ -146,13 +148,13 @@ class _Checker:
         if node.name == "_?._":
             return self._field(node, self.type_of(operands[0]), operands[1].value, is_optional=True)
         if node.name in ("_&&_", "_||_"):
-            fit = [self._expect(one, BOOL) for one in operands]
+            fit = [self._expect(operand, BOOL) for operand in operands]
             return BOOL if all(fit) else ERROR
         if node.is_method:
             qualified = f"{dotted_name(operands[0])}.{node.name}".removeprefix(".")
             if "." in qualified and qualified in functions:
                 node.name, node.operands, node.is_method = qualified, operands[1:], False
-        arguments = [self.type_of(one) for one in node.operands]
+        arguments = [self.type_of(operand) for operand in node.operands]
         if node.name.removeprefix(".") not in functions:
             return self._undeclared(node)
         node.name = node.name.removeprefix(".")
@@ -171,7 +173,9 @@ class _Checker:
                 result = returned if result is None or result == returned else DYN
         if result is not None:
             return result
-        names = [self._bindings.resolved(one, is_final=True).short_name for one in arguments]
+        names = [
+            self._bindings.resolved(argument, is_final=True).short_name for argument in arguments
+        ]
         receiver = f"{names.pop(0)}." if node.is_method else ""
         signature = f"{receiver}({', '.join(names)})"
         why = f"found no matching overload for '{node.name}' applied to '{signature}'"
@@ -183,7 +187,7 @@ class _Checker:
         if not overload.type_variables:
             return signature
         fresh = {name: self._bindings.variable() for name in overload.type_variables}
-        return [_renamed(one, fresh) for one in signature]
+        return [_renamed(declared, fresh) for declared in signature]
 
     def list_literal(self, node: Node) -> Type:
         """Check a list literal."""
@@ -196,21 +200,25 @@ class _Checker:
     def _joined(self, nodes: Sequence[Node]) -> Type:
         joined = None
         for node in nodes:
-            one = self._unwrapped(node, self.type_of(node))
+            item_type = self._unwrapped(node, self.type_of(node))
             if joined is None:
-                joined = one
+                joined = item_type
             else:
-                joined = more_general(joined, one) if self._bindings.unify([joined], [one]) else DYN
+                joined = (
+                    more_general(joined, item_type)
+                    if self._bindings.unify([joined], [item_type])
+                    else DYN
+                )
         return joined or self._bindings.variable()
 
-    def _unwrapped(self, node: Node, found: Type) -> Type:
+    def _unwrapped(self, node: Node, actual: Type) -> Type:
         """Return the type that an item contributes to a literal."""
-        if not node.is_optional or found.kind is Kind.DYN:
-            return found
-        if found.name == "optional_type":
-            return found.parameters[0]
-        self.issues.append(mismatch(node, types.optional_of(found), found))
-        return found
+        if not node.is_optional or actual.kind is Kind.DYN:
+            return actual
+        if actual.name == "optional_type":
+            return actual.parameters[0]
+        self.issues.append(mismatch(node, types.optional_of(actual), actual))
+        return actual
 
     def object_literal(self, node: Node) -> Type:
         """Check an object literal."""
@@ -219,11 +227,11 @@ class _Checker:
             return self._undeclared(node)
         node.name = owner.name
         for key, value in zip(node.operands[::2], node.operands[1::2], strict=True):
-            found = self._unwrapped(value, self.type_of(value))
+            actual = self._unwrapped(value, self.type_of(value))
             wanted = self._object_field(key, owner, key.value)
-            if not self._bindings.unify([wanted], [found]):
+            if not self._bindings.unify([wanted], [actual]):
                 why = f"expected type of field '{key.value}' is '{wanted.short_name}'"
-                self._fail(key, f"{why} but provided type is '{found.short_name}'")
+                self._fail(key, f"{why} but provided type is '{actual.short_name}'")
         return owner
 
     def loop(self, node: Node) -> Type:
@@ -261,18 +269,20 @@ def _is_ruled_out(overload: Overload, arguments: Sequence[Type]) -> bool:
         return True
     if not arguments:
         return False
-    found, wanted = arguments[0], overload.parameters[0]
+    actual, wanted = arguments[0], overload.parameters[0]
     return (
-        found.name not in (wanted.name, types.NULL.name)
-        and found.kind not in _UNKNOWN
+        actual.name not in (wanted.name, types.NULL.name)
+        and actual.kind not in _UNKNOWN
         and wanted.kind not in _UNKNOWN
     )
 
 
-def _renamed(one: Type, fresh: Mapping[str, Type]) -> Type:
-    if not one.parameters:
-        return fresh.get(one.name, one)
-    return Type(one.name, one.kind, tuple(_renamed(inner, fresh) for inner in one.parameters))
+def _renamed(generic: Type, fresh: Mapping[str, Type]) -> Type:
+    if not generic.parameters:
+        return fresh.get(generic.name, generic)
+    return Type(
+        generic.name, generic.kind, tuple(_renamed(inner, fresh) for inner in generic.parameters)
+    )
 
 
 _FORMS: Mapping[Form, Callable[[_Checker, Node], Type]] = {

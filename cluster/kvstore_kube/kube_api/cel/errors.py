@@ -44,6 +44,6 @@ def _marked(text: str, issue: Issue) -> str:
     line = text[start:].partition("\n")[0].replace("\t", " ")
     if not text or len(line.encode(errors="replace")) > _SNIPPET_BYTES_MAX:
         return heading
-    dots = "".join("." if one.isascii() else _WIDE_DOT for one in line[:column])
+    dots = "".join("." if character.isascii() else _WIDE_DOT for character in line[:column])
     caret = "^" if line[column : column + 1].isascii() else _WIDE_CARET
     return f"{heading}\n | {line}\n | {dots}{caret}"

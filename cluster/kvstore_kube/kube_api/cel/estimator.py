@@ -50,8 +50,12 @@ def _merged(left: _Entries | None, right: _Entries | None) -> _Entries | None:
     return _Entries(left.is_list, max(left.key, right.key), max(left.value, right.value))
 
 
-def _has_fixed_size(one: Type) -> bool:
-    return _has_fixed_size(one.parameters[0]) if one.name == "optional_type" else one in _FIXED_SIZE
+def _has_fixed_size(cel_type: Type) -> bool:
+    return (
+        _has_fixed_size(cel_type.parameters[0])
+        if cel_type.name == "optional_type"
+        else cel_type in _FIXED_SIZE
+    )
 
 
 def _type(node: Node) -> Type:
@@ -70,13 +74,13 @@ class _Estimator:
         """Estimate a node, once: a macro may use its receiver twice."""
         if node not in self._known:
             if node.loop is not None:
-                found = self._loop(node.loop, is_binding=node.name == macros.BIND)
+                facts = self._loop(node.loop, is_binding=node.name == macros.BIND)
             else:
-                found = self._combined(node, [self.known(one) for one in node.operands])
-            size = found.size
+                facts = self._combined(node, [self.known(operand) for operand in node.operands])
+            size = facts.size
             if size is None or node.form is Form.NAME:
-                size = self._declared_size(node, found.path, size)
-            self._known[node] = found._replace(cost=min(found.cost, UNBOUNDED), size=size)
+                size = self._declared_size(node, facts.path, size)
+            self._known[node] = facts._replace(cost=min(facts.cost, UNBOUNDED), size=size)
         return self._known[node]
 
     def _declared_size(self, node: Node, path: _Path, otherwise: int | None) -> int | None:
@@ -101,7 +105,7 @@ class _Estimator:
         return at.size_max if path and at is not None else None
 
     def _combined(self, node: Node, operands: Sequence[_Known]) -> _Known:
-        cost = sum(one.cost for one in operands)
+        cost = sum(operand.cost for operand in operands)
         if node.form is Form.CALL:
             return self._call(node, operands, cost)
         if node.form is Form.LITERAL:
@@ -114,7 +118,7 @@ class _Estimator:
             return _Known(cost + is_charged, path=(*operands[0].path, node.name))
         if node.form in (Form.HAS, Form.OBJECT):
             return _Known(cost + (OBJECT_COST if node.form is Form.OBJECT else 0))
-        return _container(node, [one.bound for one in operands], cost)
+        return _container(node, [operand.bound for operand in operands], cost)
 
     def _call(self, node: Node, operands: Sequence[_Known], cost: int) -> _Known:
         if node.name in ("_&&_", "_||_"):
@@ -127,17 +131,22 @@ class _Estimator:
         if node.name == "dyn":
             return _Known(cost + 1, operands[0].size, entries=operands[0].entries)
         arguments = [
-            self._operand(one, known) for one, known in zip(node.operands, operands, strict=True)
+            self._operand(operand, known)
+            for operand, known in zip(node.operands, operands, strict=True)
         ]
-        estimates = [one.cost.estimate(*arguments) for one in node.overloads]
-        cost += max((one.cost for one in estimates), default=1)
-        containers = [one.parameters[0].name for one in node.overloads if one.name == "_[_]"]
+        estimates = [overload.cost.estimate(*arguments) for overload in node.overloads]
+        cost += max((guess.cost for guess in estimates), default=1)
+        containers = [
+            overload.parameters[0].name for overload in node.overloads if overload.name == "_[_]"
+        ]
         steps = [_STEPS[name] for name in containers if name in _STEPS]
         if steps:
             owner = operands[0]
             return _Known(cost, owner.entries and owner.entries.value, (*owner.path, steps[-1]))
-        sizes = [one.size for one in estimates if one.size is not None]
-        entries = _merged(*(one.entries for one in operands)) if node.name == "_+_" else None
+        sizes = [guess.size for guess in estimates if guess.size is not None]
+        entries = (
+            _merged(*(operand.entries for operand in operands)) if node.name == "_+_" else None
+        )
         return _Known(cost, max(sizes, default=None), entries=entries)
 
     def _operand(self, node: Node, known: _Known) -> Operand:

@@ -61,7 +61,7 @@ class Compiler:
         elif node.form is Form.NAME:
             code = self._name(node)
         else:
-            code = _FORMS[node.form](node, [self.code(one) for one in node.operands])
+            code = _FORMS[node.form](node, [self.code(operand) for operand in node.operands])
         self._compiled[node] = code, self.node_count - before
         return code
 
@@ -89,7 +89,7 @@ class Compiler:
         is_binding = node.name == macros.BIND
         source = self.code(loop.start if is_binding else loop.items)
         slots = {
-            one: self._slot() for one in ([loop.accumulator] if is_binding else loop.variables)
+            name: self._slot() for name in ([loop.accumulator] if is_binding else loop.variables)
         }
         before, self._locals = self.node_count, outside.new_child(slots)
         first, second = (None, loop.result) if is_binding else (loop.predicate, loop.transform)
@@ -160,7 +160,7 @@ def _call(node: Node, operands: Sequence[Code]) -> Code:
         return _OPERATORS[node.name](*operands)
     if node.name == "@in" and len(node.overloads) == 1 and operands[1].is_constant:
         items, wanted = _value(operands[1]), operands[0].run
-        if isinstance(items, list) and all(type(one) in _PRIMITIVES for one in items):
+        if isinstance(items, list) and all(type(element) in _PRIMITIVES for element in items):
             return Code(lambda frame: contains(items, wanted(frame)), operands[0].cost)
     if node.name in _WITH_PATTERN and operands[1].is_constant:
         _check_pattern(_value(operands[1]))
@@ -184,12 +184,15 @@ def _present(value: Any) -> bool:
 
 
 def _literal(run: Callable[[Frame], Any], cost: int, operands: Sequence[Code]) -> Code:
-    code = Code(run, cost + sum(one.cost for one in operands))
-    return constant(_value(code)) if all(one.is_constant for one in operands) else code
+    code = Code(run, cost + sum(operand.cost for operand in operands))
+    return constant(_value(code)) if all(operand.is_constant for operand in operands) else code
 
 
 def _list(node: Node, operands: Sequence[Code]) -> Code:
-    items = [(code.run, one.is_optional) for code, one in zip(operands, node.operands, strict=True)]
+    items = [
+        (code.run, operand.is_optional)
+        for code, operand in zip(operands, node.operands, strict=True)
+    ]
 
     def run(frame: Frame) -> list[Any]:
         result = []
@@ -223,7 +226,7 @@ def _entries(node: Node, operands: Sequence[Code]) -> Callable[[Frame], dict[Any
 
 def _object(node: Node, operands: Sequence[Code]) -> Code:
     fields, name = _entries(node, operands), node.name
-    cost = OBJECT_COST + sum(one.cost for one in operands)
+    cost = OBJECT_COST + sum(operand.cost for operand in operands)
     return Code(lambda frame: ObjectLiteral(fields(frame), name), cost)
 
 

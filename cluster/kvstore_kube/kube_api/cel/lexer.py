@@ -50,7 +50,7 @@ def tokens(text: str) -> list[Token]:
     Raises:
         Malformed: some characters form no token.
     """
-    found = []
+    scanned = []
     for match in _TOKEN.finditer(text):
         kind = match.lastgroup or "end"
         word, offset = match[kind], match.start(kind)
@@ -58,8 +58,8 @@ def tokens(text: str) -> list[Token]:
             break
         if kind == "unknown":
             raise Malformed(offset, f"Syntax error: token recognition error at: '{printed(word)}'")
-        found.append(Token(word if kind == "mark" or word in _KEYWORDS else kind, word, offset))
-    return [*found, Token(END, END, len(text))]
+        scanned.append(Token(word if kind == "mark" or word in _KEYWORDS else kind, word, offset))
+    return [*scanned, Token(END, END, len(text))]
 
 
 def printed(text: str) -> str:

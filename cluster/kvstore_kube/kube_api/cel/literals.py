@@ -28,21 +28,21 @@ def literal_issues(tree: Node) -> list[Issue]:
             issues += _mixed(node.operands)[:1]
         elif node.form is Form.MAP and not is_formatted:
             issues += _mixed(node.operands[::2]) + _mixed(node.operands[1::2])
-        waiting += [(one, is_formatted) for one in node.children()]
+        waiting += [(child, is_formatted) for child in node.children()]
     return issues
 
 
 def _item_type(node: Node) -> types.Type:
-    found = node.type or types.DYN
-    return found.parameters[0] if node.is_optional and found.parameters else found
+    declared = node.type or types.DYN
+    return declared.parameters[0] if node.is_optional and declared.parameters else declared
 
 
 def _mixed(nodes: Sequence[Node]) -> list[Issue]:
-    found = [_item_type(one) for one in nodes]
+    item_types = [_item_type(node) for node in nodes]
     return [
-        mismatch(node, found[0], one)
-        for node, one in zip(nodes, found, strict=True)
-        if one != found[0]
+        mismatch(node, item_types[0], item_type)
+        for node, item_type in zip(nodes, item_types, strict=True)
+        if item_type != item_types[0]
     ]
 
 

@@ -51,23 +51,23 @@ def _has(node: Node) -> Node:
 
 def _variables(node: Node, count: int) -> tuple[str, ...]:
     names: list[str] = []
-    for one in node.operands[1 : 1 + count]:
-        if one.form is not Form.NAME:
+    for variable in node.operands[1 : 1 + count]:
+        if variable.form is not Form.NAME:
             why = _NOT_A_NAME.get(node.name, "argument must be a simple name")
-            raise Malformed(one.offset, why)
-        if one.name == "__result__":
-            raise Malformed(one.offset, "iteration variable overwrites accumulator variable")
-        if one.name in names:
-            raise Malformed(one.offset, f"duplicate variable name: {one.name}")
-        names.append(one.name)
+            raise Malformed(variable.offset, why)
+        if variable.name == "__result__":
+            raise Malformed(variable.offset, "iteration variable overwrites accumulator variable")
+        if variable.name in names:
+            raise Malformed(variable.offset, f"duplicate variable name: {variable.name}")
+        names.append(variable.name)
     return tuple(names)
 
 
 _NOT_A_NAME = {
     **dict.fromkeys(("map", "filter", "sortBy"), "argument is not an identifier"),
     **{
-        one: f"{one}() variable name must be a simple identifier"
-        for one in ("optMap", "optFlatMap")
+        macro: f"{macro}() variable name must be a simple identifier"
+        for macro in ("optMap", "optFlatMap")
     },
 }
 

@@ -91,17 +91,17 @@ def _declared(
 ) -> Overload:
     words = re.findall(r"\w+|\)", signature)
     *parameters, result = _types(iter(words))
-    variables = tuple(one for one in "AB" if one in words)
+    variables = tuple(letter for letter in "AB" if letter in words)
     return Overload(name, is_method, tuple(parameters), result, run, cost, variables)
 
 
 def _types(words: Iterator[str]) -> Sequence[Type]:
-    found = []
+    parsed = []
     for word in words:
         if word == ")":
             break
-        found.append(_GENERIC[word](*_types(words)) if word in _GENERIC else _PLAIN[word])
-    return found
+        parsed.append(_GENERIC[word](*_types(words)) if word in _GENERIC else _PLAIN[word])
+    return parsed
 
 
 _GENERIC: Mapping[str, Callable[..., Type]] = {
@@ -112,5 +112,9 @@ _GENERIC: Mapping[str, Callable[..., Type]] = {
 }
 _PLAIN = {
     **{name: Type(name, Kind.VARIABLE) for name in "AB"},
-    **{name.lower(): one for name, one in vars(types).items() if isinstance(one, Type)},
+    **{
+        name.lower(): declared
+        for name, declared in vars(types).items()
+        if isinstance(declared, Type)
+    },
 }

@@ -53,8 +53,8 @@ def parse(text: str, minor: int, *, has_bindings: bool = False) -> Node:
 class _Parser:
     """Parses by recursive descent."""
 
-    def __init__(self, found: Sequence[Token], minor: int, *, has_bindings: bool) -> None:
-        self._tokens = [*found, found[-1]]
+    def __init__(self, scanned: Sequence[Token], minor: int, *, has_bindings: bool) -> None:
+        self._tokens = [*scanned, scanned[-1]]
         self._at = 0
         self._minor = minor
         self._has_bindings = has_bindings
@@ -94,7 +94,7 @@ class _Parser:
 
     def _measured(self, node: Node, below: Sequence[Node], *, own: int = 1) -> Node:
         """Bound the height of the tree, which a chain such as `a.b.c` raises without nesting."""
-        height = own + max((self._heights.get(one, 0) for one in below), default=0)
+        height = own + max((self._heights.get(child, 0) for child in below), default=0)
         if height > DEPTH_MAX:
             raise Malformed(-1, TOO_DEEP)
         self._heights[node] = height
@@ -127,8 +127,10 @@ class _Parser:
         """Split a run of operations at its weakest operators."""
         if not operators:
             return operands[0]
-        weakest = min(_PRECEDENCE[one.kind] for one in operators)
-        cuts = [at for at, one in enumerate(operators) if _PRECEDENCE[one.kind] == weakest]
+        weakest = min(_PRECEDENCE[operator.kind] for operator in operators)
+        cuts = [
+            at for at, operator in enumerate(operators) if _PRECEDENCE[operator.kind] == weakest
+        ]
         terms = [
             self._grouped(operands[start + 1 : end + 1], operators[start + 1 : end])
             for start, end in zip([-1, *cuts], [*cuts, len(operators)], strict=True)

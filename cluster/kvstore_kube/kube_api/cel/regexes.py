@@ -44,14 +44,14 @@ def matches(text: str, pattern: str) -> bool:
 def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     """Return the matches of a pattern: the first `limit`, or all if that is negative."""
     _prepare(pattern, len(text))
-    found: list[str] = []
+    texts: list[str] = []
     for start, end in patterns.spans(text, pattern):
-        if len(found) == limit:
+        if len(texts) == limit:
             break
-        found.append(text[start:end])
+        texts.append(text[start:end])
         effort.spend(_UNITS_PER_MATCH)
         effort.risk(patterns.extent(pattern).width * (len(text) - end) // _STEPS_PER_UNIT)
-    return found
+    return texts
 
 
 def find(text: str, pattern: str) -> str:

@@ -64,17 +64,17 @@ def parse_timestamp(text: str) -> Timestamp:
     Raises:
         EvaluationError: it is malformed, or not in the years 1 to 9999.
     """
-    found = _TIMESTAMP.fullmatch(text)
-    if found is None:
+    match = _TIMESTAMP.fullmatch(text)
+    if match is None:
         raise _unconvertible("Timestamp")
-    year, month, day, hour, minute, second = map(int, found.groups()[:6])
+    year, month, day, hour, minute, second = map(int, match.groups()[:6])
     try:
         local = datetime(year or _CYCLE_YEARS, month, day, hour, minute, second, tzinfo=UTC)
     except ValueError:
         raise _unconvertible("Timestamp") from None
-    offset_s = offset_seconds(found[8], found[9], found[10]) if found[8] else 0
+    offset_s = offset_seconds(match[8], match[9], match[10]) if match[8] else 0
     seconds = (local - _EPOCH) // timedelta(seconds=1) - offset_s - (0 if year else _CYCLE_S)
-    return checked_timestamp(seconds * SECOND + int((found[7] or "")[:9].ljust(9, "0")), offset_s)
+    return checked_timestamp(seconds * SECOND + int((match[7] or "")[:9].ljust(9, "0")), offset_s)
 
 
 def offset_seconds(sign: str, hours: str, minutes: str) -> int:

@@ -52,7 +52,7 @@ class Type:
         return self._shown(_SHORT_NAMES)
 
     def _shown(self, names: Mapping[str, str]) -> str:
-        inner = ", ".join(one._shown(names) for one in self.parameters)  # noqa: SLF001
+        inner = ", ".join(parameter._shown(names) for parameter in self.parameters)  # noqa: SLF001
         return f"{self.name}({inner})" if inner else names.get(self.name, self.name)
 
 
@@ -112,8 +112,8 @@ JSON_PATCH = object_type("JSONPatch", {"op": STRING, "path": STRING, "from": STR
 _SHORT_NAMES = {NULL.name: "null", DURATION.name: "duration", TIMESTAMP.name: "timestamp"}
 
 NAMED: Mapping[str, Type] = {
-    one.name: one
-    for one in (
+    named.name: named
+    for named in (
         *(BOOL, INT, UINT, DOUBLE, STRING, BYTES, NULL, DURATION, TIMESTAMP, IP, CIDR),
         *(list_of(DYN), map_of(DYN, DYN), optional_of(DYN), Type("type", Kind.TYPE)),
     )

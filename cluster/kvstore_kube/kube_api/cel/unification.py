@@ -36,17 +36,17 @@ class Bindings:
                 self._bound[name] = before
         return False
 
-    def resolved(self, one: Type, *, is_final: bool = False) -> Type:
+    def resolved(self, cel_type: Type, *, is_final: bool = False) -> Type:
         """Return a type with its variables replaced; at the end, unbound ones become `dyn`."""
-        while one.kind is Kind.VARIABLE:
-            if one.name not in self._bound:
-                return types.DYN if is_final else one
-            one = self._bound[one.name]
-        if not one.parameters:
-            return one
+        while cel_type.kind is Kind.VARIABLE:
+            if cel_type.name not in self._bound:
+                return types.DYN if is_final else cel_type
+            cel_type = self._bound[cel_type.name]
+        if not cel_type.parameters:
+            return cel_type
         spend(20)
-        parameters = [self.resolved(inner, is_final=is_final) for inner in one.parameters]
-        return Type(one.name, one.kind, tuple(parameters))
+        parameters = [self.resolved(inner, is_final=is_final) for inner in cel_type.parameters]
+        return Type(cel_type.name, cel_type.kind, tuple(parameters))
 
     def _fits(self, left: Type, right: Type) -> bool:
         if right.kind is Kind.VARIABLE:
@@ -64,18 +64,18 @@ class Bindings:
             left.kind is Kind.TYPE or all(map(self._fits, left.parameters, right.parameters))
         )
 
-    def _binds(self, variable: Type, one: Type) -> bool:
+    def _binds(self, variable: Type, candidate: Type) -> bool:
         known = self._bound.get(variable.name)
-        if one in (variable, known):
+        if candidate in (variable, known):
             return True
         if known is not None:
-            if not self._fits(one, known):
+            if not self._fits(candidate, known):
                 return False
-            one = more_general(one, known)
-        if self._occurs(variable, one):
+            candidate = more_general(candidate, known)
+        if self._occurs(variable, candidate):
             return known is not None
         self._undo.append((variable.name, self._bound.get(variable.name)))
-        self._bound[variable.name] = one
+        self._bound[variable.name] = candidate
         return True
 
     def _occurs(self, variable: Type, within: Type) -> bool:
@@ -83,18 +83,18 @@ class Bindings:
             known = self._bound.get(within.name)
             return within == variable or (known is not None and self._occurs(variable, known))
         spend(len(within.parameters))
-        return any(self._occurs(variable, one) for one in within.parameters)
+        return any(self._occurs(variable, parameter) for parameter in within.parameters)
 
 
-def spend_on_type(one: Type) -> None:
+def spend_on_type(cel_type: Type) -> None:
     """Account for comparing and printing a type: a short expression can have a huge one."""
-    for inner in one.parameters:
+    for inner in cel_type.parameters:
         spend(10)
         spend_on_type(inner)
 
 
-def _is_nullable(one: Type) -> bool:
-    return one.kind in (Kind.OBJECT, Kind.OPAQUE) or one in _NULLABLE
+def _is_nullable(cel_type: Type) -> bool:
+    return cel_type.kind in (Kind.OBJECT, Kind.OPAQUE) or cel_type in _NULLABLE
 
 
 def more_general(left: Type, right: Type) -> Type:

@@ -108,7 +108,7 @@ class KeyedList(list[Any]):
 
     def merged(self, other: list[Any]) -> "KeyedList":
         """Return this list with the other's items, which replace those with the same key."""
-        return KeyedList({self.key_of(one): one for one in (*self, *other)}.values(), self.keys)
+        return KeyedList({self.key_of(item): item for item in (*self, *other)}.values(), self.keys)
 
 
 class ObjectLiteral(dict[str, Any]):
@@ -131,7 +131,7 @@ class BoolKey(Enum):
 def _frozen(value: Any) -> Hashable:
     spend(5)
     if isinstance(value, dict):
-        return frozenset((to_key(key), _frozen(one)) for key, one in value.items())
+        return frozenset((to_key(key), _frozen(child)) for key, child in value.items())
     if isinstance(value, list):
         return tuple(map(_frozen, value))
     return to_key(value)
@@ -242,7 +242,7 @@ def _equal_lists(left: list[Any], right: list[Any]) -> bool:
     spend(len(left))
     if type(left) is KeyedList:
         return _equal_maps(
-            {left.key_of(one): one for one in left}, {left.key_of(one): one for one in right}
+            {left.key_of(item): item for item in left}, {left.key_of(item): item for item in right}
         )
     return all(map(equal, left, right))
 
@@ -253,7 +253,7 @@ def contains(items: list[Any], wanted: Any) -> bool:
         spend(len(items) // 8)
         return wanted in items
     spend(len(items))
-    return any(equal(one, wanted) for one in items)
+    return any(equal(item, wanted) for item in items)
 
 
 _ORDERED = frozenset({bool, str, bytes, Duration, Timestamp})

@@ -35,7 +35,7 @@ def review(
     Raises:
         ConversionFailed: none of them is supported.
     """
-    version = next((one for one in versions if one in REVIEW_VERSIONS), None)
+    version = next((offered for offered in versions if offered in REVIEW_VERSIONS), None)
     if version is None:
         raise ConversionFailed("no supported conversion review versions")
     request = {"uid": uid, "desiredAPIVersion": api_version, "objects": list(objects)}
@@ -76,9 +76,9 @@ def converted(sent: JsonObject, body: bytes) -> list[JsonObject]:
 def _checked(obj: object, original: JsonObject, api_version: str, index: int) -> JsonObject:
     """Return a converted object with the metadata of the original."""
     where = f"returned invalid converted object at index {index}"
-    found = string_at(obj, "apiVersion")
-    if not isinstance(obj, dict) or found != api_version:
-        why = f"invalid groupVersion (expected {api_version}, received {found})"
+    received = string_at(obj, "apiVersion")
+    if not isinstance(obj, dict) or received != api_version:
+        why = f"invalid groupVersion (expected {api_version}, received {received})"
         raise ConversionFailed(f"{where}: {why}")
     if obj.get("kind") != original["kind"]:
         why = f"invalid kind (expected {original['kind']}, received {obj.get('kind')})"
@@ -88,7 +88,7 @@ def _checked(obj: object, original: JsonObject, api_version: str, index: int) ->
         was, became = string_at(before, name), string_at(metadata, name)
         if was != became:
             raise ConversionFailed(f"{where}: must have the same {name}: {was} != {became}")
-    kept = {name: one for name, one in before.items() if name not in ("labels", "annotations")}
+    kept = {name: value for name, value in before.items() if name not in ("labels", "annotations")}
     for name in ("labels", "annotations"):
         texts = object_at(metadata, name)
         if not all(isinstance(text, str) for text in texts.values()):

@@ -49,9 +49,11 @@ def definition_errors(definition: JsonObject, old: JsonObject | None = None) -> 
     if old is None and name and name != wanted:
         errors.append(invalid("metadata.name", name, 'must be spec.names.plural+"."+spec.group'))
     if old is None or spec != before:
-        found = list(_spec_errors(spec))
-        known = set(map(_identity, _spec_errors(before))) if found and old is not None else set()
-        errors += [one for one in found if _identity(one) not in known]
+        spec_errors = list(_spec_errors(spec))
+        known = (
+            set(map(_identity, _spec_errors(before))) if spec_errors and old is not None else set()
+        )
+        errors += [error for error in spec_errors if _identity(error) not in known]
         errors += _change_errors(spec, old) if old is not None else ()
         errors += _stored_version_errors(definition)
     state = approval(definition)
@@ -96,8 +98,8 @@ def _change_errors(spec: JsonObject, old: JsonObject) -> Iterator[FieldError]:
 def _stored_version_errors(definition: JsonObject) -> Iterator[FieldError]:
     path, stored = "status.storedVersions", list_at(definition, "status", "storedVersions")
     versions = list_at(definition, "spec", "versions")
-    declared = {string_at(one, "name"): one.get("storage") for one in versions}
-    if not stored and not any(one.get("storage") for one in versions):
+    declared = {string_at(version, "name"): version.get("storage") for version in versions}
+    if not stored and not any(version.get("storage") for version in versions):
         yield invalid(path, go_list(None), "must have at least one stored version")
     for name, is_storage in declared.items():
         if is_storage and stored and name not in stored:
@@ -137,7 +139,7 @@ def _spec_errors(spec: JsonObject) -> Iterator[FieldError]:
 
 
 def _is_shared(part: str, versions: list[Any]) -> bool:
-    return all(one.get(part) == versions[0].get(part) for one in versions[1:])
+    return all(version.get(part) == versions[0].get(part) for version in versions[1:])
 
 
 def _versions_errors(spec: JsonObject, shared: list[str]) -> Iterator[FieldError]:
@@ -146,7 +148,7 @@ def _versions_errors(spec: JsonObject, shared: list[str]) -> Iterator[FieldError
         if member(version, "schema", "openAPIV3Schema") is None:
             why = "" if release.since(34) else "schemas are required"
             yield required(f"spec.versions[{index}].schema.openAPIV3Schema", why)
-    if spec.get("preserveUnknownFields") and any("default" in one for one in _schemas(spec)):
+    if spec.get("preserveUnknownFields") and any("default" in schema for schema in _schemas(spec)):
         why = "must be false in order to use defaults in the schema"
         yield invalid("spec.preserveUnknownFields", spec["preserveUnknownFields"], why)
     for index, version in enumerate(versions):
@@ -162,10 +164,10 @@ def _versions_errors(spec: JsonObject, shared: list[str]) -> Iterator[FieldError
 
 
 def _version_list_errors(versions: list[Any]) -> Iterator[FieldError]:
-    declared = [string_at(one, "name") for one in versions]
+    declared = [string_at(version, "name") for version in versions]
     if len(set(declared)) < len(declared):
         yield invalid("spec.versions", versions, "must contain unique version names")
-    if sum(one.get("storage") is True for one in versions) != 1:
+    if sum(version.get("storage") is True for version in versions) != 1:
         why = "must have exactly one version marked as storage version"
         yield invalid("spec.versions", versions, why)
     if declared and declared[0]:
@@ -181,9 +183,9 @@ def _warning_problems(warning: str, version: JsonObject) -> Iterator[str]:
     if not warning:
         yield "must not be an empty string"
     elif not warning.isprintable():
-        first = next(at for at, one in enumerate(warning) if not one.isprintable())
-        found = f"non-printable character found at index {len(warning[:first].encode())}"
-        yield f"must only contain printable UTF-8 characters; {found}"
+        first = next(at for at, character in enumerate(warning) if not character.isprintable())
+        detail = f"non-printable character found at index {len(warning[:first].encode())}"
+        yield f"must only contain printable UTF-8 characters; {detail}"
 
 
 def _part_errors(
@@ -192,7 +194,9 @@ def _part_errors(
     """Validate one of `_PARTS`, which `versions` share."""
     value, schema = versions[0].get(part), member(versions[0], "schema", "openAPIV3Schema")
     if part == "schema" and schema is not None:
-        has_status = any(member(one, "subresources", "status") is not None for one in versions)
+        has_status = any(
+            member(version, "subresources", "status") is not None for version in versions
+        )
         yield from schema_errors(schema, f"{path}.openAPIV3Schema", has_status=has_status)
     elif part == "subresources" and member(value, "scale") is not None:
         yield from _scale_errors(value["scale"], f"{path}.scale")
@@ -274,7 +278,7 @@ def definition_warnings(definition: JsonObject, old: JsonObject | None) -> list[
         return []
     warnings = _warnings(spec)
     known = _warnings(before) if warnings else []
-    return [one for one in warnings if one not in known]
+    return [warning for warning in warnings if warning not in known]
 
 
 def _warnings(spec: JsonObject) -> list[str]:

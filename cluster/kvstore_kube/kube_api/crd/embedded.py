@@ -44,7 +44,7 @@ def with_type_meta(schema: Mapping[str, Any], *, is_root: bool = False) -> JsonO
     """Add apiVersion, kind and metadata to embedded resources' schemas, and to the root's."""
     result = dict(schema)
     properties = {
-        name: with_type_meta(one) for name, one in object_at(result, "properties").items()
+        name: with_type_meta(child) for name, child in object_at(result, "properties").items()
     }
     if is_root or is_embedded(result):
         properties |= TYPE_META
@@ -77,21 +77,24 @@ def _decoded(value: JsonValue, node: Node | None, path: str, unknown: list[str])
     if node is None or not node.has_embedded:
         return value
     if isinstance(value, list):
-        return [_decoded(one, node.items, f"{path}[{at}]", unknown) for at, one in enumerate(value)]
+        return [
+            _decoded(element, node.items, f"{path}[{at}]", unknown)
+            for at, element in enumerate(value)
+        ]
     if not isinstance(value, dict):
         return value
     result = {}
-    for name, one in value.items():
+    for name, child in value.items():
         is_named = name in node.fields or node.values is None
         where = inner_path(path, name) if is_named else f"{path}[{name}]"
         if not node.is_embedded or name not in TYPE_META:
-            result[name] = _decoded(one, node.fields.get(name, node.values), where, unknown)
+            result[name] = _decoded(child, node.fields.get(name, node.values), where, unknown)
         elif name == "metadata":
-            result[name] = _metadata(one, where, unknown)
-        elif isinstance(one, str):
-            result[name] = one
+            result[name] = _metadata(child, where, unknown)
+        elif isinstance(child, str):
+            result[name] = child
         else:
-            raise _Malformed(invalid(where, one, "must be a string"))
+            raise _Malformed(invalid(where, child, "must be a string"))
     return result
 
 
@@ -103,8 +106,10 @@ def _metadata(value: JsonValue, path: str, unknown: list[str]) -> JsonObject:
         read, strange = decoded(value or {}, definition(OBJECT_META), _ANY_KIND)
     except Undecodable as error:
         raise _Malformed(invalid(path, value, error.why)) from None
-    unknown += [f"{path}.{one}" for one in strange]
-    return {name: one for name, one in read.items() if name not in TYPE_META and one is not None}
+    unknown += [f"{path}.{name}" for name in strange]
+    return {
+        name: child for name, child in read.items() if name not in TYPE_META and child is not None
+    }
 
 
 def embedded_errors(value: JsonValue, node: Node, path: str) -> Iterator[FieldError]:
@@ -148,4 +153,4 @@ def _metadata_errors(value: JsonValue, path: str) -> list[FieldError]:
         return [error.args[0]]
     resource = replace(_ANY_RESOURCE, is_namespaced=bool(metadata.get("namespace")))
     errors = metadata_errors(resource, {"name": "unnamed"} | metadata)
-    return [replace(one, path=path + one.path.removeprefix("metadata")) for one in errors]
+    return [replace(error, path=path + error.path.removeprefix("metadata")) for error in errors]

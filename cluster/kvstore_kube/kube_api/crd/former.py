@@ -18,8 +18,8 @@ def former_elements(value: list[JsonValue], old: Any, schema: Mapping[str, Any])
     """Return the old value of each list item. Only `map` lists can be correlated."""
     is_keyed = isinstance(old, list) and schema.get("x-kubernetes-list-type") == "map"
     keys = list_at(schema, "x-kubernetes-list-map-keys")
-    by_key = {_keys_of(one, keys): one for one in old} if is_keyed else {}
-    return [by_key.get(_keys_of(one, keys), ABSENT) for one in value]
+    by_key = {_keys_of(element, keys): element for element in old} if is_keyed else {}
+    return [by_key.get(_keys_of(element, keys), ABSENT) for element in value]
 
 
 def _keys_of(element: JsonValue, keys: list[str]) -> str:

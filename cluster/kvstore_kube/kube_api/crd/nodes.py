@@ -58,37 +58,41 @@ class Node:
         self.list_type = string_at(raw, "x-kubernetes-list-type")
         self.keys: list[str] = list_at(raw, "x-kubernetes-list-map-keys")
         self.default: JsonValue = raw.get("default")
-        self.limited = [one for one, names in _LIMITS.items() if not raw.keys().isdisjoint(names)]
+        self.limited = [kind for kind, names in _LIMITS.items() if not raw.keys().isdisjoint(names)]
         """The Python types of the values whose size or pattern is constrained."""
-        self.fields = {name: Node(one) for name, one in object_at(raw, "properties").items()}
+        self.fields = {name: Node(child) for name, child in object_at(raw, "properties").items()}
         self.values = _child(raw.get("additionalProperties"))
         self.items = _child(raw.get("items"))
         self.junctors = {
-            name: [Node(one) for one in raw[name]] for name in JUNCTORS if raw.get(name)
+            name: [Node(alternative) for alternative in raw[name]]
+            for name in JUNCTORS
+            if raw.get(name)
         }
         if isinstance(raw.get("not"), dict):
             self.junctors["not"] = [Node(raw["not"])]
         self.defaults = {
-            name: one.default for name, one in self.fields.items() if one.default is not None
+            name: child.default for name, child in self.fields.items() if child.default is not None
         }
-        below = [one for one in (*self.fields.values(), self.values, self.items) if one]
-        self.has_defaults: bool = any(one.default is not None or one.has_defaults for one in below)
-        self.has_embedded: bool = self.is_embedded or any(one.has_embedded for one in below)
+        below = [child for child in (*self.fields.values(), self.values, self.items) if child]
+        self.has_defaults: bool = any(
+            child.default is not None or child.has_defaults for child in below
+        )
+        self.has_embedded: bool = self.is_embedded or any(child.has_embedded for child in below)
         self.has_unique_items: bool = self.list_type in ("map", "set") or any(
-            one.has_unique_items for one in below
+            child.has_unique_items for child in below
         )
 
     def children(self, value: JsonValue, path: str) -> Iterator[tuple[JsonValue, "Node", str]]:
         """Yield the parts of a value that have a schema, each with its schema and path."""
         if isinstance(value, dict):
-            for name, one in value.items():
+            for name, child in value.items():
                 if name in self.fields:
-                    yield one, self.fields[name], inner_path(path, name)
+                    yield child, self.fields[name], inner_path(path, name)
                 elif self.values is not None:
-                    yield one, self.values, f"{path}[{name}]"
+                    yield child, self.values, f"{path}[{name}]"
         elif isinstance(value, list) and self.items is not None:
-            for index, one in enumerate(value):
-                yield one, self.items, f"{path}[{index}]"
+            for index, element in enumerate(value):
+                yield element, self.items, f"{path}[{index}]"
 
 
 def _child(raw: object) -> Node | None:
@@ -111,9 +115,9 @@ def subschemas(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     """Yield a schema and all schemas in it, those in junctors included."""
     waiting = [schema]
     while waiting:
-        one = waiting.pop()
-        yield one
-        below = [*object_at(one, "properties").values()]
-        below += [one.get(name) for name in ("items", "additionalProperties", "not")]
-        below += [part for name in JUNCTORS for part in one.get(name) or ()]
+        subschema = waiting.pop()
+        yield subschema
+        below = [*object_at(subschema, "properties").values()]
+        below += [subschema.get(name) for name in ("items", "additionalProperties", "not")]
+        below += [part for name in JUNCTORS for part in subschema.get(name) or ()]
         waiting += [part for part in reversed(below) if isinstance(part, dict)]

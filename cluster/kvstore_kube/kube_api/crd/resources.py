@@ -72,7 +72,7 @@ def custom_resources(definition: JsonObject) -> list[CustomResource]:
     for version in list_at(definition, "spec", "versions"):
         resource = _version(definition, version, versions)
         versions[resource.api_version] = resource
-    return sorted(versions.values(), key=lambda one: version_priority(one.version))
+    return sorted(versions.values(), key=lambda resource: version_priority(resource.version))
 
 
 _VERSION = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
@@ -81,10 +81,10 @@ _STABILITY = {None: 0, "beta": 1, "alpha": 2}
 
 def version_priority(version: str) -> tuple[int, int, int, str]:
     """Return a key that sorts versions as Kubernetes does: v2, v1, v1beta1, then by name."""
-    found = _VERSION.fullmatch(version)
-    if found is None:
+    match = _VERSION.fullmatch(version)
+    if match is None:
         return len(_STABILITY), 0, 0, version
-    return _STABILITY[found[2]], -int(found[1]), -int(found[3] or 0), ""
+    return _STABILITY[match[2]], -int(match[1]), -int(match[3] or 0), ""
 
 
 def _version(
@@ -97,7 +97,9 @@ def _version(
     group, name = string_at(spec, "group"), string_at(version, "name")
     kind = Kind(group, name, string_at(accepted, "kind"))
     subresources = object_at(version, "subresources")
-    paths = [string_at(one, "jsonPath") for one in list_at(version, "selectableFields")]
+    paths = [
+        string_at(selectable, "jsonPath") for selectable in list_at(version, "selectableFields")
+    ]
     open_api = object_at(version, "schema", "openAPIV3Schema")
     return CustomResource(
         group=group,
@@ -132,14 +134,16 @@ def _version(
 
 
 def _conversion(spec: JsonObject) -> JsonObject:
-    found = object_at(spec, "conversion")
-    return found if string_at(found, "strategy") == "Webhook" else {}
+    conversion = object_at(spec, "conversion")
+    return conversion if string_at(conversion, "strategy") == "Webhook" else {}
 
 
 def _deprecation(version: JsonObject, kind: Kind, versions: list[JsonObject]) -> str:
     if version.get("deprecated") is not True:
         return ""
-    current = [one["name"] for one in versions if one.get("served") and not one.get("deprecated")]
+    current = [
+        other["name"] for other in versions if other.get("served") and not other.get("deprecated")
+    ]
     best = min([kind.version, *current], key=version_priority)
     advice = "" if best == kind.version else f"; use {kind.group}/{best} {kind.kind}"
     given = string_at(version, "deprecationWarning")

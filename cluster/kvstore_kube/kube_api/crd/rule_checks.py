@@ -52,7 +52,7 @@ def rule_definition_errors(schema: Mapping[str, Any], path: str) -> list[FieldEr
     total = sum(cost for cost, _ in check.costs)
     if total > SCHEMA_COST_MAX:
         why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3"
-        costliest = sorted(check.costs, key=lambda one: -one[0])[:_CONTRIBUTORS_MAX]
+        costliest = sorted(check.costs, key=lambda pair: -pair[0])[:_CONTRIBUTORS_MAX]
         errors += [
             forbidden(where, f"{why} schema")
             for cost, where in costliest
@@ -192,7 +192,7 @@ def _printed(rule: JsonObject) -> Printed:
     if release.since(34):
         fields = {name[0].upper() + name[1:]: value for name, value in values.items()}
         text = json.dumps(fields, separators=(",", ":"), ensure_ascii=False)
-        return Printed(re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", text))
+        return Printed(re.sub("[<>&]", lambda match: f"\\u{ord(match[0]):04x}", text))
     shown = [
         f"{name[0].upper()}{name[1:]}:"
         + (

@@ -117,7 +117,9 @@ def field_path(text: str, schema: Mapping[str, Any]) -> str | None:
         if step is None:
             return None
         at = step.end()
-        name = step[1] or re.sub(r"\\(.)", lambda one: _CONTROLS.get(one[1], one[1]), step[2])
+        name = step[1] or re.sub(
+            r"\\(.)", lambda escape: _CONTROLS.get(escape[1], escape[1]), step[2]
+        )
         if name in object_at(schema, "properties"):
             path, schema = f"{path}.{name}", schema["properties"][name]
         elif not schema.get("properties") and "additionalProperties" in schema:

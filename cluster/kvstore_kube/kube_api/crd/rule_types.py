@@ -32,7 +32,7 @@ def escaped(name: str) -> str:
     if name in types.RESERVED:
         return f"__{name}__"
     is_escapable = _ESCAPABLE.fullmatch(name)
-    return re.sub(r"__|[-./]", lambda found: _ESCAPES[found[0]], name) if is_escapable else ""
+    return re.sub(r"__|[-./]", lambda match: _ESCAPES[match[0]], name) if is_escapable else ""
 
 
 class Shape(NamedTuple):
@@ -117,8 +117,8 @@ def _string(schema: Mapping[str, Any]) -> Shape:
     if form == "byte":
         return Shape("bytes", _text_size(schema, _CONTENT_BYTES_MAX, 1), 2)
     choices = [
-        len(one.encode(errors="replace")) if isinstance(one, str) else 0
-        for one in list_at(schema, "enum")
+        len(choice.encode(errors="replace")) if isinstance(choice, str) else 0
+        for choice in list_at(schema, "enum")
     ]
     size = _text_size(schema, max(choices, default=_CONTENT_BYTES_MAX))
     return _FORMATTED.get(form) or Shape("string", size, 2)
@@ -132,7 +132,7 @@ def resource_properties(schema: Mapping[str, Any]) -> Mapping[str, Any]:
         *map(properties.get, ("apiVersion", "kind")),
         *map(names.get, _METADATA["properties"]),
     )
-    if all(member(one, "type") == "string" for one in declared):
+    if all(member(field_schema, "type") == "string" for field_schema in declared):
         return properties
     if not release.since(37):
         return {**properties, **_TYPE_META}
@@ -168,12 +168,12 @@ def type_of(shape: Shape, name: str) -> Type:
     if shape.name == "object":
         return types.object_type(name, _Fields(shape, name))
     if shape.element is None:
-        found = types.NAMED.get(shape.name, types.DYN)
+        cel_type = types.NAMED.get(shape.name, types.DYN)
     elif shape.name == "list":
-        found = types.list_of(type_of(shape.element, f"{name}.@idx"))
+        cel_type = types.list_of(type_of(shape.element, f"{name}.@idx"))
     else:
-        found = types.map_of(types.STRING, type_of(shape.element, f"{name}.@elem"))
-    return found.sized(shape.size_max)
+        cel_type = types.map_of(types.STRING, type_of(shape.element, f"{name}.@elem"))
+    return cel_type.sized(shape.size_max)
 
 
 @lru_cache(maxsize=2048)

@@ -48,7 +48,7 @@ class Converter:
         item_schema = schema.get("items")
         if not isinstance(item_schema, dict):
             return value
-        items = [self.value(one, item_schema) for one in value]
+        items = [self.value(element, item_schema) for element in value]
         if schema.get("x-kubernetes-list-type") not in ("map", "set"):
             return items
         keys = list_at(schema, "x-kubernetes-list-map-keys")
@@ -57,15 +57,15 @@ class Converter:
     def _object(self, value: JsonObject, schema: Mapping[str, Any], *, is_resource: bool) -> Any:
         values = schema.get("additionalProperties")
         if isinstance(values, dict):
-            return {key: self.value(one, values) for key, one in value.items()}
+            return {key: self.value(child, values) for key, child in value.items()}
         properties = resource_properties(schema) if is_resource else object_at(schema, "properties")
         seen = {}
-        for name, one in value.items():
-            field = escaped(name) if one is not None and name in properties else ""
+        for name, child in value.items():
+            field = escaped(name) if child is not None and name in properties else ""
             if not field:
-                seen[_HIDDEN + name] = one
+                seen[_HIDDEN + name] = child
                 continue
-            seen[field] = self.value(one, properties[name])
+            seen[field] = self.value(child, properties[name])
             if name in RESERVED:  # both spellings work
                 seen[name] = seen[field]
         return seen

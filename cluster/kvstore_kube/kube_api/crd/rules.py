@@ -78,8 +78,10 @@ class RuleRun:
         if tree.rules:
             self._evaluate(place, tree)
         if isinstance(value, dict) and tree.values is not None:
-            for key, one in value.items():
-                self._walk(place.below(one, former_member(old, key), f"{path}[{key}]"), tree.values)
+            for key, child in value.items():
+                self._walk(
+                    place.below(child, former_member(old, key), f"{path}[{key}]"), tree.values
+                )
         elif isinstance(value, dict):
             for name, child in tree.fields.items():
                 if name in value:
@@ -193,7 +195,7 @@ class RuleRun:
         """
         value, old = place.nearest
         if tree.is_root and isinstance(old, dict):
-            return is_unchanged(*({**one, "metadata": None} for one in (value, old)))
+            return is_unchanged(*({**obj, "metadata": None} for obj in (value, old)))
         return self._is_unchanged(place)
 
 

@@ -60,12 +60,12 @@ def schema_errors(schema: Raw, path: str, *, has_status: bool) -> list[FieldErro
     basic = [] if unusable else structural_errors(schema, path)
     if not unusable and not basic:
         root = Node({**schema, EMBEDDED: True})
-        basic = [with_go_value(one) for one in _default_errors(root, path, None)]
+        basic = [with_go_value(error) for error in _default_errors(root, path, None)]
     errors += basic
-    for one, where, place in _walk(schema, path, "", is_root=True):
-        errors += _keyword_errors(one, where, place)
+    for subschema, where, place in _walk(schema, path, "", is_root=True):
+        errors += _keyword_errors(subschema, where, place)
         if basic or unusable:
-            errors += malformed_rule_errors(one, where)
+            errors += malformed_rule_errors(subschema, where)
     if unusable:
         return errors or [invalid(path, "", unusable)]
     return errors if basic else errors + rule_definition_errors(schema, path)
@@ -156,10 +156,10 @@ def _own_keyword_errors(schema: Raw, path: str, place: str) -> Iterator[FieldErr
 
 
 def _must_be(schema: Raw, path: str, name: str, wanted: str, why: str) -> Iterator[FieldError]:
-    found, where, why = schema.get(name), f"{path}.{name}", f"must be {wanted} if {why}"
-    if found != wanted:
-        is_given = found or (found is not None and name != "type")
-        yield invalid(where, found, why) if is_given else required(where, why)
+    actual, where, why = schema.get(name), f"{path}.{name}", f"must be {wanted} if {why}"
+    if actual != wanted:
+        is_given = actual or (actual is not None and name != "type")
+        yield invalid(where, actual, why) if is_given else required(where, why)
 
 
 def _topology_errors(schema: Raw, path: str) -> Iterator[FieldError]:
@@ -250,7 +250,9 @@ def _default_errors(
             errors = _metadata_default_errors(node.default, where, in_metadata)
         errors = errors or value_errors(node.default, node, where)
         # Kubernetes checks defaults against a form of the schema that lacks int-or-string.
-        yield from (one for one in errors if "must be of type integer,string:" not in one.detail)
+        yield from (
+            error for error in errors if "must be of type integer,string:" not in error.detail
+        )
     if node.items is not None:
         yield from _default_errors(
             node.items, f"{path}.items", in_metadata and (*in_metadata, None)
@@ -281,18 +283,18 @@ def _metadata_default_errors(
 def selectable_field_errors(fields: list[Any], schema: Raw, path: str) -> Iterator[FieldError]:
     """Validate the `selectableFields` of a version."""
     seen: set[str] = set()
-    for index, one in enumerate(fields):
-        text, where = string_at(one, "jsonPath"), f"{path}[{index}].jsonPath"
+    for index, selectable in enumerate(fields):
+        text, where = string_at(selectable, "jsonPath"), f"{path}[{index}].jsonPath"
         if not text:
             yield required(where)
             continue
-        found = _selected(text, schema)
-        if isinstance(found, str):
-            yield invalid(where, text, f"is an invalid path: {found}")
+        selected = _selected(text, schema)
+        if isinstance(selected, str):
+            yield invalid(where, text, f"is an invalid path: {selected}")
             continue
         if text.split(".")[1] == "metadata":
             yield invalid(where, text, "must not point to fields in metadata")
-        if found.get("type") not in ("string", "boolean", "integer"):
+        if selected.get("type") not in ("string", "boolean", "integer"):
             why = "must point to a field of type string, boolean or integer. Enum string fields"
             yield invalid(where, text, f"{why} and strings with formats are allowed.")
         if text in seen:

@@ -47,9 +47,11 @@ def custom_head_decoded(
         why = f"json: cannot unmarshal {json_type(sent)} into Go value of type v1.ObjectMeta"
         raise Undecodable(resource.kind, resource.version, why)
     read, strange = decoded(sent or {}, definition(OBJECT_META), resource.gvk)
-    metadata = {name: one for name, one in read.items() if name not in head and one is not None}
-    others = {name: one for name, one in body.items() if name not in TYPE_META}
-    unknown = [f"metadata.{one}" for one in strange]
+    metadata = {
+        name: value for name, value in read.items() if name not in head and value is not None
+    }
+    others = {name: value for name, value in body.items() if name not in TYPE_META}
+    unknown = [f"metadata.{name}" for name in strange]
     return head | {"metadata": metadata} | others, unknown
 
 
@@ -74,9 +76,11 @@ def custom_loaded(obj: JsonObject, resource: CustomResource) -> JsonObject:
 def _with_integers(value: JsonValue) -> JsonValue:
     """Write 3.0 as 3, which a Go client can read into an integer field."""
     if type(value) is dict:
-        return {k: one if type(one) is str else _with_integers(one) for k, one in value.items()}
+        return {
+            k: child if type(child) is str else _with_integers(child) for k, child in value.items()
+        }
     if type(value) is list:
-        return [_with_integers(one) for one in value]
+        return [_with_integers(element) for element in value]
     is_whole = type(value) is float and value.is_integer() and abs(value) < _PLAIN_MAX
     return int(value) if is_whole else value
 
@@ -100,7 +104,8 @@ def _pruned(
         return value
     items, keeps = node.items or _NOTHING, keeps or node.keeps_unknown
     return [
-        _pruned(one, items, f"{path}[{at}]", unknown, keeps=keeps) for at, one in enumerate(value)
+        _pruned(element, items, f"{path}[{at}]", unknown, keeps=keeps)
+        for at, element in enumerate(value)
     ]
 
 
@@ -110,21 +115,28 @@ def _pruned_object(
     is_resource, keeps = inherited[0] or node.is_embedded, inherited[1] or node.keeps_unknown
     fields, values = node.fields, node.values
     kept: JsonObject = {}
-    for name, one in value.items():
+    for name, field_value in value.items():
         child = fields.get(name, values)
-        if one is None and child is not None and not child.is_nullable and child.default is None:
+        if (
+            field_value is None
+            and child is not None
+            and not child.is_nullable
+            and child.default is None
+        ):
             continue
         if is_resource and name in TYPE_META:
-            kept[name] = one
+            kept[name] = field_value
         elif child is not None or "additionalProperties" in node.raw:
-            is_leaf = type(one) is str or not isinstance(one, dict | list)
+            is_leaf = type(field_value) is str or not isinstance(field_value, dict | list)
             kept[name] = (
-                one
+                field_value
                 if is_leaf
-                else _pruned(one, child or _NOTHING, inner_path(path, name), unknown, keeps=False)
+                else _pruned(
+                    field_value, child or _NOTHING, inner_path(path, name), unknown, keeps=False
+                )
             )
         elif keeps:
-            kept[name] = one
+            kept[name] = field_value
         else:
             unknown.append(inner_path(path, name))
     return kept
@@ -145,15 +157,15 @@ def _defaulted(value: JsonValue, node: Node) -> JsonValue:
     if not node.has_defaults:
         return value
     if isinstance(value, list) and node.items is not None:
-        return [_defaulted(one, node.items) for one in value]
+        return [_defaulted(element, node.items) for element in value]
     if not isinstance(value, dict):
         return value
     result = dict(value)
     for name, default in node.defaults.items():
         if name not in result:
             result[name] = copied(default)
-    for name, one in result.items():
+    for name, field_value in result.items():
         child = node.fields.get(name, node.values)
-        if child is not None and (one is None or child.has_defaults):
-            result[name] = _defaulted(one, child)
+        if child is not None and (field_value is None or child.has_defaults):
+            result[name] = _defaulted(field_value, child)
     return result

@@ -51,22 +51,24 @@ def established(definition: JsonObject, others: Iterable[JsonObject], now: str) 
 def stored_versions(definition: JsonObject) -> list[str]:
     """Return `status.storedVersions`, with the version that is now the storage version."""
     versions = list_at(definition, "spec", "versions")
-    current = [string_at(one, "name") for one in versions if one.get("storage")][:1]
+    current = [string_at(version, "name") for version in versions if version.get("storage")][:1]
     return list(dict.fromkeys([*list_at(definition, "status", "storedVersions"), *current]))
 
 
 def is_established(definition: JsonObject) -> bool:
     """Whether a CRD is established, so that its resources are served."""
     return any(
-        one.get("type") == "Established" and one.get("status") == "True"
-        for one in list_at(definition, "status", "conditions")
+        condition.get("type") == "Established" and condition.get("status") == "True"
+        for condition in list_at(definition, "status", "conditions")
     )
 
 
 def with_condition(definition: JsonObject, condition: Condition, now: str) -> JsonObject:
     """Return a CRD with a condition, whose time changes only with its status."""
     kind, status, reason, message = condition
-    by_type = {one.get("type"): one for one in list_at(definition, "status", "conditions")}
+    by_type = {
+        present.get("type"): present for present in list_at(definition, "status", "conditions")
+    }
     before = by_type.get(kind, {})
     since = before.get("lastTransitionTime") if before.get("status") == status else None
     by_type[kind] = {
@@ -90,13 +92,14 @@ def _accepted_names(
         return accepted, None
     group, own = string_at(definition, "spec", "group"), string_at(definition, "metadata", "name")
     rivals = [
-        object_at(one, "status", "acceptedNames")
-        for one in others
-        if string_at(one, "spec", "group") == group and string_at(one, "metadata", "name") != own
+        object_at(other, "status", "acceptedNames")
+        for other in others
+        if string_at(other, "spec", "group") == group
+        and string_at(other, "metadata", "name") != own
     ]
     conflict = None
     for fields in (_RESOURCE_NAMES, _KIND_NAMES):
-        taken = {name for one in rivals for field in fields for name in _names(one, field)}
+        taken = {name for rival in rivals for field in fields for name in _names(rival, field)}
         for field in fields:
             asked = [name for name in _names(wanted, field) if name not in _names(accepted, field)]
             problems = [f"{quoted(name)} is already in use" for name in asked if name in taken]
@@ -106,7 +109,7 @@ def _accepted_names(
             else:
                 accepted[field] = wanted.get(field)
     accepted["categories"] = wanted.get("categories")
-    return {field: one for field, one in accepted.items() if one is not None}, conflict
+    return {field: value for field, value in accepted.items() if value is not None}, conflict
 
 
 def _names(declared: JsonObject, field: str) -> list[str]:

@@ -54,8 +54,8 @@ def alternatives(schema: Raw, path: str) -> Iterator[tuple[Raw, str]]:
     if isinstance(schema.get("not"), dict):
         yield schema["not"], f"{path}.not"
     for name in JUNCTORS:
-        for index, one in enumerate(schema.get(name) or ()):
-            yield one, f"{path}.{name}[{index}]"
+        for index, alternative in enumerate(schema.get(name) or ()):
+            yield alternative, f"{path}.{name}[{index}]"
 
 
 def _node_errors(schema: Raw, path: str, level: str) -> Iterator[FieldError]:
@@ -72,7 +72,7 @@ def _node_errors(schema: Raw, path: str, level: str) -> Iterator[FieldError]:
         why = f"must be false if {_INT_OR_STRING} is true"
         conflicting = [name for name in (PRESERVES, EMBEDDED) if schema.get(name)]
         yield from (invalid(f"{path}.{name}", schema[name], why) for name in conflicting)
-    exempt = [one for one in (schema, *list_at(schema, "allOf")[:1]) if _is_either_type(one)]
+    exempt = [part for part in (schema, *list_at(schema, "allOf")[:1]) if _is_either_type(part)]
     yield from _constraint_errors(schema, path, exempt)
     if level == _ROOT or schema.get(EMBEDDED):
         yield from _resource_errors(schema, path, level)
@@ -80,8 +80,8 @@ def _node_errors(schema: Raw, path: str, level: str) -> Iterator[FieldError]:
 
 def _is_either_type(schema: Raw) -> bool:
     constraints = [
-        {name: value for name, value in one.items() if name not in _DOCUMENTATION}
-        for one in list_at(schema, "anyOf")
+        {name: value for name, value in alternative.items() if name not in _DOCUMENTATION}
+        for alternative in list_at(schema, "anyOf")
     ]
     return constraints == _EITHER_TYPE
 
@@ -131,8 +131,8 @@ def _constraint_errors(schema: Raw, path: str, exempt: list[Raw]) -> Iterator[Fi
         except patterns.PatternError as error:
             why = f"must be a valid regular expression, but isn't: {error}"
             yield invalid(f"{path}.pattern", pattern, why)
-    if any(schema is one for one in exempt):
-        schema = {name: one for name, one in schema.items() if name != "anyOf"}
+    if any(schema is other for other in exempt):
+        schema = {name: value for name, value in schema.items() if name != "anyOf"}
     for alternative, where in alternatives(schema, path):
         yield from _alternative_errors(alternative, where, exempt)
 

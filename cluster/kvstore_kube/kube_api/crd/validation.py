@@ -83,7 +83,7 @@ def _new_errors(obj: JsonObject, old: JsonObject | None, root: Node) -> list[Fie
     """Return the errors in embedded resources that the old object did not have."""
     errors = list(embedded_errors(obj, root, ""))
     known = list(embedded_errors(old, root, "")) if errors else []
-    return [one for one in errors if one not in known]
+    return [error for error in errors if error not in known]
 
 
 def _scale_errors(
@@ -117,32 +117,32 @@ def _scale_error(obj: JsonObject, path: tuple[str, ...], zero: int | str) -> Fie
 
 
 def _accessor_error(path: tuple[str, ...], value: JsonValue, wanted: JsonValue) -> str:
-    found = f"{go_printed(value)} is of the type {go_type(value)}"
-    return f".{'.'.join(path)} accessor error: {found}, expected {go_type(wanted)}"
+    detail = f"{go_printed(value)} is of the type {go_type(value)}"
+    return f".{'.'.join(path)} accessor error: {detail}, expected {go_type(wanted)}"
 
 
 def _list_errors(value: JsonValue, node: Node, path: str) -> Iterator[FieldError]:
     """Yield an error for each key that is repeated in a `set` or `map` list."""
     if isinstance(value, list) and node.list_type in ("map", "set"):
         yield from _repeated(value, node, path)
-    for one, child, where in node.children(value, path):
+    for inner, child, where in node.children(value, path):
         if child.has_unique_items:
-            yield from _list_errors(one, child, where)
+            yield from _list_errors(inner, child, where)
 
 
 def _repeated(items: list[Any], node: Node, path: str) -> Iterator[FieldError]:
     if node.list_type == "map":
-        for index, one in enumerate(items):
-            if one is not None and not isinstance(one, dict):
+        for index, item in enumerate(items):
+            if item is not None and not isinstance(item, dict):
                 why = "must be an object for an array of list-type map"
-                yield invalid(f"{path}[{index}]", one, why)
+                yield invalid(f"{path}[{index}]", item, why)
                 return
-        items = [{key: one[key] for key in node.keys if key in (one or ())} for one in items]
+        items = [{key: item[key] for key in node.keys if key in (item or ())} for item in items]
     seen: Counter[str] = Counter()
-    for index, one in enumerate(items if len(items) > 1 else ()):
-        seen[text := compact(one)] += 1
+    for index, item in enumerate(items if len(items) > 1 else ()):
+        seen[text := compact(item)] += 1
         if seen[text] == 2:  # noqa: PLR2004
-            yield duplicate(f"{path}[{index}]", one)
+            yield duplicate(f"{path}[{index}]", item)
 
 
 def finalizer_warnings(obj: JsonObject, old: JsonObject | None) -> list[str]:

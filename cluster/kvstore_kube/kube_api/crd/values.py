@@ -47,10 +47,10 @@ def value_errors(value: JsonValue, node: Node, path: str = "", old: Any = ABSENT
     errors: Errors = []
     _check(value, node, "", old, errors)
     placed = (
-        replace(one, path=".".join(filter(None, (path, one.path.removeprefix(".")))) or "<nil>")
-        for one in errors
+        replace(error, path=".".join(filter(None, (path, error.path.removeprefix(".")))) or "<nil>")
+        for error in errors
     )
-    return list({str(one): one for one in placed}.values())
+    return list({str(error): error for error in placed}.values())
 
 
 def _check(value: JsonValue, node: Node, path: str, old: Any, errors: Errors) -> int:
@@ -105,8 +105,8 @@ def _is_whole(number: float) -> bool:
     return abs(number) <= _EXACT_MAX and math.isclose(number, round(number), rel_tol=1e-9)
 
 
-def _wrong_type(path: str, wanted: str, found: str) -> FieldError:
-    return type_invalid(path, found, f"{path} in body must be of type {wanted}: {quoted(found)}")
+def _wrong_type(path: str, wanted: str, actual: str) -> FieldError:
+    return type_invalid(path, actual, f"{path} in body must be of type {wanted}: {quoted(actual)}")
 
 
 def _in_body(path: str, value: JsonValue, why: str) -> FieldError:
@@ -119,8 +119,8 @@ def _check_enum(value: JsonValue, node: Node, path: str, errors: Errors) -> None
         return
     # Kubernetes converts a number to the type of each allowed value, which may truncate it.
     forms = [value, int(value)] if type(value) is float and math.isfinite(value) else [value]
-    if value is None or not any(same(form, one) for one in allowed for form in forms):
-        shown = [one if isinstance(one, str) else compact(one) for one in allowed]
+    if value is None or not any(same(form, choice) for choice in allowed for form in forms):
+        shown = [choice if isinstance(choice, str) else compact(choice) for choice in allowed]
         errors.append(not_supported(path, value, shown))
 
 
@@ -222,14 +222,14 @@ def _check_object(value: JsonObject, node: Node, path: str, old: Any, errors: Er
         _check_enum(value, node, path, errors)
     if dict in node.limited:
         _check_size(len(value), node, path, "Properties", errors)
-    for name, one in value.items():
+    for name, field_value in value.items():
         before = ABSENT if old is ABSENT else former_member(old, name)
         if (child := fields.get(name)) is not None:
             if not path and name in ("apiVersion", "kind"):
                 before = ABSENT  # the old object was converted, so its type proves nothing
-            score += _check(one, child, f"{path}.{name}" if path else name, before, errors)
+            score += _check(field_value, child, f"{path}.{name}" if path else name, before, errors)
         elif node.values is not None:
-            score += _check(one, node.values, f"{path}.{name}", before, errors)
+            score += _check(field_value, node.values, f"{path}.{name}", before, errors)
         elif raw.get("additionalProperties") is False:
             errors.append(invalid(path, name, f"{path}.{name} in body is a forbidden property"))
     for name in raw.get("required") or ():
@@ -253,16 +253,16 @@ def _check_junctors(value: JsonValue, node: Node, path: str, errors: Errors) -> 
     for name in ("anyOf", "oneOf", "allOf", "not"):
         if name not in node.junctors:
             continue
-        results = [_attempt(value, one, path) for one in node.junctors[name]]
-        fitting = [one for one in results if not one[1]]
+        results = [_attempt(value, alternative, path) for alternative in node.junctors[name]]
+        fitting = [attempt for attempt in results if not attempt[1]]
         if name == "allOf":
             shown = results
         elif name == "not" or (name == "oneOf" and len(fitting) > 1):
             shown = []
         else:
-            shown = fitting[:1] or [max(results, key=lambda one: one[0])]
+            shown = fitting[:1] or [max(results, key=lambda attempt: attempt[0])]
         score += sum(points for points, _ in shown)
-        inner = [error for _, found in shown for error in found]
+        inner = [error for _, own_errors in shown for error in own_errors]
         why = _junctor_problem(name, len(fitting), len(results))
         own = [invalid("", "", f"{quoted(path)} {why}")] if why else []
         errors += inner + own if name == "allOf" else own + inner
@@ -278,8 +278,8 @@ def _junctor_problem(name: str, fitting: int, alternatives: int) -> str:
     if name == "anyOf" and not fitting:
         return "must validate at least one schema (anyOf)"
     if name == "oneOf" and fitting != 1:
-        found = f"{fitting} valid alternatives" if fitting else "none valid"
-        return f"must validate one and only one schema (oneOf). Found {found}"
+        detail = f"{fitting} valid alternatives" if fitting else "none valid"
+        return f"must validate one and only one schema (oneOf). Found {detail}"
     if name == "allOf" and fitting != alternatives:
         return "must validate all the schemas (allOf)" + ("" if fitting else ". None validated")
     return "must not validate the schema (not)" if name == "not" and fitting else ""
@@ -291,8 +291,8 @@ def _is_unchanged(value: JsonValue, old: Any, node: Node | None) -> bool:
         return False
     if isinstance(value, dict) and isinstance(old, dict):
         return len(value) == len(old) and all(
-            _is_unchanged(one, old.get(name, ABSENT), node.fields.get(name, node.values))
-            for name, one in value.items()
+            _is_unchanged(child, old.get(name, ABSENT), node.fields.get(name, node.values))
+            for name, child in value.items()
         )
     if isinstance(value, list) and isinstance(old, list) and node.list_type == "map":
         pairs = zip(value, _former_items(value, old, node), strict=True)

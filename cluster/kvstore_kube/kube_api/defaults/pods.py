@@ -55,7 +55,7 @@ def set_pod(pod: JsonObject) -> None:
         _set_addresses(status)
         _set_claim_statuses(status)
         lists = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
-        for owner in (status, *(one for name in lists for one in each(status, name))):
+        for owner in (status, *(container for name in lists for container in each(status, name))):
             round_up(owner, "allocatedResources")
             round_up(owner.get("resources"), "limits", "requests")
 
@@ -77,7 +77,7 @@ def _set_claim_statuses(status: JsonObject) -> None:
 
 def _set_addresses(status: JsonObject) -> None:
     """Make `podIP` and `podIPs` agree; the first decides, since older clients set only it."""
-    first = next((string_at(one, "ip") for one in list_at(status, "podIPs")), "")
+    first = next((string_at(address, "ip") for address in list_at(status, "podIPs")), "")
     if status.get("podIP") and status["podIP"] != first:
         status["podIPs"] = [{"ip": status["podIP"]}]
     elif first:
@@ -99,15 +99,19 @@ def set_pod_level_resources(spec: JsonObject) -> None:
             limits.setdefault(name, total)
     if limits or is_fixed:
         totals = aggregated(spec, "requests")
-        derived = limits | {name: one for name, one in totals.items() if can_overcommit(name)}
-        requests = {name: one for name, one in derived.items() if is_pod_level(name)} | requests
+        derived = limits | {name: amount for name, amount in totals.items() if can_overcommit(name)}
+        requests = {
+            name: amount for name, amount in derived.items() if is_pod_level(name)
+        } | requests
     for name in filter(is_pod_level, requests if is_fixed else ()):
-        is_limited = all(name in amounts(one, "limits") for one, _ in containers_of(spec))
+        is_limited = all(
+            name in amounts(container, "limits") for container, _ in containers_of(spec)
+        )
         if is_limited and name in total_limits:
             limits.setdefault(name, max(total_limits[name], requests[name]))
-    for part, found in (("limits", limits), ("requests", requests)):
-        if found:
-            spec["resources"][part] = {name: str(one) for name, one in found.items()}
+    for part, quantities in (("limits", limits), ("requests", requests)):
+        if quantities:
+            spec["resources"][part] = {name: str(amount) for name, amount in quantities.items()}
 
 
 def set_pod_template(obj: JsonObject) -> None:
@@ -171,7 +175,9 @@ def _set_container(container: JsonObject) -> None:
 def _http_actions(container: JsonObject) -> list[JsonObject]:
     hooks = container.get("lifecycle") or {}
     handlers = (*map(container.get, _PROBES), hooks.get("postStart"), hooks.get("preStop"))
-    return [one["httpGet"] for one in handlers if one and one.get("httpGet") is not None]
+    return [
+        handler["httpGet"] for handler in handlers if handler and handler.get("httpGet") is not None
+    ]
 
 
 def _pull_policy(image: str) -> str:
@@ -181,11 +187,11 @@ def _pull_policy(image: str) -> str:
 
 @lru_cache(maxsize=1024)
 def _is_latest(image: str) -> bool:
-    found = _IMAGE.fullmatch(image)
-    if found is None or len(_image_path(found["name"])) > _IMAGE_NAME_CHARS_MAX:
+    match = _IMAGE.fullmatch(image)
+    if match is None or len(_image_path(match["name"])) > _IMAGE_NAME_CHARS_MAX:
         return False
     is_identifier = re.fullmatch("[0-9a-f]{64}", image) is not None
-    return found["tag"] == "latest" or not (found["tag"] or found["digest"] or is_identifier)
+    return match["tag"] == "latest" or not (match["tag"] or match["digest"] or is_identifier)
 
 
 def _image_path(name: str) -> str:

@@ -18,15 +18,15 @@ def default(obj: JsonObject, **values: JsonValue) -> None:
 
 def struct(obj: JsonObject, name: str) -> JsonObject:
     """Return the struct `name` of `obj`, creating it if it is absent."""
-    found = obj.get(name)
-    if not isinstance(found, dict):
-        found = obj[name] = {}
-    return found
+    child = obj.get(name)
+    if not isinstance(child, dict):
+        child = obj[name] = {}
+    return child
 
 
 def each(obj: JsonObject, name: str) -> Iterator[JsonObject]:
     """Return the structs in the list `name`, which may be missing."""
-    yield from (one for one in obj.get(name) or () if isinstance(one, dict))
+    yield from (element for element in obj.get(name) or () if isinstance(element, dict))
 
 
 def round_up(obj: JsonObject | None, *fields: str) -> None:

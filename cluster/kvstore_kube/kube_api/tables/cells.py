@@ -169,8 +169,8 @@ def containers_and_images(template: JsonObject) -> Cells:
     """Return the names of containers, and their images."""
     containers = list_at(template, "spec", "containers")
     return [
-        ",".join(string_at(one, "name") for one in containers),
-        ",".join(string_at(one, "image") for one in containers),
+        ",".join(string_at(container, "name") for container in containers),
+        ",".join(string_at(container, "image") for container in containers),
     ]
 
 

@@ -46,7 +46,7 @@ def found_at(value: JsonValue, path: Sequence[Step]) -> list[JsonValue]:
     """
     values = [value]
     for step in path:
-        values = [found for one in values for found in step.follow(one)]
+        values = [child for parent in values for child in step.follow(parent)]
     return values
 
 
@@ -78,8 +78,8 @@ class _Descent:
     def follow(self, value: JsonValue) -> Iterator[JsonValue]:
         if inside := _inside(value):
             yield value
-            for one in inside:
-                yield from self.follow(one)
+            for child in inside:
+                yield from self.follow(child)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +165,7 @@ class _Filter:
     def follow(self, value: JsonValue) -> Iterator[JsonValue]:
         if not isinstance(value, list):
             raise PathFailed("only a list can be filtered")
-        return (one for one in value if self._passes(one))
+        return (element for element in value if self._passes(element))
 
     def _passes(self, value: JsonValue) -> bool:
         if self.compare is None:
@@ -220,11 +220,11 @@ def _parsed(text: str) -> Path:
     steps: list[Step] = []
     at = 0
     while at < len(text):
-        found = _TOKEN.match(text, at)
-        if found is None:
+        token = _TOKEN.match(text, at)
+        if token is None:
             raise PathSyntaxError(f"unrecognized character in {text!r} at {text[at:]!r}")
-        steps += _steps(found)
-        at = found.end()
+        steps += _steps(token)
+        at = token.end()
     return tuple(steps)
 
 
@@ -246,18 +246,18 @@ def _number(text: str) -> int | float:
 
 
 def _filter(text: str) -> Step:
-    found = _COMPARISON.fullmatch(text)
-    if found is None:
+    match = _COMPARISON.fullmatch(text)
+    if match is None:
         return _Filter(_parsed(text))
-    compare = _COMPARISONS.get(found[2])
+    compare = _COMPARISONS.get(match[2])
     if compare is None:
-        raise PathSyntaxError(f"unrecognized filter operator {found[2]}")
-    return _Filter(_parsed(found[1]), compare, _parsed(found[3]))
+        raise PathSyntaxError(f"unrecognized filter operator {match[2]}")
+    return _Filter(_parsed(match[1]), compare, _parsed(match[3]))
 
 
 def _in_brackets(text: str) -> list[Step]:
     if "," in text:
-        return [_Union(tuple(tuple(_in_brackets(one.strip())) for one in text.split(",")))]
+        return [_Union(tuple(tuple(_in_brackets(part.strip())) for part in text.split(",")))]
     if key := _KEY.fullmatch(text):
         return list(_parsed(f".{key[1]}"))  # an unescaped dot splits the key
     return [_places(":" if text == "*" else text)]
@@ -269,7 +269,7 @@ def _places(text: str) -> Step:
     try:
         if len(places) == 1:
             return _Index(int(text))
-        start, stop, step = (int(one) if one else None for one in [*places, ""][:3])
+        start, stop, step = (int(bound) if bound else None for bound in [*places, ""][:3])
     except ValueError:
         raise PathSyntaxError(f"invalid array index {text}") from None
     return _Slice(start, stop, step)

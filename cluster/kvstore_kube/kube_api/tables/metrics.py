@@ -11,7 +11,9 @@ from kvstore_kube.kube_api.tables.cells import Cells, Printer, columns, name_of
 
 def _cells(obj: JsonObject, _: datetime) -> Cells:
     parts = list_at(obj, "containers") or [obj]
-    totals = (sum((parse_quantity(one["usage"][name]) for one in parts), ZERO) for name in COMPUTE)
+    totals = (
+        sum((parse_quantity(part["usage"][name]) for part in parts), ZERO) for name in COMPUTE
+    )
     return [name_of(obj), *map(str, totals), obj["window"]]
 
 

@@ -37,7 +37,7 @@ def _external(obj: JsonObject) -> str:
     kind = string_at(obj, "spec", "type")
     if kind == "ExternalName":
         return string_at(obj, "spec", "externalName")
-    given = [str(one) for one in list_at(obj, "spec", "externalIPs")]
+    given = [str(address) for address in list_at(obj, "spec", "externalIPs")]
     if kind != "LoadBalancer":
         return or_none(",".join(given))
     return joined([*_balancer(obj), *given]) or "<pending>"
@@ -46,7 +46,7 @@ def _external(obj: JsonObject) -> str:
 def _balancer(obj: JsonObject) -> list[str]:
     """Return the addresses of a load balancer, without repetitions."""
     points = list_at(obj, "status", "loadBalancer", "ingress")
-    texts = [string_at(one, "ip") or string_at(one, "hostname") for one in points]
+    texts = [string_at(point, "ip") or string_at(point, "hostname") for point in points]
     return sorted(set(filter(None, texts)))
 
 
@@ -68,9 +68,11 @@ def _endpoints(obj: JsonObject, now: datetime) -> Cells:
 
 
 def _endpoint_slice(obj: JsonObject, now: datetime) -> Cells:
-    ports = [str(one.get("port", "*")) for one in list_at(obj, "ports")]
+    ports = [str(port.get("port", "*")) for port in list_at(obj, "ports")]
     addresses = [
-        str(address) for one in list_at(obj, "endpoints") for address in list_at(one, "addresses")
+        str(address)
+        for endpoint in list_at(obj, "endpoints")
+        for address in list_at(endpoint, "addresses")
     ]
     return [
         name_of(obj),
@@ -82,7 +84,7 @@ def _endpoint_slice(obj: JsonObject, now: datetime) -> Cells:
 
 
 def _ingress(obj: JsonObject, now: datetime) -> Cells:
-    hosts = [string_at(one, "host") for one in list_at(obj, "spec", "rules")]
+    hosts = [string_at(rule, "host") for rule in list_at(obj, "spec", "rules")]
     return [
         name_of(obj),
         or_none(string_at(obj, "spec", "ingressClassName")),

@@ -53,12 +53,14 @@ def _row_conditions(pod: JsonObject) -> list[JsonObject]:
 
 def _cells(pod: JsonObject, now: datetime) -> Cells:
     summary = _summary(pod)
-    sidecars = [one for one in list_at(pod, "spec", "initContainers") if _is_sidecar(one)]
+    sidecars = [
+        container for container in list_at(pod, "spec", "initContainers") if _is_sidecar(container)
+    ]
     total = len(list_at(pod, "spec", "containers")) + len(sidecars)
     restarts = str(summary.restarts)
     if summary.restarts and summary.restarted_at:
         restarts += f" ({since(summary.restarted_at, now)} ago)"
-    addresses = [string_at(one, "ip") for one in list_at(pod, "status", "podIPs")]
+    addresses = [string_at(address, "ip") for address in list_at(pod, "status", "podIPs")]
     return [
         name_of(pod),
         f"{summary.ready}/{total}",
@@ -73,7 +75,7 @@ def _cells(pod: JsonObject, now: datetime) -> Cells:
 
 
 def _gates(pod: JsonObject) -> str:
-    gates = [string_at(one, "conditionType") for one in list_at(pod, "spec", "readinessGates")]
+    gates = [string_at(gate, "conditionType") for gate in list_at(pod, "spec", "readinessGates")]
     if not gates:
         return NONE
     return f"{sum(is_true(pod, gate) for gate in gates)}/{len(gates)}"
@@ -102,7 +104,7 @@ def _summary(pod: JsonObject) -> _Summary:
 def _summarize_init_containers(pod: JsonObject, summary: _Summary) -> tuple[bool, _Summary]:
     """Return whether an init container is unfinished, and the restarts of sidecars."""
     declared = list_at(pod, "spec", "initContainers")
-    stays = {string_at(one, "name"): _is_sidecar(one) for one in declared}
+    stays = {string_at(container, "name"): _is_sidecar(container) for container in declared}
     sidecars = _Summary("")
     for index, status in enumerate(list_at(pod, "status", "initContainerStatuses")):
         summary.count_restarts(status)

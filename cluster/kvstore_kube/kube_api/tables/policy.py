@@ -203,7 +203,7 @@ def _signing_request(obj: JsonObject, now: datetime) -> Cells:
 
 
 def _signing_status(obj: JsonObject) -> str:
-    kinds = [string_at(one, "type") for one in list_at(obj, "status", "conditions")]
+    kinds = [string_at(condition, "type") for condition in list_at(obj, "status", "conditions")]
     decision = next((kind for kind in ("Denied", "Approved") if kind in kinds), "Pending")
     failed = ["Failed"] if "Failed" in kinds else []
     issued = ["Issued"] if string_at(obj, "status", "certificate") else []
@@ -216,11 +216,11 @@ def _trust_bundle(obj: JsonObject, _: datetime) -> Cells:
 
 def _pod_certificate_request(obj: JsonObject, _: datetime) -> Cells:
     about = ("podName", "serviceAccountName", "nodeName", "signerName")
-    types = [string_at(one, "type") for one in list_at(obj, "status", "conditions")]
+    types = [string_at(condition, "type") for condition in list_at(obj, "status", "conditions")]
     return [
         name_of(obj),
         *(string_at(obj, "spec", name) for name in about),
-        ["Pending", *(one for one in types if one in ("Issued", "Denied", "Failed"))][-1],
+        ["Pending", *(kind for kind in types if kind in ("Issued", "Denied", "Failed"))][-1],
         labels_text(object_at(obj, "spec", "unverifiedUserAnnotations")),
     ]
 
@@ -228,9 +228,10 @@ def _pod_certificate_request(obj: JsonObject, _: datetime) -> Cells:
 def _migration(obj: JsonObject, _: datetime) -> Cells:
     about = (string_at(obj, "spec", "resource", name) for name in ("resource", "group"))
     states = [
-        string_at(one, "type")
-        for one in list_at(obj, "status", "conditions")
-        if one.get("status") == "True" and one.get("type") in ("Running", "Failed", "Succeeded")
+        string_at(condition, "type")
+        for condition in list_at(obj, "status", "conditions")
+        if condition.get("status") == "True"
+        and condition.get("type") in ("Running", "Failed", "Succeeded")
     ]
     return [name_of(obj), ".".join(filter(None, about)), ["Unknown", *states][-1]]
 
@@ -255,9 +256,9 @@ def _policy_binding(obj: JsonObject, now: datetime) -> Cells:
 
 def _definition(obj: JsonObject, _: datetime) -> Cells:
     versions = [
-        string_at(one, "name") + ("(storage)" if one.get("storage") else "")
-        for one in list_at(obj, "spec", "versions")
-        if one.get("served")
+        string_at(version, "name") + ("(storage)" if version.get("storage") else "")
+        for version in list_at(obj, "spec", "versions")
+        if version.get("served")
     ]
     return [
         name_of(obj),

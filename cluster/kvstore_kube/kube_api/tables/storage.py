@@ -79,7 +79,7 @@ def _csi_node(obj: JsonObject, now: datetime) -> Cells:
 
 def _csi_driver(obj: JsonObject, now: datetime) -> Cells:
     spec = object_at(obj, "spec")
-    audiences = [string_at(one, "audience") for one in list_at(spec, "tokenRequests")]
+    audiences = [string_at(request, "audience") for request in list_at(spec, "tokenRequests")]
     return [
         name_of(obj),
         spec.get("attachRequired", True) is True,

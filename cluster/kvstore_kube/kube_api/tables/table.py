@@ -65,26 +65,29 @@ def custom_printer(definitions: Sequence[JsonObject]) -> Printer:
     The table ends before the first column whose path is malformed.
     """
     shown, paths = [], []
-    for one in definitions or _AGE_ONLY:
-        text = string_at(one, "jsonPath")
+    for definition in definitions or _AGE_ONLY:
+        text = string_at(definition, "jsonPath")
         try:
             paths.append(parse_path(text))
         except PathSyntaxError:
             break
         shown.append(
             Column(
-                string_at(one, "name"),
-                string_at(one, "type"),
-                string_at(one, "format"),
-                string_at(one, "description")
+                string_at(definition, "name"),
+                string_at(definition, "type"),
+                string_at(definition, "format"),
+                string_at(definition, "description")
                 or f"Custom resource definition column (in JSONPath format): {text}",
-                integer_at(one, "priority"),
+                integer_at(definition, "priority"),
             )
         )
 
     def cells(obj: JsonObject, now: datetime) -> Cells:
-        found = zip(shown, paths, strict=True)
-        return [name_of(obj), *(custom_cell(obj, path, column.type, now) for column, path in found)]
+        sources = zip(shown, paths, strict=True)
+        return [
+            name_of(obj),
+            *(custom_cell(obj, path, column.type, now) for column, path in sources),
+        ]
 
     return Printer((*columns("Name"), *shown), cells)
 
@@ -115,7 +118,9 @@ def table(
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",
         "metadata": {},
-        "columnDefinitions": [one.to_json() for one in printer.columns] if with_columns else None,
+        "columnDefinitions": [column.to_json() for column in printer.columns]
+        if with_columns
+        else None,
         "rows": rows,
     }
 
@@ -132,10 +137,10 @@ def partial_object(obj: JsonObject) -> JsonObject:
 def custom_cell(obj: JsonObject, path: Sequence[Step], kind: str, now: datetime) -> JsonValue:
     """Return the cell of a printer column; None if the path has no value of type `kind`."""
     try:
-        found = found_at(obj, path)
+        values = found_at(obj, path)
     except PathFailed:
         return None
-    return _shown(found[0], kind, now) if found else None  # the first of several values counts
+    return _shown(values[0], kind, now) if values else None  # the first of several values counts
 
 
 def _shown(value: JsonValue, kind: str, now: datetime) -> JsonValue:

@@ -161,7 +161,9 @@ def _pod_template(obj: JsonObject, _: datetime) -> Cells:
 
 
 def _controller_revision(obj: JsonObject, now: datetime) -> Cells:
-    owners = [one for one in list_at(obj, "metadata", "ownerReferences") if one.get("controller")]
+    owners = [
+        owner for owner in list_at(obj, "metadata", "ownerReferences") if owner.get("controller")
+    ]
     owner = owners[0] if owners else {}
     group = string_at(owner, "apiVersion").rpartition("/")[0]
     kind = string_at(owner, "kind").lower() + (f".{group}" if group else "")
@@ -207,9 +209,9 @@ def _node_roles(obj: JsonObject) -> str:
 
 
 def _address(obj: JsonObject, kind: str) -> str:
-    for one in list_at(obj, "status", "addresses"):
-        if one.get("type") == kind:
-            return string_at(one, "address")
+    for address in list_at(obj, "status", "addresses"):
+        if address.get("type") == kind:
+            return string_at(address, "address")
     return NONE
 
 

@@ -37,12 +37,12 @@ def drop_disabled(kind: Kind, new: JsonObject, old: JsonObject | None) -> None:
     drop_disabled_features(kind, new, old)
     schema = schema_of(kind)
     outline = None if schema is None else _outliner(release.current()).of(schema)
-    if outline is None or not (found := list(_uses(outline, new))):
+    if outline is None or not (uses := list(_uses(outline, new))):
         return
     if kind.kind not in _WITH_VOLUME_CLASS:  # the templates of claims keep the field
-        found = [one for one in found if one[1] != "volumeAttributesClassName"]
+        uses = [use for use in uses if use[1] != "volumeAttributesClassName"]
     in_use = {gate for _, _, gate in _uses(outline, old)}
-    for struct, name, gate in found:
+    for struct, name, gate in uses:
         if gate not in in_use:
             del struct[name]
 

@@ -52,11 +52,15 @@ def _with_own_policy(spec: JsonObject) -> Iterator[JsonObject]:
 
 
 def _with_stop_signal(spec: JsonObject) -> Iterator[JsonObject]:
-    return (one for one, _ in containers_of(spec) if "stopSignal" in (one.get("lifecycle") or ()))
+    return (
+        container
+        for container, _ in containers_of(spec)
+        if "stopSignal" in (container.get("lifecycle") or ())
+    )
 
 
 def _remove_named(owner: JsonObject, field: str, names: set[str]) -> None:
-    if kept := [one for one in list_at(owner, field) if one["name"] not in names]:
+    if kept := [element for element in list_at(owner, field) if element["name"] not in names]:
         owner[field] = kept
     else:
         owner.pop(field, None)

@@ -42,21 +42,21 @@ def rules_of(text: str, current: release.Release) -> list[Rule]:
         "beta": current.enabled("DeclarativeValidationBeta"),
         "alpha": False,
     }
-    found = []
-    for one in text.split("; "):
-        level, _, tag = one.rpartition(" ")
+    rules = []
+    for declaration in text.split("; "):
+        level, _, tag = declaration.rpartition(" ")
         rule = _parsed(tag, is_enforced=levels[level])
         if rule.name not in ("ifEnabled", "ifDisabled"):
-            found.append(rule)
+            rules.append(rule)
         elif current.enabled(rule.argument) == (rule.name == "ifEnabled"):
-            found.append(rule.inner)
-    return found
+            rules.append(rule.inner)
+    return rules
 
 
 def _parsed(tag: str, *, is_enforced: bool) -> Rule:
-    found = _TAG.fullmatch(tag)
-    assert found is not None, f"{tag} is a tag"
-    return Rule(found[1], found[2] or "", found[3] or "", is_enforced)
+    match = _TAG.fullmatch(tag)
+    assert match is not None, f"{tag} is a tag"
+    return Rule(match[1], match[2] or "", match[3] or "", is_enforced)
 
 
 def value_errors(rule: Rule, path: str, value: Any) -> Iterator[FieldError]:

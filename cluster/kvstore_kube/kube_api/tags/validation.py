@@ -55,11 +55,11 @@ def with_declared(
     """
     schema = schema_of(kind)
     outline = None if schema is None else _outliner(release.current()).of(schema)
-    found = [] if outline is None else list(_struct(outline, "", new, old))
-    enforced = [error for rule, error in found if rule.is_enforced]
+    broken = [] if outline is None else list(_struct(outline, "", new, old))
+    enforced = [error for rule, error in broken if rule.is_enforced]
     covered = {(error.problem, error.path) for error in enforced}
     kept = [error for error in handwritten if (error.problem, error.path) not in covered]
-    return kept + enforced or [error for _, error in found]
+    return kept + enforced or [error for _, error in broken]
 
 
 @cache
@@ -155,7 +155,7 @@ def _union(outline: _Outline, path: str, new: JsonObject, old: JsonObject | None
         if rule.name == "unionMember"
     }
     given, before = (
-        [name for name in members if _is_set(outline, one, name)] for one in (new, old)
+        [name for name in members if _is_set(outline, struct, name)] for struct in (new, old)
     )
     if members and len(given) != 1 and (old is None or given != before):
         shown = f"{{{', '.join(given)}}}" if given else ""
@@ -173,8 +173,9 @@ def _dependencies(
                 continue
             is_required = rule.name == "dependentRequired"
             now, before = (
-                _is_set(outline, one, name) and _is_set(outline, one, rule.argument) != is_required
-                for one in (new, old)
+                _is_set(outline, struct, name)
+                and _is_set(outline, struct, rule.argument) != is_required
+                for struct in (new, old)
             )
             if now and not before:
                 make, verb = (required, "must") if is_required else (forbidden, "may not")
@@ -202,7 +203,7 @@ def _list(rules: Sequence[Rule], path: str, value: Any) -> _Findings:
     if len(given) > 1:
         name = path.rpartition(".")[2].title()
         shown = [f'{name}[{{"{key}": "{wanted}"}}]' for key, wanted in given]
-        why = f"must specify at most one of: {', '.join(f'`{one}`' for one in shown)}"
+        why = f"must specify at most one of: {', '.join(f'`{name}`' for name in shown)}"
         yield choices[0], invalid(path, f"{{{', '.join(shown)}}}", why)
 
 

@@ -88,7 +88,7 @@ _MODULES = (
 
 def _merged(table: str) -> dict[tuple[str, str], Any]:
     """Return the union of the modules' tables of one name."""
-    return {key: one for module in _MODULES for key, one in getattr(module, table, {}).items()}
+    return {key: check for module in _MODULES for key, check in getattr(module, table, {}).items()}
 
 
 _CHECKS: Mapping[tuple[str, str], Check] = _merged("CHECKS")

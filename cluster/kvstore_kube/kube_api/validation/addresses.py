@@ -26,7 +26,7 @@ def _address(new: Field, old: Field) -> None:
         parent["namespace"].follows(names.path_segment)
     if old.is_set:
         parts = {
-            one.title(): parent[one].text for one in ("group", "resource", "namespace", "name")
+            name.title(): parent[name].text for name in ("group", "resource", "namespace", "name")
         }
         shown = go_struct("networking.ParentReference", **parts)
         parent.keeps(old["spec"]["parentRef"], lambda _: shown)
@@ -39,16 +39,16 @@ def _service_range(new: Field, old: Field) -> None:
     if old.is_set and len(ranges) != len(before) and not is_extended:
         ranges.invalid(IMMUTABLE)
         return
-    for one, former in zip(ranges, before, strict=False):
-        one.keeps(former)
+    for cidr, former in zip(ranges, before, strict=False):
+        cidr.keeps(former)
     if (old.is_set and not is_extended) or not ranges.require("at least one CIDR required"):
         return
     if len(ranges) > _CIDRS_MAX:
         shown = go_struct("networking.ServiceCIDRSpec", CIDRs=ranges.items)
         ranges.invalid("may only hold up to 2 values", shown)
         return
-    for one in ranges:
-        one.follows(canonical_network)
+    for cidr in ranges:
+        cidr.follows(canonical_network)
     families = [network.version for network in map(parse_network, ranges.items) if network]
     if len(set(families)) < len(families):
         ranges.invalid(

@@ -33,7 +33,7 @@ _PATH_STEPS = re.compile(
 )
 _UNCLOSED = {"[": "unterminated array"} | dict.fromkeys("\"'", "unterminated quoted string")
 _PATCHES: dict[str, Use] = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
-_MUTATED_OPERATIONS = tuple(one for one in OPERATIONS if one != "DELETE")
+_MUTATED_OPERATIONS = tuple(operation for operation in OPERATIONS if operation != "DELETE")
 
 
 def _is_given(field: Field, detail: str = "") -> bool:

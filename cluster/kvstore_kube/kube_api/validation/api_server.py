@@ -54,11 +54,13 @@ def _api_service(obj: JsonObject) -> list[FieldError]:
         why = f'must be `spec.version+"."+spec.group`: {quoted(f"{version}.{group}")}'
         errors.append(invalid("metadata.name", name, why))
     if group:
-        errors += [invalid("spec.group", group, one) for one in names.dns_subdomain(group)]
+        errors += [invalid("spec.group", group, problem) for problem in names.dns_subdomain(group)]
     elif version != "v1":
         why = "only v1 may have an empty group and it better be legacy kube"
         errors.append(required("spec.group", why))
-    errors += [invalid("spec.version", version, one) for one in names.dns_1035_label(version)]
+    errors += [
+        invalid("spec.version", version, problem) for problem in names.dns_1035_label(version)
+    ]
     for field, limit in (
         ("groupPriorityMinimum", GROUP_PRIORITY_MAX),
         ("versionPriority", VERSION_PRIORITY_MAX),
@@ -124,7 +126,7 @@ def _flow_schema(obj: JsonObject) -> list[FieldError]:
     where = "spec.priorityLevelConfiguration.name"
     level = string_at(spec, "priorityLevelConfiguration", "name")
     if level:
-        errors += [invalid(where, level, one) for one in names.dns_subdomain(level)]
+        errors += [invalid(where, level, problem) for problem in names.dns_subdomain(level)]
     else:
         errors.append(required(where, "must reference a priority level"))
     for index, rule in enumerate(list_at(spec, "rules")):
@@ -143,10 +145,10 @@ def _rule_errors(rule: JsonObject, path: str) -> list[FieldError]:
     if not of_resources and not of_paths:
         why = "at least one of resourceRules and nonResourceRules has to be non-empty"
         errors.append(required(path, why))
-    for index, one in enumerate(of_resources):
-        errors += _resource_rule_errors(one, f"{path}.resourceRules[{index}]")
-    for index, one in enumerate(of_paths):
-        errors += _path_rule_errors(one, f"{path}.nonResourceRules[{index}]")
+    for index, resource_rule in enumerate(of_resources):
+        errors += _resource_rule_errors(resource_rule, f"{path}.resourceRules[{index}]")
+    for index, path_rule in enumerate(of_paths):
+        errors += _path_rule_errors(path_rule, f"{path}.nonResourceRules[{index}]")
     return errors
 
 
@@ -163,9 +165,11 @@ def _subject_errors(subject: JsonObject, path: str) -> list[FieldError]:
     else:
         errors = [] if given.get("name") else [required(f"{where}.name")]
     return errors + [
-        forbidden(f"{path}.{other}", f"{other} is forbidden when subject kind is not '{one}'")
-        for one, other in _SUBJECTS.items()
-        if one != kind and member(subject, other) is not None
+        forbidden(
+            f"{path}.{other}", f"{other} is forbidden when subject kind is not '{other_kind}'"
+        )
+        for other_kind, other in _SUBJECTS.items()
+        if other_kind != kind and member(subject, other) is not None
     ]
 
 
@@ -175,12 +179,12 @@ def _account_errors(account: JsonObject, path: str) -> list[FieldError]:
     if not name:
         errors.append(required(f"{path}.name"))
     elif name != "*":
-        errors += [invalid(f"{path}.name", name, one) for one in names.dns_subdomain(name)]
+        errors += [invalid(f"{path}.name", name, problem) for problem in names.dns_subdomain(name)]
     if not namespace:
         why = "must specify namespace for service account"
         return [*errors, required(f"{path}.namespace", why)]
     return errors + [
-        invalid(f"{path}.namespace", namespace, one) for one in names.dns_label(namespace)
+        invalid(f"{path}.namespace", namespace, problem) for problem in names.dns_label(namespace)
     ]
 
 
@@ -197,13 +201,13 @@ def _verb_errors(rule: JsonObject, path: str) -> list[FieldError]:
 
 def _resource_rule_errors(rule: JsonObject, path: str) -> list[FieldError]:
     errors = _verb_errors(rule, path)
-    for field, one in (("apiGroups", "api group"), ("resources", "resource")):
+    for field, noun in (("apiGroups", "api group"), ("resources", "resource")):
         given = list_at(rule, field)
         if not given:
-            why = f"resource rules must supply at least one {one}"
+            why = f"resource rules must supply at least one {noun}"
             errors.append(required(f"{path}.{field}", why))
         elif "*" in given:
-            errors += _alone_errors(given, f"{path}.{field}", f"{one}s")
+            errors += _alone_errors(given, f"{path}.{field}", f"{noun}s")
     return errors + _namespace_errors(rule, f"{path}.namespaces")
 
 
@@ -216,9 +220,9 @@ def _namespace_errors(rule: JsonObject, path: str) -> list[FieldError]:
         return _alone_errors(namespaces, path, "namespaces")
     before = "each member of this list must be '*' or a DNS-1123 label; "
     return [
-        invalid(f"{path}[{index}]", one, f"{before}{problem}")
-        for index, one in enumerate(namespaces)
-        for problem in names.dns_label(one)
+        invalid(f"{path}[{index}]", namespace, f"{before}{problem}")
+        for index, namespace in enumerate(namespaces)
+        for problem in names.dns_label(namespace)
     ]
 
 
@@ -299,8 +303,8 @@ def _share_errors(given: JsonObject, path: str) -> list[FieldError]:
 
 def _limited_errors(limited: JsonObject, path: str) -> list[FieldError]:
     before = _share_errors(limited, path)
-    shares = [one for one in before if one.path.endswith("Shares")]
-    lent = [one for one in before if one not in shares]
+    shares = [error for error in before if error.path.endswith("Shares")]
+    lent = [error for error in before if error not in shares]
     errors = [*shares, *_response_errors(object_at(limited, "limitResponse"), path), *lent]
     borrowed = member(limited, "borrowingLimitPercent")
     if borrowed is not None and borrowed < 0:

@@ -60,12 +60,12 @@ def expression_errors(
 ) -> list[FieldError]:
     """Validate label selector requirements, or the keys and operators of field requirements."""
     errors = []
-    for index, one in enumerate(expressions):
+    for index, expression in enumerate(expressions):
         where = f"{path}[{index}]"
         key, operator, values = (
-            string_at(one, "key"),
-            string_at(one, "operator"),
-            list_at(one, "values"),
+            string_at(expression, "key"),
+            string_at(expression, "operator"),
+            list_at(expression, "values"),
         )
         if not (of_labels or key):
             errors.append(required(f"{where}.key", "must be specified"))

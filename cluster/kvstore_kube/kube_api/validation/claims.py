@@ -17,9 +17,9 @@ def access_mode_errors(spec: JsonObject, path: str) -> Errors:
     """Validate the access modes that a claim or a volume has."""
     modes, path = list_at(spec, "accessModes"), f"{path}.accessModes"
     yield from (
-        not_supported(path, one, _ACCESS_MODES) for one in modes if one not in _ACCESS_MODES
+        not_supported(path, mode, _ACCESS_MODES) for mode in modes if mode not in _ACCESS_MODES
     )
-    if _EXCLUSIVE in modes and any(one in _ACCESS_MODES[:-1] for one in modes):
+    if _EXCLUSIVE in modes and any(mode in _ACCESS_MODES[:-1] for mode in modes):
         yield forbidden(path, "may not use ReadWriteOncePod with other access modes")
 
 

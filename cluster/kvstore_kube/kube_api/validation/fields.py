@@ -156,8 +156,8 @@ class Field:
     def non_negative(self, *fields: str) -> None:
         """Check integer fields of this struct."""
         for name in fields:
-            if (one := self[name]).number < 0:
-                one.invalid(NEGATIVE)
+            if (count := self[name]).number < 0:
+                count.invalid(NEGATIVE)
 
     def non_negative_quantity(self) -> None:
         """Check an optional quantity."""

@@ -58,7 +58,8 @@ def _service_name_rule(before: Field) -> names.NameRule:
     """Service names may start with a digit if the gate is on, or if the old Ingress has one."""
     backends = [path["backend"] for rule in before["rules"] for path in rule["http"]["paths"]]
     is_relaxed = release.enabled("RelaxedServiceNameValidation") or any(
-        one["service"]["name"].text[:1].isdigit() for one in (before["defaultBackend"], *backends)
+        backend["service"]["name"].text[:1].isdigit()
+        for backend in (before["defaultBackend"], *backends)
     )
     return names.dns_label if is_relaxed else names.dns_1035_label
 
@@ -68,7 +69,10 @@ def _host(host: str) -> list[str]:
     if "*" not in host:
         return names.dns_subdomain(host)
     problems = names.dns_subdomain(f"a{host[1:]}" if host.startswith("*.") else host)
-    return [one if one.startswith("must be no more") else _NOT_A_WILDCARD for one in problems]
+    return [
+        problem if problem.startswith("must be no more") else _NOT_A_WILDCARD
+        for problem in problems
+    ]
 
 
 def _path(entry: Field) -> None:
@@ -116,7 +120,7 @@ def _reference(reference: Field) -> None:
 
 
 def _ingress_status(new: Field, old: Field) -> None:
-    stored = {one["ip"].text for one in old["status"]["loadBalancer"]["ingress"]}
+    stored = {point["ip"].text for point in old["status"]["loadBalancer"]["ingress"]}
     for entry in new["status"]["loadBalancer"]["ingress"]:
         if entry["ip"]:
             check_legacy_address(entry["ip"], stored)

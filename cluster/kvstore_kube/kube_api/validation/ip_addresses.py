@@ -156,13 +156,13 @@ def network_warnings(field: Field) -> list[str]:
     if network is None or str(network) == text:
         return []
     host, _, length = text.partition("/")
-    address, found = parse_address(host), []
+    address, warnings = parse_address(host), []
     if address != network.network_address:
-        found.append(
+        warnings.append(
             f"CIDR value {quoted(text)} is ambiguous in this context (should be"
             f' "{network}" or "{address}/{network.max_prefixlen}"?)'
         )
     if _exact(host) != address or re.match("0.", length):
-        found.append(_non_standard("CIDR value", text, network))
-    found = found or [_not_canonical("IPv6 CIDR value", text, network)]
-    return [f"{field.path}: {one}" for one in found]
+        warnings.append(_non_standard("CIDR value", text, network))
+    warnings = warnings or [_not_canonical("IPv6 CIDR value", text, network)]
+    return [f"{field.path}: {warning}" for warning in warnings]

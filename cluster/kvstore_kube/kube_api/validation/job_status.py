@@ -71,7 +71,11 @@ def _first_shared_index(completed: str, failed: str, completions: int) -> int | 
 
 def conditions_of(job: Field, status: str = "True") -> set[str]:
     """Return the types of a Job's conditions that have a status."""
-    return {one["type"].text for one in job["status"]["conditions"] if one["status"].text == status}
+    return {
+        condition["type"].text
+        for condition in job["status"]["conditions"]
+        if condition["status"].text == status
+    }
 
 
 class _Update:

@@ -163,7 +163,7 @@ def _exit_codes(codes: Field, pod: Field) -> None:
     _choice(codes["operator"], ("In", "NotIn"))
     name, values = codes["containerName"], codes["values"]
     containers = (*pod["containers"], *pod["initContainers"])
-    if name.is_set and all(one["name"].text != name.text for one in containers):
+    if name.is_set and all(container["name"].text != name.text for container in containers):
         name.invalid("must be one of the container or initContainer names in the pod template")
     if not values:
         values.invalid("at least one value is required", go_list(values.value, "int32"))
@@ -221,8 +221,8 @@ def _template_update(template: Field, old: Field) -> None:
     may_move = is_idle if release.enabled("MutableSchedulingDirectivesForSuspendedJobs") else is_new
     may_resize = is_idle and release.enabled("MutablePodResourcesForSuspendedJobs")
     wanted, had = (
-        _fixed_part(one.value, may_move=may_move, may_resize=may_resize)
-        for one in (template, before)
+        _fixed_part(pod_template.value, may_move=may_move, may_resize=may_resize)
+        for pod_template in (template, before)
     )
     if not same(wanted, had):
         (template["spec"] if may_resize else template).invalid(IMMUTABLE)

@@ -21,7 +21,9 @@ def _migration(new: Field, old: Field) -> None:
 
 def _outcomes(migration: Field) -> set[str]:
     conditions = migration["status"]["conditions"]
-    return {one["type"].text for one in conditions if one["status"].text == "True"}
+    return {
+        condition["type"].text for condition in conditions if condition["status"].text == "True"
+    }
 
 
 def _status(new: Field, old: Field) -> None:

@@ -25,7 +25,7 @@ _UNROUTABLE = (
         ("224.0.0.0/24", *(f"ff{flags:x}2::/16" for flags in range(16))),
     ),
 )
-_UNROUTABLE_NETWORKS = [(why, ip_network(one)) for why, texts in _UNROUTABLE for one in texts]
+_UNROUTABLE_NETWORKS = [(why, ip_network(text)) for why, texts in _UNROUTABLE for text in texts]
 
 
 def policy_networks(policy: Field) -> Iterator[Field]:
@@ -40,7 +40,7 @@ def policy_networks(policy: Field) -> Iterator[Field]:
 def _network_policy(new: Field, old: Field) -> None:
     spec = new["spec"]
     spec["podSelector"].selector()
-    stored = {one.text for one in policy_networks(old) if one} if release.since(36) else set()
+    stored = {cidr.text for cidr in policy_networks(old) if cidr} if release.since(36) else set()
     for direction, peers in _PEERS.items():
         for rule in spec[direction]:
             for port in rule["ports"]:
@@ -52,8 +52,8 @@ def _network_policy(new: Field, old: Field) -> None:
         shown = go_list(types.items, "networking.PolicyType")
         types.invalid("may not specify more than two policyTypes", shown)
         return
-    for one in types:
-        one.one_of(("Ingress", "Egress"))
+    for policy_type in types:
+        policy_type.one_of(("Ingress", "Egress"))
 
 
 def _policy_port(entry: Field) -> None:

@@ -82,7 +82,7 @@ def _merged_label_keys(term: JsonObject, path: str) -> Errors:
             yield from formatted(where, key, names.qualified_name)
     indexes = {key: index for index, key in enumerate(list_at(term, "matchLabelKeys"))}
     seen = set(object_at(selector, "matchLabels"))
-    for key in (one["key"] for one in list_at(selector, "matchExpressions")):
+    for key in (expression["key"] for expression in list_at(selector, "matchExpressions")):
         if key in indexes and key in seen:
             yield invalid(f"{path}[{indexes[key]}]", key, _IN_SELECTOR)
         seen.add(key)
@@ -96,7 +96,7 @@ def _unmerged_label_keys(constraint: JsonObject, path: str) -> Errors:
     selector = constraint.get("labelSelector")
     if constraint.get("matchLabelKeys") and selector is None:
         yield forbidden(f"{path}.matchLabelKeys", _NO_SELECTOR)
-    taken = {one["key"] for one in list_at(selector, "matchExpressions")}
+    taken = {expression["key"] for expression in list_at(selector, "matchExpressions")}
     for key, where in each(constraint, path, "matchLabelKeys"):
         yield from formatted(where, key, names.qualified_name)
         if key in taken or key in object_at(selector, "matchLabels"):
@@ -114,23 +114,25 @@ def node_selector_errors(selector: JsonObject, path: str) -> Errors:
 
 def _node_term(term: JsonObject, path: str, *, lax: bool) -> Errors:
     """Validate a NodeSelectorTerm; if `lax`, its values need not be valid label values."""
-    for one, where in each(term, path, "matchExpressions"):
-        yield from _label_operands(one, where)
-        yield from formatted(f"{where}.key", string_at(one, "key"), names.qualified_name)
-        for value, place in () if lax else each(one, where, "values"):
+    for expression, where in each(term, path, "matchExpressions"):
+        yield from _label_operands(expression, where)
+        yield from formatted(f"{where}.key", string_at(expression, "key"), names.qualified_name)
+        for value, place in () if lax else each(expression, where, "values"):
             yield from formatted(place, value, names.label_value)
-    for one, where in each(term, path, "matchFields"):
-        if one.get("operator") not in ("In", "NotIn"):
-            yield invalid(f"{where}.operator", string_at(one, "operator"), _BAD_OPERATOR)
-        elif len(list_at(one, "values")) != 1:
+    for expression, where in each(term, path, "matchFields"):
+        if expression.get("operator") not in ("In", "NotIn"):
+            yield invalid(f"{where}.operator", string_at(expression, "operator"), _BAD_OPERATOR)
+        elif len(list_at(expression, "values")) != 1:
             why = (
                 "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
             )
             yield required(f"{where}.values", why)
-        if one.get("key") != "metadata.name":
-            yield invalid(f"{where}.key", string_at(one, "key"), "not a valid field selector key")
+        if expression.get("key") != "metadata.name":
+            yield invalid(
+                f"{where}.key", string_at(expression, "key"), "not a valid field selector key"
+            )
             continue
-        for value, place in each(one, where, "values"):
+        for value, place in each(expression, where, "values"):
             yield from formatted(place, value, names.dns_subdomain)
 
 
@@ -156,35 +158,40 @@ def merges_spread_keys() -> bool:
 @listed
 def spread_errors(constraints: list[JsonObject], path: str) -> Errors:
     """Validate topologySpreadConstraints."""
-    pairs = [(one.get("topologyKey", ""), one.get("whenUnsatisfiable", "")) for one in constraints]
+    pairs = [
+        (constraint.get("topologyKey", ""), constraint.get("whenUnsatisfiable", ""))
+        for constraint in constraints
+    ]
     last = {pair: index for index, pair in enumerate(pairs)}
-    for index, (one, (key, action)) in enumerate(zip(constraints, pairs, strict=True)):
+    for index, (constraint, (key, action)) in enumerate(zip(constraints, pairs, strict=True)):
         where = f"{path}[{index}]"
-        if one.get("maxSkew", 0) <= 0:
-            yield invalid(f"{where}.maxSkew", one.get("maxSkew", 0), _POSITIVE)
-        yield from needed(one, where, "topologyKey", why=_EMPTY)
-        yield from among(one, where, "whenUnsatisfiable", ("DoNotSchedule", "ScheduleAnyway"))
+        if constraint.get("maxSkew", 0) <= 0:
+            yield invalid(f"{where}.maxSkew", constraint.get("maxSkew", 0), _POSITIVE)
+        yield from needed(constraint, where, "topologyKey", why=_EMPTY)
+        yield from among(
+            constraint, where, "whenUnsatisfiable", ("DoNotSchedule", "ScheduleAnyway")
+        )
         if last[key, action] != index:
             yield duplicate(f"{where}.{{topologyKey, whenUnsatisfiable}}", f"{{{key}, {action}}}")
-        if (domains := one.get("minDomains")) is not None and domains <= 0:
+        if (domains := constraint.get("minDomains")) is not None and domains <= 0:
             yield invalid(f"{where}.minDomains", domains, _POSITIVE)
         if domains is not None and action != "DoNotSchedule":
             why = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
             yield invalid(f"{where}.minDomains", domains, why)
         for name in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
-            yield from among(one, where, name, ("Honor", "Ignore"))
+            yield from among(constraint, where, name, ("Honor", "Ignore"))
         yield from (_merged_label_keys if merges_spread_keys() else _unmerged_label_keys)(
-            one, where
+            constraint, where
         )
-        yield from selector_errors(one.get("labelSelector"), f"{where}.labelSelector")
+        yield from selector_errors(constraint.get("labelSelector"), f"{where}.labelSelector")
 
 
 @listed
 def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> Errors:
     """Validate tolerations."""
-    for index, one in enumerate(tolerations):
-        where, operator = f"{path}[{index}]", string_at(one, "operator")
-        if key := string_at(one, "key"):
+    for index, toleration in enumerate(tolerations):
+        where, operator = f"{path}[{index}]", string_at(toleration, "operator")
+        if key := string_at(toleration, "key"):
             yield from formatted(f"{where}.key", key, names.qualified_name)
         elif operator != "Exists":
             why = (
@@ -192,11 +199,14 @@ def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> Errors:
                 ' "match all values and all keys"'
             )
             yield invalid(f"{where}.operator", operator, why)
-        if member(one, "tolerationSeconds") is not None and string_at(one, "effect") != "NoExecute":
+        if (
+            member(toleration, "tolerationSeconds") is not None
+            and string_at(toleration, "effect") != "NoExecute"
+        ):
             why = "effect must be 'NoExecute' when `tolerationSeconds` is set"
-            yield invalid(f"{where}.effect", string_at(one, "effect"), why)
-        yield from _tolerated_value(operator, string_at(one, "value"), where)
-        yield from choice_errors(one, where, "effect", _EFFECTS, is_required=False)
+            yield invalid(f"{where}.effect", string_at(toleration, "effect"), why)
+        yield from _tolerated_value(operator, string_at(toleration, "value"), where)
+        yield from choice_errors(toleration, where, "effect", _EFFECTS, is_required=False)
 
 
 def _tolerated_value(operator: str, value: str, path: str) -> Errors:

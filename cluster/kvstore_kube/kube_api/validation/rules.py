@@ -49,9 +49,9 @@ def listed(check: Callable[_P, Errors]) -> Callable[_P, list[FieldError]]:
 
 def added(errors: Iterable[FieldError], before: Iterable[FieldError]) -> list[FieldError]:
     """Return the errors that are not in `before`, which is only consumed if there are any."""
-    found = list(errors)
-    known = {str(error) for error in before} if found else set()
-    return [error for error in found if str(error) not in known]
+    current = list(errors)
+    known = {str(error) for error in before} if current else set()
+    return [error for error in current if str(error) not in known]
 
 
 def child(path: str, name: str) -> str:
@@ -163,12 +163,12 @@ def equivalent(left: JsonValue, right: JsonValue) -> bool:
 
 def _normal(value: JsonValue, name: str) -> object:
     if isinstance(value, list):
-        return [_normal(one, "") for one in value] or None
+        return [_normal(element, "") for element in value] or None
     if isinstance(value, dict) and name in _QUANTITY_MAPS:
-        return {key: _amount(one) for key, one in value.items()} or None
+        return {key: _amount(text) for key, text in value.items()} or None
     if isinstance(value, dict):
-        pairs = ((key, _normal(one, key)) for key, one in value.items())
-        return {key: one for key, one in pairs if one is not None}
+        pairs = ((key, _normal(inner, key)) for key, inner in value.items())
+        return {key: inner for key, inner in pairs if inner is not None}
     return _amount(value) if name in _QUANTITIES else value
 
 

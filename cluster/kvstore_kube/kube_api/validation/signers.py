@@ -33,6 +33,7 @@ def _label_errors(text: str, rule: names.NameRule, path: str) -> list[FieldError
     for label in text.split("."):
         if problems := rule(label):
             return [
-                invalid(path, text, f"validating label {quoted(label)}: {one}") for one in problems
+                invalid(path, text, f"validating label {quoted(label)}: {problem}")
+                for problem in problems
             ]
     return []

@@ -67,17 +67,17 @@ def _storage_class(new: Field, old: Field) -> None:
 
 def _topology(requirements: Field) -> dict[str, frozenset[str]]:
     """Check the requirements of a topology term, and return the values of each key."""
-    found: dict[str, frozenset[str]] = {}
+    by_key: dict[str, frozenset[str]] = {}
     for requirement in requirements:
         key, values = requirement["key"], set[str]()
         requirement["values"].require()
         for value in requirement["values"]:
             value.unique(values)
         key.follows(names.qualified_name)
-        if key.text in found:
+        if key.text in by_key:
             key.duplicate()
-        found[key.text] = frozenset(values)
-    return found
+        by_key[key.text] = frozenset(values)
+    return by_key
 
 
 def _attributes_class(new: Field, old: Field) -> None:
@@ -135,7 +135,7 @@ def _node(new: Field, old: Field) -> None:
             key.require()
             key.unique(keys)
             key.follows(names.qualified_name)
-    before = {one["name"].text: _fixed_driver(one) for one in old["spec"]["drivers"]}
+    before = {driver["name"].text: _fixed_driver(driver) for driver in old["spec"]["drivers"]}
     for driver in drivers:
         if driver["name"].text in before:
             drivers.holding(_fixed_driver(driver)).keeps(Field(before[driver["name"].text]))

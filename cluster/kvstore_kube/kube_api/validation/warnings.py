@@ -133,7 +133,9 @@ def _node_labels(*keys: Field) -> Iterator[str]:
 
 def _storage_class(new: Field, _: Field) -> Iterator[str]:
     for term in new["allowedTopologies"]:
-        yield from _node_labels(*(one["key"] for one in term["matchLabelExpressions"]))
+        yield from _node_labels(
+            *(expression["key"] for expression in term["matchLabelExpressions"])
+        )
 
 
 def _capacity(new: Field, _: Field) -> Iterator[str]:

@@ -110,7 +110,7 @@ def _syntax_error(text: str, parts: dict[str, str]) -> str:
         stray and f"invalid character {quoted(stray[0])} in host name",
         escape and f"invalid URL escape {quoted(escape[0])}",
     )
-    return next((one for one in problems if isinstance(one, str)), "")
+    return next((problem for problem in problems if isinstance(problem, str)), "")
 
 
 def check_service(service: Field) -> None:
@@ -168,14 +168,14 @@ def _wildcard_list(field: Field, what: str, go_type: str = "string") -> None:
 def _resources(resources: Field) -> None:
     resources.require()
     earlier, last_plain = set[str](), "*"
-    for one in resources:
-        resource, slash, subresource = one.text.partition("/")
-        if one.require() and not slash:
+    for pattern in resources:
+        resource, slash, subresource = pattern.text.partition("/")
+        if pattern.require() and not slash:
             last_plain = resource  # as in Kubernetes, a name before `*` goes unnoticed
         for wildcard in (f"{resource}/*", f"*/{subresource}"):
             if slash and wildcard in earlier:
-                one.invalid(f"if '{wildcard}' is present, must not specify {one.text}")
-        earlier.add(one.text)
+                pattern.invalid(f"if '{wildcard}' is present, must not specify {pattern.text}")
+        earlier.add(pattern.text)
     if len(resources) > 1 and "*/*" in earlier:
         resources.invalid("if '*/*' is present, must not specify other resources")
     if "*" in earlier and last_plain != "*":

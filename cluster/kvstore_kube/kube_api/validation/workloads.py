@@ -89,7 +89,7 @@ def _deployment(new: Field, old: Field) -> None:
 def _shown_strategy(strategy: Field, go_type: str) -> Printed:
     given = strategy["rollingUpdate"].value
     order = ("partition", "maxUnavailable", "maxSurge")
-    rolling = given and {one[0].upper() + one[1:]: given[one] for one in order if one in given}
+    rolling = given and {name[0].upper() + name[1:]: given[name] for name in order if name in given}
     return go_struct(f"apps.{go_type}", Type=strategy["type"].text, RollingUpdate=rolling)
 
 
@@ -134,7 +134,9 @@ def _daemon_strategy(strategy: Field) -> None:
         shown = _shown_strategy(strategy, "DaemonSetUpdateStrategy")
         strategy.unsupported(("RollingUpdate", "OnDelete"), shown)
         return
-    unavailable, surge = (strategy["rollingUpdate"][one] for one in ("maxUnavailable", "maxSurge"))
+    unavailable, surge = (
+        strategy["rollingUpdate"][name] for name in ("maxUnavailable", "maxSurge")
+    )
     for check in (check_share, check_at_most_all):
         check(unavailable)
         check(surge)
@@ -186,11 +188,13 @@ def _as_for_pods(spec: Field) -> JsonObject:
     """Return the template of a StatefulSet, with the fields that its controller replaces."""
     template = spec["template"]
     pod = {k: v for k, v in template["spec"].value.items() if k not in ("hostname", "subdomain")}
-    claims = dict.fromkeys(one["metadata"]["name"].text for one in spec["volumeClaimTemplates"])
+    claims = dict.fromkeys(claim["metadata"]["name"].text for claim in spec["volumeClaimTemplates"])
     if claims:
         added = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims]
         others = template["spec"]["volumes"]
-        pod["volumes"] = added + [one.value for one in others if one["name"].text not in claims]
+        pod["volumes"] = added + [
+            volume.value for volume in others if volume["name"].text not in claims
+        ]
     return {**template.value, "spec": pod}
 
 

@@ -42,10 +42,12 @@ def functions(
 ) -> Mapping[str, Sequence[Overload]]:
     """Return the overloads of Kubernetes 1.`minor` and the `extra` ones, by name."""
     tables = [*_TABLES, ("strings", "JSON_PATCH", 0)] if has_patch_types else _TABLES
-    found: dict[str, list[Overload]] = {}
+    by_name: dict[str, list[Overload]] = {}
     for module, table, since in tables:
-        for one in getattr(import_module(f"{__name__}.{module}"), table) if since <= minor else ():
-            found.setdefault(one.name, []).append(one)
-    for one in extra:
-        found.setdefault(one.name, []).append(one)
-    return found
+        for overload in (
+            getattr(import_module(f"{__name__}.{module}"), table) if since <= minor else ()
+        ):
+            by_name.setdefault(overload.name, []).append(overload)
+    for overload in extra:
+        by_name.setdefault(overload.name, []).append(overload)
+    return by_name

@@ -70,7 +70,10 @@ _VALIDATE = Cost(
     lambda form, text: matching(len(text), form.pattern_size),
 )
 OVERLOADS = (
-    *(function(f"format.{name}", "-> format", _constant(one)) for name, one in _FORMATS.items()),
+    *(
+        function(f"format.{name}", "-> format", _constant(named_format))
+        for name, named_format in _FORMATS.items()
+    ),
     function("format.named", "string -> optional(format)", _named),
     method("validate", "format, string -> optional(list(string))", _validate, _VALIDATE),
 )

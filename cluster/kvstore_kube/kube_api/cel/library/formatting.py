@@ -57,13 +57,13 @@ class _Clause(NamedTuple):
 def _parts(text: str, count: int) -> Iterator[str | _Clause]:
     """Split a format string for `count` arguments into plain text and clauses."""
     end = used = 0
-    for found in _CLAUSE.finditer(text):
-        yield text[end : found.start()]
-        end, (precision, verb) = found.end(), found.groups()
+    for clause in _CLAUSE.finditer(text):
+        yield text[end : clause.start()]
+        end, (precision, verb) = clause.end(), clause.groups()
         if verb is None:
             yield "%"
             continue
-        if found[0] == "%":
+        if clause[0] == "%":
             raise EvaluationError("unexpected end of string")
         if used >= count:
             raise EvaluationError(f"index {used} out of range")
@@ -98,14 +98,14 @@ def _misfit(node: Node, verb: str) -> Node | None:
     if (node.type or types.DYN).name not in (*_VERBS[verb][0], "dyn"):
         return node
     inner = node.operands if node.form in (Form.LIST, Form.MAP) else []
-    return next(filter(None, (_misfit(one, verb) for one in inner)), None)
+    return next(filter(None, (_misfit(element, verb) for element in inner)), None)
 
 
 def _format(text: str, arguments: list[Any]) -> str:
     values = iter(arguments)
     return "".join(
-        one if isinstance(one, str) else _formatted(one, next(values))
-        for one in _parts(text, len(arguments))
+        part if isinstance(part, str) else _formatted(part, next(values))
+        for part in _parts(text, len(arguments))
     )
 
 
@@ -142,7 +142,7 @@ def _text(value: Any) -> str:
     if isinstance(value, list):
         return f"[{', '.join(map(_literal, value))}]"
     if isinstance(value, dict):
-        pairs = sorted((_literal(from_key(key)), _literal(one)) for key, one in value.items())
+        pairs = sorted((_literal(from_key(key)), _literal(child)) for key, child in value.items())
         return f"{{{', '.join(map(':'.join, pairs))}}}"
     if isinstance(value, str | bytes):
         spend_on_text(len(value))

@@ -74,7 +74,7 @@ def _position(items: list[Any], wanted: Any, order: Callable[[range], Iterable[i
 
 
 def _has_all(items: list[Any], others: list[Any]) -> bool:
-    return all(contains(items, one) for one in others)
+    return all(contains(items, other) for other in others)
 
 
 def _pairwise_cost(factor: int) -> Cost:
@@ -85,12 +85,21 @@ def _pairwise_cost(factor: int) -> Cost:
 
 
 OVERLOADS = (
-    *(method("isSorted", f"list({one}) -> bool", _is_sorted, SEARCH) for one in _COMPARABLE),
-    *(method("min", f"list({one}) -> {one}", _extreme(min), SEARCH) for one in _COMPARABLE),
-    *(method("max", f"list({one}) -> {one}", _extreme(max), SEARCH) for one in _COMPARABLE),
     *(
-        method("sum", f"list({one}) -> {one}", _summing(zero), SEARCH)
-        for one, zero in _ZEROS.items()
+        method("isSorted", f"list({element}) -> bool", _is_sorted, SEARCH)
+        for element in _COMPARABLE
+    ),
+    *(
+        method("min", f"list({element}) -> {element}", _extreme(min), SEARCH)
+        for element in _COMPARABLE
+    ),
+    *(
+        method("max", f"list({element}) -> {element}", _extreme(max), SEARCH)
+        for element in _COMPARABLE
+    ),
+    *(
+        method("sum", f"list({element}) -> {element}", _summing(zero), SEARCH)
+        for element, zero in _ZEROS.items()
     ),
     method("indexOf", "list(A), A -> int", _position, SEARCH),
     method("lastIndexOf", "list(A), A -> int", partial(_position, order=reversed), SEARCH),
@@ -104,7 +113,7 @@ OVERLOADS = (
     function(
         "sets.intersects",
         "list(A), list(A) -> bool",
-        lambda left, right: any(contains(right, one) for one in left),
+        lambda left, right: any(contains(right, item) for item in left),
         _pairwise_cost(1),
     ),
 )
@@ -127,8 +136,8 @@ def _flattened(items: list[Any], depth: int = 1) -> list[Any]:
         raise EvaluationError("level must be non-negative")
     spend(2 * len(items))
     result = []
-    for one in items:
-        result += _flattened(one, depth - 1) if depth and isinstance(one, list) else [one]
+    for item in items:
+        result += _flattened(item, depth - 1) if depth and isinstance(item, list) else [item]
     return result
 
 
@@ -143,9 +152,9 @@ def _range(size: int) -> list[int]:
 
 def _distinct(items: list[Any]) -> list[Any]:
     result: list[Any] = []
-    for one in items:
-        if not contains(result, one):
-            result.append(one)
+    for item in items:
+        if not contains(result, item):
+            result.append(item)
     return result
 
 
@@ -204,10 +213,10 @@ EXTENSIONS = (
     method("reverse", "list(A) -> list(A)", lambda items: items[::-1], _REVERSE),
     method("distinct", "list(A) -> list(A)", _distinct, _sorting_cost("")),
     *(
-        method(name, f"{receiver} list({one}) -> {result}", run, _sorting_cost(one))
-        for one in _COMPARABLE
+        method(name, f"{receiver} list({element}) -> {result}", run, _sorting_cost(element))
+        for element in _COMPARABLE
         for name, receiver, result, run in (
-            ("sort", "", f"list({one})", lambda items: _sorted_by(items, items)),
+            ("sort", "", f"list({element})", lambda items: _sorted_by(items, items)),
             ("@sortByAssociatedKeys", "list(A),", "list(A)", _sorted_by),
         )
     ),
@@ -216,7 +225,9 @@ INCLUDES = (
     method(
         "includes",
         "dyn, dyn -> bool",
-        lambda some, one: contains(some, one) if isinstance(some, list) else equal(some, one),
+        lambda some, wanted: (
+            contains(some, wanted) if isinstance(some, list) else equal(some, wanted)
+        ),
         Cost(
             lambda some, _: search_estimate(some) if some.type.parameters else Estimate(some.size),
             traversal,

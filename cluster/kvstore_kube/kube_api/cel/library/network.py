@@ -83,8 +83,8 @@ def _ipv4_problem(text: str) -> str:
 
 def _ipv6_problem(text: str) -> str:
     for pattern, problem, shows_rest in _IPV6_MISTAKES:
-        if found := re.search(pattern, text):
-            return f"{problem} (at {quoted(text[found.start(1) :])})" if shows_rest else problem
+        if match := re.search(pattern, text):
+            return f"{problem} (at {quoted(text[match.start(1) :])})" if shows_rest else problem
     return "address string too short"
 
 
@@ -166,9 +166,14 @@ def _is_link_local_multicast(ip: Ip) -> bool:
 
 
 def _is_global_unicast(ip: Ip) -> bool:
-    one = ip.address
-    is_special = one.is_unspecified or one.is_loopback or one.is_multicast or one.is_link_local
-    return not is_special and one != _BROADCAST
+    address = ip.address
+    is_special = (
+        address.is_unspecified
+        or address.is_loopback
+        or address.is_multicast
+        or address.is_link_local
+    )
+    return not is_special and address != _BROADCAST
 
 
 def _containment(*, is_cidr: bool, is_text: bool) -> Cost:

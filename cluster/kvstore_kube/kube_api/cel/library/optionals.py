@@ -22,10 +22,10 @@ def _unless_zero(value: Any) -> Optional:
 
 def _unwrapped(items: list[Any]) -> list[Any]:
     spend(len(items))
-    for one in items:
-        if not isinstance(one, Optional):
-            raise EvaluationError(f"value {shown(one)} is not optional")
-    return [one.value for one in items if one.has_value]
+    for optional in items:
+        if not isinstance(optional, Optional):
+            raise EvaluationError(f"value {shown(optional)} is not optional")
+    return [optional.value for optional in items if optional.has_value]
 
 
 OVERLOADS = (

@@ -64,21 +64,23 @@ def _as_integer(amount: Amount) -> int:
 
 def _sum(left: Amount, right: Amount | int, sign: int = 1) -> Amount:
     other = right if isinstance(right, Amount) else Amount(right * NANO)
-    is_whole = all(one.is_whole or not one.nano for one in (left, other))
+    is_whole = all(addend.is_whole or not addend.nano for addend in (left, other))
     return Amount(left.nano + sign * other.nano, is_whole)
 
 
 OVERLOADS = (
     function("quantity", "string -> quantity", parse_amount, scan()),
     function("isQuantity", "string -> bool", succeeds(parse_amount), scan()),
-    function("sign", "quantity -> int", lambda one: (one.nano > 0) - (one.nano < 0)),
+    function("sign", "quantity -> int", lambda quantity: (quantity.nano > 0) - (quantity.nano < 0)),
     method("isInteger", "quantity -> bool", _is_integer),
     method("asInteger", "quantity -> int", _as_integer),
-    method("asApproximateFloat", "quantity -> double", lambda one: float(f"{one.nano}e-9")),
-    *(method("add", f"quantity, {one} -> quantity", _sum) for one in ("quantity", "int")),
+    method(
+        "asApproximateFloat", "quantity -> double", lambda quantity: float(f"{quantity.nano}e-9")
+    ),
+    *(method("add", f"quantity, {operand} -> quantity", _sum) for operand in ("quantity", "int")),
     *(
-        method("sub", f"quantity, {one} -> quantity", lambda left, right: _sum(left, right, -1))
-        for one in ("quantity", "int")
+        method("sub", f"quantity, {operand} -> quantity", lambda left, right: _sum(left, right, -1))
+        for operand in ("quantity", "int")
     ),
     *comparisons("quantity"),
 )

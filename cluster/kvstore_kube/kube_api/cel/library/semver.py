@@ -75,10 +75,10 @@ def parse_version(text: str) -> Version:
         _check_characters(part, _DIGITS, f"{name} number")
         numbers.append(_number(part, f"{name.title()} number"))
     identifiers = "".join(map(_identifier, prerelease.split("."))) if dash else ""
-    for one in build.split(".") if plus else ():
-        if not one:
+    for identifier in build.split(".") if plus else ():
+        if not identifier:
             raise EvaluationError("Build meta data is empty")
-        _check_characters(one, _IDENTIFIER, "build meta data")
+        _check_characters(identifier, _IDENTIFIER, "build meta data")
     return Version(numbers[0], numbers[1], numbers[2], not dash, identifiers)
 
 
@@ -91,8 +91,8 @@ def _normalized(text: str) -> str:
     return ".".join([*parts, "0", "0"][:3])
 
 
-def _zero(found: re.Match[str]) -> str:
-    return "" if found.string[:1].isdigit() else "0"
+def _zero(match: re.Match[str]) -> str:
+    return "" if match.string[:1].isdigit() else "0"
 
 
 def _version(text: str, normalizes: bool = False) -> Version:  # noqa: FBT001, FBT002
@@ -101,12 +101,12 @@ def _version(text: str, normalizes: bool = False) -> Version:  # noqa: FBT001, F
 
 OVERLOADS = (
     *(
-        function("semver", f"{one} -> semver", _version, scan())
-        for one in ("string", "string, bool")
+        function("semver", f"{parameters} -> semver", _version, scan())
+        for parameters in ("string", "string, bool")
     ),
     *(
-        function("isSemver", f"{one} -> bool", succeeds(_version), scan())
-        for one in ("string", "string, bool")
+        function("isSemver", f"{parameters} -> bool", succeeds(_version), scan())
+        for parameters in ("string", "string, bool")
     ),
     *(method(name, "semver -> int", attrgetter(name)) for name in _NUMBERS),
     *comparisons("semver"),

@@ -129,9 +129,9 @@ def _orderings() -> Iterator[Overload]:
         ("_>_", operator.gt),
         ("_>=_", operator.ge),
     ):
-        for one in ("bool", "duration", "timestamp", "string", "bytes"):
-            cost = _COMPARISON if one in ("string", "bytes") else UNIT
-            yield function(name, f"{one}, {one} -> bool", holds, cost)
+        for operand in ("bool", "duration", "timestamp", "string", "bytes"):
+            cost = _COMPARISON if operand in ("string", "bytes") else UNIT
+            yield function(name, f"{operand}, {operand} -> bool", holds, cost)
         for left in _NUMBERS:
             for right in _NUMBERS:
                 run = _by_value(holds) if "double" in (left, right) else holds
@@ -154,12 +154,12 @@ def _unconvertible(target: str) -> EvaluationError:
 
 
 def _parsed_integer(text: str, target: str) -> int:
-    found = _INTEGER.fullmatch(text)
-    if found is not None:
-        number = int(f"{found[1]}0{found[2]}")
+    match = _INTEGER.fullmatch(text)
+    if match is not None:
+        number = int(f"{match[1]}0{match[2]}")
         if target == "int" and INT_MIN <= number <= INT_MAX:
             return number
-        if target == "uint" and not found[1] and number <= UINT_MAX:
+        if target == "uint" and not match[1] and number <= UINT_MAX:
             return UInt(number)
     raise _unconvertible(target)
 
@@ -204,8 +204,8 @@ def _recoding(growth: int) -> Cost:
 
 
 def _conversions() -> Iterator[Overload]:
-    for one in (*_NUMBERS, "bool", "string", "bytes", "duration", "timestamp"):
-        yield function(one, f"{one} -> {one}", lambda value: value)
+    for target in (*_NUMBERS, "bool", "string", "bytes", "duration", "timestamp"):
+        yield function(target, f"{target} -> {target}", lambda value: value)
     table: list[tuple[str, str, Callable[[Any], Any]]] = [
         ("uint", "int", to_int),
         ("double", "int", _truncated),
@@ -246,12 +246,12 @@ OVERLOADS = (
     function("_+_", "string, string -> string", _concatenated, _CONCATENATION),
     function("_+_", "bytes, bytes -> bytes", _concatenated, _CONCATENATION),
     function("_+_", "list(A), list(A) -> list(A)", _joined_lists, _LIST_CONCATENATION),
-    function("@in", "A, list(A) -> bool", lambda one, items: contains(items, one), _SEARCH),
+    function("@in", "A, list(A) -> bool", lambda wanted, items: contains(items, wanted), _SEARCH),
     function("@in", "A, map(A, B) -> bool", lambda key, entries: has_item(entries, key)),
     *(
-        declare("size", f"{one} -> int", len)
+        declare("size", f"{operand} -> int", len)
         for declare in (function, method)
-        for one in ("string", "bytes", "list(A)", "map(A, B)")
+        for operand in ("string", "bytes", "list(A)", "map(A, B)")
     ),
     function("_==_", "A, A -> bool", None, Cost(_equality_estimate)),
     function("_!=_", "A, A -> bool", None, _COMPARISON),

@@ -25,7 +25,10 @@ from kvstore_kube.kube_api.cel.values import shown
 _LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 _UPPER = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
 _QUOTED = str.maketrans(
-    {one: f"\\{name}" for one, name in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)}
+    {
+        character: f"\\{name}"
+        for character, name in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)
+    }
 )
 _SPACES = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(
     map(chr, range(0x2000, 0x200B))
@@ -83,9 +86,9 @@ def _split(text: str, separator: str, limit: int = -1) -> list[str]:
 
 def _joined_size(items: list[Any], separator: str = "") -> int:
     spend(len(items))
-    for one in items:
-        if not isinstance(one, str):
-            raise EvaluationError(f"join: invalid input: {shown(one)}")
+    for item in items:
+        if not isinstance(item, str):
+            raise EvaluationError(f"join: invalid input: {shown(item)}")
     return sum(map(len, items)) + len(separator) * max(len(items) - 1, 0)
 
 

@@ -44,8 +44,8 @@ class Url(Extension):
 
 
 def _check_escapes(text: str, bad: re.Pattern[str] = _BAD_ESCAPE) -> None:
-    if found := bad.search(text):
-        raise ValueError(f"invalid URL escape {quoted(found[0])}")
+    if match := bad.search(text):
+        raise ValueError(f"invalid URL escape {quoted(match[0])}")
 
 
 def _check_brackets(text: str) -> None:
@@ -72,8 +72,8 @@ def _host(text: str, scheme: str) -> str:
     if not re.fullmatch(r"(?::[0-9]*)?", port):
         raise ValueError(f"invalid port {quoted(port)} after host")
     _check_escapes(text, _BAD_HOST_ESCAPE)
-    if found := _BAD_HOST_CHARACTER.search(text):
-        raise ValueError(f"invalid character {quoted(found[0])} in host name")
+    if match := _BAD_HOST_CHARACTER.search(text):
+        raise ValueError(f"invalid character {quoted(match[0])} in host name")
     return unquote(text)
 
 
@@ -82,9 +82,9 @@ def _parsed(text: str, fragment: str = "", *, is_request: bool) -> Url:
         raise ValueError("net/url: invalid control character in URL")
     if not text or text.startswith(":"):
         raise ValueError("missing protocol scheme" if text else "empty url")
-    found = _SCHEME.match(text)
-    scheme = found[1].lower() if found else ""
-    path, _, query = text[found.end() if found else 0 :].partition("?")
+    match = _SCHEME.match(text)
+    scheme = match[1].lower() if match else ""
+    path, _, query = text[match.end() if match else 0 :].partition("?")
     if not path.startswith("/") and text != "*":
         if not scheme:
             raise ValueError("invalid URI for request")
@@ -134,12 +134,12 @@ def _host_and_port(url: Url) -> tuple[str, str]:
 
 def _query(url: Url) -> dict[str, list[str]]:
     spend(len(url.query) + 25 * url.query.count("&"))
-    found: dict[str, list[str]] = {}
+    parameters: dict[str, list[str]] = {}
     for pair in url.query.split("&"):
         if pair and ";" not in pair and not _BAD_ESCAPE.search(pair):
             key, _, value = pair.partition("=")
-            found.setdefault(unquote_plus(key), []).append(unquote_plus(value))
-    return found
+            parameters.setdefault(unquote_plus(key), []).append(unquote_plus(value))
+    return parameters
 
 
 OVERLOADS = (

@@ -20,7 +20,7 @@ def _entry(data: Field, key: str) -> Field:
 
 
 def _decoded_bytes(data: Field) -> int:
-    return sum(len(one.text.rstrip("=")) * 3 // 4 for _, one in data.entries())
+    return sum(len(encoded.text.rstrip("=")) * 3 // 4 for _, encoded in data.entries())
 
 
 def _frozen(new: Field, old: Field, *fields: str) -> None:

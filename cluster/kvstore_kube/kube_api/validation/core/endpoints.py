@@ -17,7 +17,7 @@ def endpoints(new: Field, _: Field) -> None:
     for subset in new["subsets"]:
         if not any(subset[name] for name in ADDRESS_LISTS):
             subset.missing("must specify `addresses` or `notReadyAddresses`")
-        for address in (one for name in ADDRESS_LISTS for one in subset[name]):
+        for address in (address for name in ADDRESS_LISTS for address in subset[name]):
             check_legacy_address(address["ip"])
             address["hostname"].follows_if_set(names.dns_label)
             address["nodeName"].follows_if_set(names.dns_subdomain)

@@ -60,15 +60,15 @@ def _bounds(limit: Field) -> dict[str, dict[str, Quantity]]:
     check = (
         resources.container_name_errors if kind in ("Pod", "Container") else resources.name_errors
     )
-    found: dict[str, dict[str, Quantity]] = {}
+    bounds: dict[str, dict[str, Quantity]] = {}
     for part in ("max", "min", *_DEFAULTS, _RATIO):
         if kind == "Pod" and part in _DEFAULTS and limit[part]:
             limit[part].forbidden("may not be specified when `type` is 'Pod'")
             continue
         for name, amount in limit[part].entries():
             limit.add(check(name.path, name.text))
-            found.setdefault(name.text, {})[part] = parse_quantity(amount.text)
-    return found
+            bounds.setdefault(name.text, {})[part] = parse_quantity(amount.text)
+    return bounds
 
 
 def _check_order(limit: Field, name: str, bounds: dict[str, Quantity]) -> None:
@@ -109,9 +109,9 @@ def quota(new: Field, old: Field) -> None:
         _check_requirement(requirement.at(requirements.path), spec)
     for field, used in (
         (scopes, scopes.items),
-        (requirements, [one["scopeName"].text for one in requirements]),
+        (requirements, [requirement["scopeName"].text for requirement in requirements]),
     ):
-        if any(one in used and f"Not{one}" in used for one in ("BestEffort", "Terminating")):
+        if any(scope in used and f"Not{scope}" in used for scope in ("BestEffort", "Terminating")):
             field.invalid("conflicting scopes", as_shown)
     if old.is_set and set(scopes.items) != set(old["spec"]["scopes"].items):
         scopes.invalid(IMMUTABLE, as_shown)

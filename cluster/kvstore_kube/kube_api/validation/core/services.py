@@ -142,7 +142,7 @@ def _are_addresses(addresses: Field, before: Field) -> bool:
     if is_headless and len(addresses) > 1:
         addresses.invalid("'None' must be the first and only value")
     given = list(addresses)[is_headless:]
-    verdicts = [check_legacy_address(one, before["clusterIPs"].items) for one in given]
+    verdicts = [check_legacy_address(address, before["clusterIPs"].items) for address in given]
     if len(addresses) > len(FAMILIES):
         addresses.invalid("may only hold up to 2 values")
     return all(verdicts) and not is_headless
@@ -154,10 +154,10 @@ def _balancer(new: Field) -> None:
     ranges = list(field)
     if not ranges:
         field = _annotation(new, _SOURCE_RANGES)
-        ranges = [field.holding(one) for one in field.text.split(",") if field.text.strip()]
-    for one in (field, spec["allocateLoadBalancerNodePorts"], spec["loadBalancerClass"]):
-        if one.is_set and spec["type"].text != "LoadBalancer":
-            one.forbidden(_ONLY_BALANCED)
+        ranges = [field.holding(text) for text in field.text.split(",") if field.text.strip()]
+    for setting in (field, spec["allocateLoadBalancerNodePorts"], spec["loadBalancerClass"]):
+        if setting.is_set and spec["type"].text != "LoadBalancer":
+            setting.forbidden(_ONLY_BALANCED)
     for network in ranges:
         check_legacy_network(network.holding(network.text.strip()))
     if spec["type"].text == "LoadBalancer":

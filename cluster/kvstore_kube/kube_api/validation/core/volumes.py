@@ -81,7 +81,10 @@ _SOURCES: Mapping[str, sources.SourceCheck] = {
 
 def _check_source(spec: Field, name: str) -> None:
     given = dict(spec.value or {})
-    if "flexVolume" in given and next(one for one in _SOURCES if one in given) != "flexVolume":
+    if (
+        "flexVolume" in given
+        and next(source_name for source_name in _SOURCES if source_name in given) != "flexVolume"
+    ):
         # Kubernetes lets a FlexVolume accompany the sources that it checks before it.
         spec.add(sources.flex(given.pop("flexVolume"), spec["flexVolume"].path))
     spec.add(sources.source_errors(given, spec.path, _SOURCES))
@@ -153,7 +156,9 @@ def _check_basic(amount: Field) -> None:
 
 
 def _volume_update(spec: Field, before: Field) -> None:
-    source, former = ({name: one[name].value for name in _SOURCES} for one in (spec, before))
+    source, former = (
+        {name: volume_spec[name].value for name in _SOURCES} for volume_spec in (spec, before)
+    )
     expansion = "controllerExpandSecretRef"
     if source["csi"] and not before["csi"][expansion].is_set:  # it may be added
         source["csi"] = source["csi"] | {expansion: None}
@@ -176,10 +181,10 @@ def _is_relabeled(affinity: JsonValue, former: JsonObject) -> bool:
     new, old = (
         [
             requirement
-            for term in list_at(one, "required", "nodeSelectorTerms")
+            for term in list_at(node_affinity, "required", "nodeSelectorTerms")
             for requirement in list_at(term, "matchExpressions")
         ]
-        for one in (affinity, former)
+        for node_affinity in (affinity, former)
     )
     for after, before in zip(new, old, strict=False):
         if _STABLE_LABELS.get(before["key"]) == after["key"]:
@@ -204,8 +209,8 @@ def claim(new: Field, old: Field) -> None:
     if new["status"]["phase"].text == "Bound":
         free |= {"resources": None, _ATTRIBUTES: None}
     fixed, former = (
-        with_both_sources(one.value) | free | {"others": _other_resources(one)}
-        for one in (spec, before)
+        with_both_sources(claim_spec.value) | free | {"others": _other_resources(claim_spec)}
+        for claim_spec in (spec, before)
     )
     if not equivalent(fixed, former):
         spec.forbidden(
@@ -234,7 +239,7 @@ def _other_resources(spec: Field) -> JsonObject:
 
 def _check_class(new: Field, old: Field) -> JsonObject:
     """Check the class annotation. Return the class field if it may be set, as it may be once."""
-    annotation, former = (one["metadata"]["annotations"][OLDER_CLASS] for one in (new, old))
+    annotation, former = (obj["metadata"]["annotations"][OLDER_CLASS] for obj in (new, old))
     name = new["spec"]["storageClassName"]
     is_first = name.is_set and not old["spec"]["storageClassName"].is_set
     is_allowed = is_first and former.value in (None, name.text)

@@ -87,7 +87,7 @@ def _service_status(new: Field, _: Field) -> Iterator[str]:
 def _endpoints(new: Field, _: Field) -> Iterator[str]:
     manager = new["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"].text
     for subset in () if manager == "endpoint-controller" else new["subsets"]:
-        for address in (one for name in ADDRESS_LISTS for one in subset[name]):
+        for address in (address for name in ADDRESS_LISTS for address in subset[name]):
             yield from address_warnings(address["ip"])
 
 

@@ -74,13 +74,13 @@ def _range(bounds: Field, default: Field, whole: Field) -> None:
         if _nano(default) > _nano(most):
             why = f"default is more than max: {most.value}"
             (default if is_recent else most).invalid(why, default.value)
-    amounts = [one for one in (default, least, most, bounds["step"]) if one.is_set]
+    amounts = [amount for amount in (default, least, most, bounds["step"]) if amount.is_set]
     has_fractions = release.enabled("DRAFractionalCapacityRange") and any(
-        _nano(one) % NANO for one in amounts
+        _nano(amount) % NANO for amount in amounts
     )
-    too_fine = [one for one in amounts if has_fractions and _nano(one) % _MILLI]
-    for one in too_fine:
-        one.invalid("value cannot be represented as a milli value")
+    too_fine = [amount for amount in amounts if has_fractions and _nano(amount) % _MILLI]
+    for amount in too_fine:
+        amount.invalid("value cannot be represented as a milli value")
     if bounds["step"].is_set and not too_fine:
         _steps(bounds, default, whole, _MILLI if has_fractions else NANO)
 
@@ -94,13 +94,15 @@ def _steps(bounds: Field, default: Field, whole: Field, unit: int) -> None:
     if first.nano > _nano(whole):
         step.invalid(f"one step {first} is larger than capacity value: {whole.value}")
     needs_sign = release.since(37) and unit == NANO
-    negative = [one for one in (default, least, most) if needs_sign and _nano(one) < 0]
-    for one in negative:
-        one.invalid(NEGATIVE)
-    for one in () if negative else (default, most):
-        if one.is_set and (_rounded(one, unit) - _rounded(least, unit)) % _rounded(step, unit):
+    negative = [amount for amount in (default, least, most) if needs_sign and _nano(amount) < 0]
+    for amount in negative:
+        amount.invalid(NEGATIVE)
+    for amount in () if negative else (default, most):
+        if amount.is_set and (_rounded(amount, unit) - _rounded(least, unit)) % _rounded(
+            step, unit
+        ):
             why = f"value is not a multiple of a given step ({step.value}) from ({least.value})"
-            step.invalid(why, one.value)
+            step.invalid(why, amount.value)
 
 
 def check_node_resources(device: Field) -> None:

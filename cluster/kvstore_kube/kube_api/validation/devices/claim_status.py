@@ -49,7 +49,7 @@ def check_status(new: Field, old: Field) -> None:
     for consumer in items(consumers, _CONSUMERS_MAX, "uid"):
         for name in ("resource", "name", "uid"):
             consumer[name].require()
-    allocated = {device_id(one) for one in allocation["devices"]["results"].items}
+    allocated = {device_id(result) for result in allocation["devices"]["results"].items}
     for device in items(status["devices"], None, _shown_id):
         _report(device, allocated)
     if consumers and not allocation.is_set:

@@ -67,11 +67,14 @@ def _is_extended_resource(name: str) -> bool:
 
 def request_names(spec: Field) -> set[str]:
     """Return the names by which a claim's requests and their alternatives are referred to."""
-    found = set()
+    full_names = set()
     for request in spec["devices"]["requests"]:
         name = request["name"].text
-        found |= {name, *(f"{name}/{one['name'].text}" for one in request["firstAvailable"])}
-    return found
+        full_names |= {
+            name,
+            *(f"{name}/{subrequest['name'].text}" for subrequest in request["firstAvailable"]),
+        }
+    return full_names
 
 
 def check_request_reference(name: Field, known: Container[str]) -> None:
@@ -113,7 +116,7 @@ def _claim_spec(spec: Field) -> None:
         check_request_references(configuration["requests"], known)
         check_configuration(configuration)
     if (
-        sum(_derived_attributes(one, devices["constraints"]) for one in devices["requests"])
+        sum(_derived_attributes(request, devices["constraints"]) for request in devices["requests"])
         > COST_MAX
     ):
         devices.forbidden(
@@ -125,13 +128,17 @@ def _claim_spec(spec: Field) -> None:
 def _derived_attributes(request: Field, constraints: Field) -> int:
     """Check the attributes that a request and its alternatives derive, and return their cost."""
     cost, name = 0, request["name"].text
-    ways = [(one, f"{name}/{one['name'].text}") for one in request["firstAvailable"]]
+    ways = [
+        (subrequest, f"{name}/{subrequest['name'].text}")
+        for subrequest in request["firstAvailable"]
+    ]
     for wanted, full_name in ((request["exactly"], name), *ways):
         for attribute in items(wanted["derivedAttributes"], None, "name"):
             used = (
-                (one["matchAttribute"] or one["distinctAttribute"]).text
-                for one in constraints
-                if not one["requests"] or {name, full_name} & set(one["requests"].items)
+                (constraint["matchAttribute"] or constraint["distinctAttribute"]).text
+                for constraint in constraints
+                if not constraint["requests"]
+                or {name, full_name} & set(constraint["requests"].items)
             )
             if attribute["name"] and attribute["name"].text not in used:
                 attribute["name"].invalid(

@@ -51,7 +51,7 @@ def check_slice(new: Field, old: Field) -> None:
     devices, is_recent = spec["devices"], release.since(35)
     if is_recent and devices and spec["sharedCounters"]:
         spec.invalid("only one of `sharedCounters` or `devices` is allowed", "")
-    stored = {one["name"].text: one for one in before["devices"]}
+    stored = {device["name"].text: device for device in before["devices"]}
     is_advanced = is_recent and any(map(_is_advanced, devices))
     for device in items(devices, _ADVANCED_DEVICES_MAX if is_advanced else _DEVICES_MAX, "name"):
         _device(device, stored.get(device["name"].text, Field(None)), spec)
@@ -67,19 +67,21 @@ def check_slice(new: Field, old: Field) -> None:
 
 def _partition_types(spec: Field) -> None:
     name = spec["partitionTypeAttribute"]
-    partitions = [one for one in spec["devices"] if one["consumesCounters"]]
+    partitions = [device for device in spec["devices"] if device["consumesCounters"]]
     if not partitions:
         name.invalid("may only be set on a slice which declares devices that consume counters")
     trial = Field(name.text)
     check_full_attribute_name(trial)
     for device in () if trial.errors else partitions:
         attributes, bare = device["attributes"], name.text.removeprefix(f"{spec['driver'].text}/")
-        found = (attributes[name.text] or attributes[bare]).at(f"{attributes.path}[{name.text}]")
+        attribute = (attributes[name.text] or attributes[bare]).at(
+            f"{attributes.path}[{name.text}]"
+        )
         why = "`partitionTypeAttribute` names this attribute"
-        if not found.is_set:
-            found.missing(f"device consumes counters and {why}, so it must be set")
-        elif not found["string"].is_set:
-            found.invalid(f"must be a string value because {why}")
+        if not attribute.is_set:
+            attribute.missing(f"device consumes counters and {why}, so it must be set")
+        elif not attribute["string"].is_set:
+            attribute.invalid(f"must be a string value because {why}")
 
 
 def _lists(attribute: Field) -> list[Field]:
@@ -87,7 +89,7 @@ def _lists(attribute: Field) -> list[Field]:
 
 
 def _is_advanced(device: Field) -> bool:
-    has_lists = any(any(_lists(one)) for _, one in device["attributes"].entries())
+    has_lists = any(any(_lists(attribute)) for _, attribute in device["attributes"].entries())
     return has_lists or bool(device["taints"] or device["consumesCounters"])
 
 
@@ -102,8 +104,10 @@ def _node_choices(owner: Field, empty_name: str, *flags: str) -> list[str]:
     for flag in flags:
         if owner[flag].value is False:
             owner[flag].invalid("must be either unset or set to true")
-    used = {"nodeName": name, "nodeSelector": selector.is_set} | {one: owner[one] for one in flags}
-    return [f"`{one}`" for one, is_used in used.items() if is_used]
+    used = {"nodeName": name, "nodeSelector": selector.is_set} | {
+        flag: owner[flag] for flag in flags
+    }
+    return [f"`{name}`" for name, is_used in used.items() if is_used]
 
 
 def _slice_nodes(spec: Field) -> None:
@@ -148,7 +152,7 @@ def _device(device: Field, old: Field, spec: Field) -> None:
     attributes, capacities, taints = device["attributes"], device["capacity"], device["taints"]
     _total(device, "attributes and capacities", len(attributes) + len(capacities), _ATTRIBUTES_MAX)
     if release.since(36):
-        values = sum(sum(map(len, _lists(one))) or 1 for _, one in attributes.entries())
+        values = sum(sum(map(len, _lists(attribute))) or 1 for _, attribute in attributes.entries())
         _total(device, "attribute values", values, _ATTRIBUTE_VALUES_MAX)
     for attribute in entries(attributes, check_attribute_name, _ATTRIBUTE_NAME_CHARS_MAX):
         _attribute(attribute)
@@ -182,7 +186,9 @@ def _attribute(attribute: Field) -> None:
         version.bytes_max(_ATTRIBUTE_BYTES_MAX)
     for text in (attribute["string"], *attribute["strings"]):
         text.bytes_max(_ATTRIBUTE_BYTES_MAX)
-    given = sum(one.is_set for one in (*map(attribute.__getitem__, _SCALARS), *_lists(attribute)))
+    given = sum(
+        value.is_set for value in (*map(attribute.__getitem__, _SCALARS), *_lists(attribute))
+    )
     why = "exactly one value must be specified"
     if given > 1:
         attribute.invalid(why)
@@ -199,14 +205,17 @@ def _counters(counters: Field) -> None:
 
 def _counters_of_one_slice(spec: Field) -> None:
     """In 1.34, devices consume only the counters of their own slice."""
-    shared = {one["name"].text: one["counters"].value or {} for one in spec["sharedCounters"]}
+    shared = {
+        counter_set["name"].text: counter_set["counters"].value or {}
+        for counter_set in spec["sharedCounters"]
+    }
     consumed = 0
     for device in spec["devices"]:
-        count = sum(len(one["counters"]) for one in device["consumesCounters"])
+        count = sum(len(consumption["counters"]) for consumption in device["consumesCounters"])
         _total(device, "counters", count, _COUNTERS_MAX)
         consumed += count
-        for one in device["consumesCounters"]:
-            name, counters = one["counterSet"], one["counters"]
+        for consumption in device["consumesCounters"]:
+            name, counters = consumption["counterSet"], consumption["counters"]
             why = "must reference a {} defined in the ResourceSlice sharedCounters"
             if name.text not in shared:
                 name.invalid(why.format("counterSet"))

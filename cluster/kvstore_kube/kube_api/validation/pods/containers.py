@@ -210,7 +210,7 @@ def _ephemeral_only(container: JsonObject, path: str, targets: Collection[str]) 
     if (target := container.get("targetContainerName")) and target not in targets:
         yield not_found(f"{path}.targetContainerName", target)
     why = "cannot be set for an Ephemeral Container"
-    fields = [one for one in _NOT_EPHEMERAL if one != "resources" or object_at(container, one)]
+    fields = [name for name in _NOT_EPHEMERAL if name != "resources" or object_at(container, name)]
     yield from unwanted(container, path, *fields, why=why)
     for mount, where in each(container, path, "volumeMounts"):
         yield from unwanted(mount, where, "subPath", "subPathExpr", why=why)

@@ -125,7 +125,7 @@ def _file_reference(reference: JsonObject, path: str) -> Errors:
 
 def file_volume_errors(spec: JsonObject, path: str) -> Errors:
     """Check that the files from which variables are read are in emptyDir volumes."""
-    volumes = {string_at(one, "name"): one for one in list_at(spec, "volumes")}
+    volumes = {string_at(volume, "name"): volume for volume in list_at(spec, "volumes")}
     for container, place in containers_of(spec, path):
         for variable, where in each(container, place, "env"):
             if "fileKeyRef" not in (variable.get("valueFrom") or ()):

@@ -43,7 +43,7 @@ def mount_errors(container: JsonObject, path: str, volumes: Mapping[str, JsonObj
 
 
 def _places(container: JsonObject, field: str, place: str) -> dict[str, str]:
-    return {string_at(one, "name"): string_at(one, place) for one in list_at(container, field)}
+    return {string_at(use, "name"): string_at(use, place) for use in list_at(container, field)}
 
 
 def _options(mount: JsonObject, path: str, container: JsonObject) -> Errors:

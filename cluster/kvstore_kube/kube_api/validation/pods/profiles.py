@@ -59,7 +59,7 @@ def apparmor_errors(profile: JsonObject, path: str) -> Errors:
 
 def annotated_profile_errors(annotations: Mapping[str, str], path: str, spec: JsonObject) -> Errors:
     """Validate the annotations that select profiles."""
-    containers = {string_at(one, "name") for one, _ in containers_of(spec)}
+    containers = {string_at(container, "name") for container, _ in containers_of(spec)}
     for key, value in annotations.items():
         if key == POD_SECCOMP or key.startswith(SECCOMP):
             if value.startswith(_LOCAL):
@@ -78,8 +78,11 @@ def mismatch_errors(annotations: Mapping[str, str], spec: JsonObject, path: str)
     """Check that annotations and fields select the same profiles."""
     if not annotations:
         return
-    containers = [(one, where, string_at(one, "name")) for one, where in containers_of(spec, path)]
-    owners = [(one, where, f"{SECCOMP}{name}") for one, where, name in containers]
+    containers = [
+        (container, where, string_at(container, "name"))
+        for container, where in containers_of(spec, path)
+    ]
+    owners = [(container, where, f"{SECCOMP}{name}") for container, where, name in containers]
     for owner, where, key in ((spec, path, POD_SECCOMP), *owners):
         profile = member(owner, "securityContext", "seccompProfile")
         field = f"{where}.securityContext.seccompProfile"

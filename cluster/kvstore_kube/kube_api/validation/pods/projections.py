@@ -28,7 +28,9 @@ from kvstore_kube.kube_api.validation.signers import signer_name_errors
 from kvstore_kube.kube_api.validation.volume_sources import SourceCheck
 
 CERTIFICATE_PATHS = ("credentialBundlePath", "keyPath", "certificateChainPath")
-_FIELDS = tuple(f"metadata.{one}" for one in ("annotations", "labels", "name", "namespace", "uid"))
+_FIELDS = tuple(
+    f"metadata.{name}" for name in ("annotations", "labels", "name", "namespace", "uid")
+)
 _KEY_TYPES = ("RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519")
 _CERTIFICATE_S_MIN = 3600
 _DAY_S = 86400
@@ -106,7 +108,7 @@ def _files(kind: str, source: JsonObject) -> list[str]:
     if kind == "clusterTrustBundle":
         return [string_at(source, "path")]
     files = [source.get(name) for name in CERTIFICATE_PATHS]
-    return [one for one in (*files, *(i.get("path") for i in list_at(source, "items"))) if one]
+    return [file for file in (*files, *(i.get("path") for i in list_at(source, "items"))) if file]
 
 
 def _token(source: JsonObject, path: str) -> Errors:
@@ -176,7 +178,10 @@ def _user_annotations(annotations: JsonObject, path: str) -> Errors:
         yield from problems
         if not problems and "/" not in key:
             yield invalid(path, key, 'must be a domain-prefixed key (such as "acme.io/foo")')
-    if sum(len(f"{key}{one}".encode()) for key, one in annotations.items()) > ANNOTATIONS_BYTES_MAX:
+    if (
+        sum(len(f"{key}{value}".encode()) for key, value in annotations.items())
+        > ANNOTATIONS_BYTES_MAX
+    ):
         yield too_long(path, ANNOTATIONS_BYTES_MAX)
 
 

@@ -48,7 +48,9 @@ def _status_errors(after: JsonObject, old: JsonObject) -> Errors:
     if qos_class(after) != former:
         yield invalid("spec", former, "Pod QOS Class may not change as a result of resizing")
     statuses = list_at(status, "containerStatuses")
-    running = next((one for one in statuses if member(one, "state", "running") is not None), None)
+    running = next(
+        (status for status in statuses if member(status, "state", "running") is not None), None
+    )
     if running is not None and running.get("resources") is None:
         yield forbidden("spec", "Pod running on node without support for resize")
     if status.get("nodeAllocatableResourceClaimStatuses") and not release.since(37):
@@ -65,7 +67,11 @@ def _fixed(owner: JsonObject) -> JsonObject:
     """Return the resources of a pod or a container that a resize may not change."""
     resources = object_at(owner, "resources")
     return resources | {
-        part: {name: one for name, one in object_at(resources, part).items() if name not in COMPUTE}
+        part: {
+            name: amount
+            for name, amount in object_at(resources, part).items()
+            if name not in COMPUTE
+        }
         for part in _PARTS
     }
 
@@ -122,11 +128,15 @@ def _immutable(path: str, *, is_init: bool) -> FieldError:
 def _restarts_for(container: JsonObject) -> list[str]:
     """Return the resources whose change restarts a container."""
     policies = list_at(container, "resizePolicy")
-    return [one["resourceName"] for one in policies if one["restartPolicy"] == "RestartContainer"]
+    return [
+        policy["resourceName"]
+        for policy in policies
+        if policy["restartPolicy"] == "RestartContainer"
+    ]
 
 
 def _memory_limit(new: JsonObject, old: JsonObject, path: str) -> Errors:
-    limit, former = (amounts(one, "limits").get("memory") for one in (new, old))
+    limit, former = (amounts(container, "limits").get("memory") for container in (new, old))
     if limit is None or "memory" in _restarts_for(new) or (former is not None and former <= limit):
         return
     deed = "added" if former is None else "decreased"
@@ -143,7 +153,8 @@ def _volumes(after: JsonObject, before: JsonObject) -> Errors:
         each(after, "spec", "volumes"), list_at(before, "volumes"), strict=True
     ):
         size, former = (
-            parse_quantity(string_at(one, "emptyDir", "sizeLimit") or "0") for one in (new, old)
+            parse_quantity(string_at(volume, "emptyDir", "sizeLimit") or "0")
+            for volume in (new, old)
         )
         where = f"{path}.emptyDir.sizeLimit"
         if not equivalent(_unsized(new), _unsized(old)):

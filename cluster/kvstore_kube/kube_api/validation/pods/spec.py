@@ -134,7 +134,7 @@ def _spec(spec: JsonObject, path: str, metadata: JsonObject | None) -> Errors:
     pod_name = None if metadata is None else string_at(metadata, "name")
     errors, volumes = volumes_errors(spec, path, pod_name)
     yield from errors
-    claims = {name for one in list_at(spec, "resourceClaims") if (name := one.get("name"))}
+    claims = {name for claim in list_at(spec, "resourceClaims") if (name := claim.get("name"))}
     if spec.get("resourceClaims") and MIRROR in object_at(metadata, "annotations"):
         yield forbidden(NO_PATH, "static pods do not support resource claims")
     else:
@@ -174,7 +174,7 @@ def _resource_claims(spec: JsonObject, path: str) -> Errors:
             yield from formatted(f"{where}.name", name, names.dns_label)
         seen.add(name)
         sources = [
-            one for one in ("resourceClaimName", "resourceClaimTemplateName") if one in claim
+            field for field in ("resourceClaimName", "resourceClaimTemplateName") if field in claim
         ]
         if not sources:
             why = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"

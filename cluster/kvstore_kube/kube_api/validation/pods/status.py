@@ -67,14 +67,21 @@ def status_errors(new: JsonObject, old: JsonObject) -> Errors:
     yield from _claims(status, spec)
     yield from _addresses(status)
     for name, of_spec in STATUS_LISTS.items():
-        containers = {string_at(one, "name"): one for one in list_at(spec, of_spec)}
-        for one, where in each(status, "status", name):
-            yield from _container(one, where, spec)
+        containers = {
+            string_at(container, "name"): container for container in list_at(spec, of_spec)
+        }
+        for container_status, where in each(status, "status", name):
+            yield from _container(container_status, where, spec)
             if of_spec == "ephemeralContainers":
                 why = "must not be specified in container status"
-                yield from unwanted(one, where, "allocatedResourcesStatus", why=why)
+                yield from unwanted(container_status, where, "allocatedResourcesStatus", why=why)
             else:
-                yield from _devices(one, where, containers.get(string_at(one, "name")), status)
+                yield from _devices(
+                    container_status,
+                    where,
+                    containers.get(string_at(container_status, "name")),
+                    status,
+                )
     yield from _volume_health(status, spec)
 
 
@@ -86,9 +93,9 @@ def _generation(obj: JsonObject, path: str) -> Errors:
 def _revivals(status: JsonObject, former: JsonObject, name: str, spec: JsonObject) -> Errors:
     """A terminated container stays so, unless its policy restarts it."""
     alive = {
-        string_at(one, "name")
-        for one in list_at(status, name)
-        if member(one, "state", "terminated") is None
+        string_at(container, "name")
+        for container in list_at(status, name)
+        if member(container, "state", "terminated") is None
     }
     for before, where in each(former, "status", name):
         ended, container = member(before, "state", "terminated"), string_at(before, "name")
@@ -102,12 +109,16 @@ def _restarts(spec: JsonObject, of_spec: str, name: str, code: int) -> bool:
     if of_spec == "ephemeralContainers":
         return False
     container: JsonObject = next(
-        (one for one in list_at(spec, of_spec) if one.get("name") == name), {}
+        (declared for declared in list_at(spec, of_spec) if declared.get("name") == name), {}
     )
     has_rules = release.enabled("ContainerRestartRules")
     if not has_rules or (of_spec == "initContainers" and not release.since(35)):
         return is_sidecar(container) or should_restart(spec, {}, code)
-    rules = (rule for one, _ in containers_of(spec) for rule in list_at(one, "restartPolicyRules"))
+    rules = (
+        rule
+        for declared, _ in containers_of(spec)
+        for rule in list_at(declared, "restartPolicyRules")
+    )
     if any(rule.get("action") == "RestartAllContainers" for rule in rules):
         return True
     return bool(container) and should_restart(spec, container, code)
@@ -118,9 +129,9 @@ def _addresses(status: JsonObject) -> Errors:
     if hosts and (first := string_at(hosts[0], "ip")) != string_at(status, "hostIP"):
         yield invalid("status.hostIPs[0].ip", first, "must be equal to `hostIP`")
     for name in ("podIPs", "hostIPs"):
-        for one, where in each(status, "status", name):
-            yield from legacy_ip_errors(string_at(one, "ip"), where)
-        if not is_one_per_family([string_at(one, "ip") for one in list_at(status, name)]):
+        for address, where in each(status, "status", name):
+            yield from legacy_ip_errors(string_at(address, "ip"), where)
+        if not is_one_per_family([string_at(address, "ip") for address in list_at(status, name)]):
             why = "may specify no more than one IP for each IP family"
             yield invalid(f"status.{name}", status[name], why)
 
@@ -164,12 +175,14 @@ def _devices(
 
 def _allocatable(container: JsonObject, status: JsonObject) -> set[str]:
     requests = amounts(container, "requests")
-    uses = [(one["name"], one.get("request")) for one in list_at(container, "resources", "claims")]
+    uses = [
+        (claim["name"], claim.get("request")) for claim in list_at(container, "resources", "claims")
+    ]
     extended = object_at(status, "extendedResourceClaimStatus") if release.since(37) else {}
     uses += [
-        (extended.get("resourceClaimName"), one["requestName"])
-        for one in list_at(extended, "requestMappings")
-        if one["containerName"] == container["name"] and one["resourceName"] in requests
+        (extended.get("resourceClaimName"), mapping["requestName"])
+        for mapping in list_at(extended, "requestMappings")
+        if mapping["containerName"] == container["name"] and mapping["resourceName"] in requests
     ]
     return {
         *requests,
@@ -193,7 +206,7 @@ def _unallocatable(name: str) -> str:
 
 
 def _claims(status: JsonObject, spec: JsonObject) -> Errors:
-    wanted = {string_at(one, "name") for one in list_at(spec, "resourceClaims")}
+    wanted = {string_at(claim, "name") for claim in list_at(spec, "resourceClaims")}
     seen: set[str] = set()
     for claim, where in each(status, "status", "resourceClaimStatuses"):
         if (name := string_at(claim, "name")) not in wanted:
@@ -206,7 +219,7 @@ def _claims(status: JsonObject, spec: JsonObject) -> Errors:
     if (extended := status.get("extendedResourceClaimStatus")) is not None:
         yield from _extended_claim(extended, "status.extendedResourceClaimStatus", spec)
     known = (*list_at(spec, "resourceClaims"), *list_at(status, "resourceClaimStatuses"))
-    objects = {one.get("resourceClaimName") for one in known}
+    objects = {claim.get("resourceClaimName") for claim in known}
     for claim, where in each(status, "status", "nodeAllocatableResourceClaimStatuses"):
         if (name := string_at(claim, "resourceClaimName")) and name not in objects:
             yield invalid(f"{where}.resourceClaimName", name, "no mapping found in pod reference")
@@ -214,7 +227,7 @@ def _claims(status: JsonObject, spec: JsonObject) -> Errors:
 
 
 def _extended_claim(claim: JsonObject, path: str, spec: JsonObject) -> Errors:
-    containers = {string_at(one, "name"): one for one, _ in containers_of(spec)}
+    containers = {string_at(container, "name"): container for container, _ in containers_of(spec)}
     why = "at least one request mapping is required"
     yield from needed(claim, path, "requestMappings", why=why)
     identifying = ("containerName", "resourceName", "requestName")[: 3 if release.since(35) else 2]
@@ -259,7 +272,7 @@ def _node_allocatable(claim: JsonObject, path: str) -> Errors:
 def _volume_health(status: JsonObject, spec: JsonObject) -> Errors:
     for health, where in each(status, "status", "volumeHealth"):
         name = string_at(health, "name")
-        if name and all(one.get("name") != name for one in list_at(spec, "volumes")):
+        if name and all(volume.get("name") != name for volume in list_at(spec, "volumes")):
             yield not_found(f"{where}.name", name)
         yield from health_condition_errors(health, where)
 

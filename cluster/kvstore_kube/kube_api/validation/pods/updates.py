@@ -94,15 +94,15 @@ def _lists_update(after: JsonObject, before: JsonObject) -> Errors:
     """Tolerations can only be added, and scheduling gates only removed."""
     kept, had = (
         {
-            tuple(one.get(name) for name in ("key", "operator", "value", "effect"))
-            for one in list_at(spec, "tolerations")
+            tuple(toleration.get(name) for name in ("key", "operator", "value", "effect"))
+            for toleration in list_at(spec, "tolerations")
         }
         for spec in (after, before)
     )
     if not had <= kept:
         why = "existing toleration can not be modified except its tolerationSeconds"
         yield forbidden("spec.tolerations", why)
-    gates = {string_at(one, "name") for one in list_at(before, "schedulingGates")}
+    gates = {string_at(gate, "name") for gate in list_at(before, "schedulingGates")}
     for gate, where in each(after, "spec", "schedulingGates"):
         if (name := string_at(gate, "name")) not in gates:
             why = f"only deletion is allowed, but found new scheduling gate '{name}'"
@@ -139,7 +139,7 @@ def _fixed(spec: JsonObject, *, is_gated: bool) -> JsonObject:
     """Return the part of a spec that must not change."""
     fixed = spec | dict.fromkeys((_DEADLINE, "tolerations", "schedulingGates"))
     for name in RUNNING_LISTS:
-        fixed[name] = [one | {"image": None} for one in list_at(spec, name)]
+        fixed[name] = [container | {"image": None} for container in list_at(spec, name)]
     if is_gated:
         fixed |= {
             "nodeSelector": None,
@@ -153,7 +153,10 @@ def ephemeral_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
     if is_mirror(old):
         return [forbidden(NO_PATH, "static pods do not support ephemeral containers")]
     errors = added(pod_errors(new), pod_errors(old))
-    kept = {string_at(one, "name"): one for one in list_at(new, "spec", "ephemeralContainers")}
+    kept = {
+        string_at(container, "name"): container
+        for container in list_at(new, "spec", "ephemeralContainers")
+    }
     for container in list_at(former_spec(old), "ephemeralContainers"):
         name = string_at(container, "name")
         if not equivalent(kept.get(name), container):

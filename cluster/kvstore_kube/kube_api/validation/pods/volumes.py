@@ -40,18 +40,18 @@ def volumes_errors(
     errors: list[FieldError] = []
     valid: dict[str, JsonObject] = {}
     generated = {
-        f"{pod_name}-{one['name']}"
-        for one in list_at(spec, "volumes")
-        if pod_name and "ephemeral" in one
+        f"{pod_name}-{volume['name']}"
+        for volume in list_at(spec, "volumes")
+        if pod_name and "ephemeral" in volume
     }
     for volume, where in each(spec, path, "volumes"):
-        found = list(_volume(volume, where, pod_name))
+        own_errors = list(_volume(volume, where, pod_name))
         name = string_at(volume, "name")
         if name in valid:
-            found.append(duplicate(f"{where}.name", name))
-        if not found:
+            own_errors.append(duplicate(f"{where}.name", name))
+        if not own_errors:
             valid[name] = volume
-        errors += found
+        errors += own_errors
         if (claim := string_at(volume, "persistentVolumeClaim", "claimName")) in generated:
             why = "must not reference a PVC that gets created for an ephemeral volume"
             errors.append(invalid(f"{where}.persistentVolumeClaim.claimName", claim, why))

@@ -67,7 +67,7 @@ def template_warnings(template: Field) -> Iterator[str]:
 
 def _warnings(template: Field) -> Iterator[str]:
     spec = template["spec"]
-    containers = [one for name in CONTAINER_LISTS for one in spec[name]]
+    containers = [container for name in CONTAINER_LISTS for container in spec[name]]
     yield from _placement(spec)
     if template["metadata"]["annotations"]:
         yield from _annotations(template, containers)
@@ -82,10 +82,15 @@ def _warnings(template: Field) -> Iterator[str]:
     for container in containers:
         yield from fractional_bytes(container["resources"], "memory", "ephemeral-storage")
         yield from _hidden_variables(container["env"])
-    yield from _ports([port for one in containers for port in one["ports"]][:_COMPARED_MAX])
+    yield from _ports(
+        [port for container in containers for port in container["ports"]][:_COMPARED_MAX]
+    )
     if (grace := spec["terminationGracePeriodSeconds"]).number < 0:
         yield f"{grace.path}: must be >= 0; negative values are invalid and will be treated as 1"
-    for address in (*spec["dnsConfig"]["nameservers"], *(one["ip"] for one in spec["hostAliases"])):
+    for address in (
+        *spec["dnsConfig"]["nameservers"],
+        *(alias["ip"] for alias in spec["hostAliases"]),
+    ):
         yield from address_warnings(address)
 
 
@@ -118,14 +123,14 @@ def _placement(spec: Field) -> Iterator[str]:
         nodes = affinity["nodeAffinity"]
         for term in (
             *nodes[HARD]["nodeSelectorTerms"],
-            *(one["preference"] for one in nodes[SOFT]),
+            *(term["preference"] for term in nodes[SOFT]),
         ):
             yield from node_term_warnings(term)
         for terms in (affinity["podAffinity"], affinity["podAntiAffinity"]):
-            selecting += [*terms[HARD], *(one["podAffinityTerm"] for one in terms[SOFT])]
-    for one in selecting:
-        if not one["labelSelector"].is_set:
-            yield f"{one.path}.labelSelector: {_NO_SELECTOR}"
+            selecting += [*terms[HARD], *(term["podAffinityTerm"] for term in terms[SOFT])]
+    for term in selecting:
+        if not term["labelSelector"].is_set:
+            yield f"{term.path}.labelSelector: {_NO_SELECTOR}"
 
 
 def _annotations(template: Field, containers: list[Field]) -> Iterator[str]:
