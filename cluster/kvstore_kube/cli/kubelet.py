@@ -14,6 +14,7 @@ from kvstore_kube.cli.component import (
     run_component,
     with_informers,
 )
+from kvstore_kube.cli.node_network import enter_node, node_network_option
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import SERVICES
@@ -92,6 +93,7 @@ logger = logging.getLogger(__name__)
     is_flag=True,
     help="Give each pod its own network namespace. Requires a non-loopback --pod-cidr.",
 )
+@node_network_option
 @click.option(
     "--cluster-dns", default="", help="IP address of the DNS server for pods. Needs privileges."
 )
@@ -125,6 +127,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
     port: int,
     pod_cidr: str,
     pod_networks: bool,
+    node_network: Path | None,
     cluster_dns: str,
     cluster_domain: str,
     tls_cert_file: Path | None,
@@ -153,6 +156,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
     why_no_runc = why_unavailable()
     if no_process_pods and why_no_runc:
         raise click.ClickException(f"--no-process-pods: cannot run OCI images ({why_no_runc})")
+    on_machine = enter_node(node_network, node_name)
     images = images_dir or root_dir / "images"
     root_dir.mkdir(parents=True, exist_ok=True)
     config = NodeConfig(
@@ -170,7 +174,9 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         node = await keeper.register()
         parent = cgroup_root.strip("/")
         runtime = RuncRuntime(root_dir, control_groups(MOUNT / parent), parent and f"/{parent}")
-        pulls = Pulls(environment, ImageStore(images), registries.replace(",", " ").split())
+        pulls = Pulls(
+            environment, ImageStore(images), registries.replace(",", " ").split(), on_machine
+        )
         preparation = NodePreparation(
             environment.api,
             runtime,
@@ -181,7 +187,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
             can_mount=can_mount(),
             has_user_namespaces=can_mount_in_user_namespace(),
             dns=ClusterDns(cluster_dns, cluster_domain),
-            networks=PodNetworks(address) if pod_networks else None,
+            networks=PodNetworks(address, on_machine) if pod_networks else None,
             certificates=PodCertificates(environment, node_name),
             pulls=None if why_no_runc else pulls,
         )

@@ -12,7 +12,7 @@ from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
 from kvstore_kube.launcher.leftovers import (
     end_containers,
-    remove_pod_networks,
+    remove_shared_network,
     terminate_containers,
 )
 from kvstore_kube.launcher.readiness import Readiness
@@ -37,7 +37,7 @@ from kvstore_kube.launcher.supervisor import Supervisor
     "--network",
     type=click.Choice([str(one) for one in Network]),
     default="loopback",
-    help="Pod networking: loopback addresses, or one network namespace per pod.",
+    help="Pod networking: loopback addresses, or a network namespace per node and pod.",
 )
 @click.option(
     "--without", multiple=True, help="Do not start this component, e.g. `scheduler`. Repeatable."
@@ -67,6 +67,8 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     )
     announcing.start()
     try:
+        supervisor.kill_orphans()
+        remove_shared_network(directory, addresses)
         with host_network(addresses, count):
             try:
                 (directory / nodes.RUNNING).touch()
@@ -74,7 +76,6 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
             finally:
                 terminate_containers(directory)
                 end_containers(directory)
-                remove_pod_networks(addresses)
     except CannotSetUp as error:
         raise click.ClickException(f"cannot set up pod networks: {error}") from error
     (directory / nodes.RUNNING).unlink()

@@ -2,12 +2,14 @@
 
 import logging
 import socket
+from ipaddress import IPv4Network
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import click
 
 from kvstore_kube.cli.component import connection, kubeconfig_option, run_component, with_informers
+from kvstore_kube.cli.node_network import enter_node, node_network_option
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.kube_proxy import nftables
@@ -41,13 +43,35 @@ logger = logging.getLogger(__name__)
     is_flag=True,
     help="Keep Services away from this machine's loopback ports, except the API server's.",
 )
-def proxy(
+@node_network_option
+@click.option(
+    "--machine-address",
+    default="",
+    help="With --node-network: the address that leads to an API server on the machine's loopback.",
+)
+@click.option(
+    "--pod-cidr",
+    default="",
+    callback=lambda _context, _option, text: _cidr(text),
+    help="CIDR of the node's pods, which `externalTrafficPolicy: Local` does not restrict.",
+)
+@click.option(
+    "--outside-nodes",
+    is_flag=True,
+    help="Serve clients that are on no node, as a load balancer does: without node ports, and "
+    "with the endpoints of all nodes.",
+)
+def proxy(  # noqa: PLR0913  # one parameter per flag
     *,
     kubeconfig: Path | None,
     node_name: str,
     node_address: tuple[str, ...],
     proxy_mode: str,
     no_loopback_endpoints: bool,
+    node_network: Path | None,
+    machine_address: str,
+    pod_cidr: str,
+    outside_nodes: bool,
 ) -> None:
     """Run a node's service proxy, which routes service traffic to endpoints.
 
@@ -55,17 +79,21 @@ def proxy(
     CAP_NET_ADMIN. In userspace mode, this process listens on the cluster IPs, which must be
     loopback addresses.
     """
+    enter_node(node_network, node_name)
     api = connection(kubeconfig)
     api_port = (urlsplit(api.server).port or 443) if no_loopback_endpoints else None
 
     async def work(environment: Environment, informers: SharedInformers) -> None:
-        plane = await _plane(proxy_mode, environment, table=f"kube-proxy-{node_address[0]}")
+        plane = await _plane(
+            proxy_mode, environment, table=f"kube-proxy-{node_address[0]}", pod_cidr=pod_cidr
+        )
         component = Proxy(
             environment,
             plane,
-            node_name=node_name,
-            node_addresses=list(node_address),
+            node_name="" if outside_nodes else node_name,
+            node_addresses=[] if outside_nodes else list(node_address),
             only_loopback_port=api_port,
+            machine=machine_address,
         )
         try:
             await with_informers(informers, component.run)
@@ -75,7 +103,14 @@ def proxy(
     run_component("kube-proxy", api, work, host=node_name)
 
 
-async def _plane(mode: str, environment: Environment, *, table: str) -> DataPlane:
+def _cidr(text: str) -> str:
+    try:
+        return text and str(IPv4Network(text))
+    except ValueError as error:
+        raise click.BadParameter(f"{error}; expected a range such as 10.20.1.0/24") from error
+
+
+async def _plane(mode: str, environment: Environment, *, table: str, pod_cidr: str) -> DataPlane:
     """Return the data plane for a proxy mode.
 
     Raises:
@@ -88,4 +123,4 @@ async def _plane(mode: str, environment: Environment, *, table: str) -> DataPlan
         logger.info("using userspace mode%s", f" (no nftables: {reason})" if reason else "")
         return Relay(environment.clock, environment.entropy)
     logger.info("using nftables mode, table %s", table)
-    return NfTables(table)
+    return NfTables(table, pod_cidr)

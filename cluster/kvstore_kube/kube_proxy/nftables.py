@@ -46,8 +46,9 @@ async def why_not() -> str:
 class NfTables:
     """Keeps one nftables table in sync with the rules."""
 
-    def __init__(self, table: str) -> None:
+    def __init__(self, table: str, pod_cidr: str = "") -> None:
         self._table = table
+        self._pod_cidr = pod_cidr
         self._present: frozenset[str] | None = None
         """The table's chains and sets; None if they must be listed from the kernel."""
         self._udp: Mapping[Frontend, frozenset[Backend]] = {}
@@ -66,7 +67,9 @@ class NfTables:
             self._present = None
             return [str(error)]
         udp = {
-            one: frozenset(rule.backends) for one, rule in rules.items() if one.protocol == "UDP"
+            frontend: frozenset(rule.backends + rule.own_backends)
+            for frontend, rule in rules.items()
+            if frontend.protocol == "UDP"
         }
         if udp != self._udp:
             await asyncio.to_thread(conntrack.forget_stale, udp)
@@ -81,7 +84,7 @@ class NfTables:
     async def _bring_to(self, ruleset: Ruleset) -> None:
         if self._present is None:
             self._present = await _names_in(self._table)
-        await _nft(update(self._table, ruleset, self._present))
+        await _nft(update(self._table, ruleset, self._present, self._pod_cidr))
         unused = self._present - ruleset.names
         if unused:
             await _nft(cleanup(self._table, unused))

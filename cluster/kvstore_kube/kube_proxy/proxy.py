@@ -31,10 +31,11 @@ class DataPlane(Protocol):
 class Proxy:
     """Keeps a node's data plane in sync with Services and EndpointSlices.
 
-    With `only_loopback_port`, Services lead to no other port on loopback.
+    With `only_loopback_port`, Services lead to no other port on loopback. `machine` is the address
+    of the machine, if the node has its own network.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         environment: Environment,
         plane: DataPlane,
@@ -42,7 +43,9 @@ class Proxy:
         node_name: str,
         node_addresses: Sequence[str],
         only_loopback_port: int | None = None,
+        machine: str = "",
     ) -> None:
+        self._machine = machine
         self._only_loopback_port = only_loopback_port
         self._restricted: set[str] = set()
         self._plane = plane
@@ -75,10 +78,15 @@ class Proxy:
             self._slices.all(),
             node_name=self._node_name,
             node_addresses=self._node_addresses,
+            machine=self._machine,
         )
         if self._only_loopback_port is not None:
-            allowed = without_loopback(wanted, self._only_loopback_port)
-            restricted = {rule.service for key, rule in wanted.items() if allowed.get(key) != rule}
+            allowed = without_loopback(wanted, self._only_loopback_port, self._machine)
+            restricted = {
+                rule.service
+                for frontend, rule in wanted.items()
+                if frontend not in allowed or len(allowed[frontend].backends) < len(rule.backends)
+            }
             for service in sorted(restricted - self._restricted):
                 logger.warning("ignoring the loopback addresses of Service %s", service)
             wanted, self._restricted = allowed, restricted

@@ -19,6 +19,7 @@ SERVICE_NAME = "kubernetes.io/service-name"
 OTHER_PROXY = "service.kubernetes.io/service-proxy-name"
 """A service with this label is left to another proxy."""
 _AFFINITY_S = 10800
+_INTERNAL, _EXTERNAL = "internalTrafficPolicy", "externalTrafficPolicy"
 
 
 class Backend(NamedTuple):
@@ -44,6 +45,10 @@ class Rule:
     backends: tuple[Backend, ...]
     affinity_s: int = 0
     """The session affinity timeout; 0 balances every connection separately."""
+    is_elsewhere: bool = False
+    """Whether a `Local` policy has left no backends. Connections are then dropped, not refused."""
+    own_backends: tuple[Backend, ...] = ()
+    """If any, the backends for the node and its pods, which no external policy restricts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +57,7 @@ class _Found:
     is_ready: bool
     is_serving: bool
     node: str
+    """Empty unless the endpoint names its node."""
 
 
 def rules(
@@ -60,8 +66,14 @@ def rules(
     *,
     node_name: str,
     node_addresses: Sequence[str],
+    machine: str = "",
 ) -> dict[Frontend, Rule]:
-    """Return all rules of a node. If two Services claim the same frontend, the first wins."""
+    """Return all rules of a node. If two Services claim the same frontend, the first wins.
+
+    Without `node_name`, they are for clients outside the nodes, for which no endpoint is more local
+    than another. With `machine`, an endpoint that has this node's address but names no node is a
+    program on the machine of that address.
+    """
     by_service: dict[str, list[JsonObject]] = {}
     for one in slices:
         name = string_at(object_at(one, "metadata", "labels"), SERVICE_NAME)
@@ -74,14 +86,25 @@ def rules(
         if string_at(service, "spec", "type") == "ExternalName" or OTHER_PROXY in labels:
             continue
         for port in list_at(service, "spec", "ports"):
-            ready = _endpoints(by_service.get(key, ()), string_at(port, "name"))
+            endpoints = [
+                replace(endpoint, backend=endpoint.backend._replace(address=machine))
+                if machine and not endpoint.node and endpoint.backend.address in node_addresses
+                else endpoint
+                for endpoint in _endpoints(by_service.get(key, ()), string_at(port, "name"))
+            ]
+            name = f"{key}:{string_at(port, 'name')}"
+            anywhere = Rule(name, _backends(endpoints), _affinity_s(service))
+            near = _backends([endpoint for endpoint in endpoints if endpoint.node == node_name])
+            local = replace(
+                anywhere, backends=near, is_elsewhere=bool(anywhere.backends and not near)
+            )
             for frontend, policy in _frontends(service, port, node_addresses):
-                rule = Rule(
-                    f"{key}:{string_at(port, 'name')}",
-                    _backends(ready, is_local=policy == "Local", node_name=node_name),
-                    _affinity_s(service),
-                )
-                found.setdefault(frontend, rule)
+                if not node_name or string_at(service, "spec", policy) != "Local":
+                    found.setdefault(frontend, anywhere)
+                elif policy == _INTERNAL:
+                    found.setdefault(frontend, local)
+                else:
+                    found.setdefault(frontend, replace(local, own_backends=anywhere.backends))
     return found
 
 
@@ -95,18 +118,28 @@ def _is_routable(text: str) -> bool:
     return not address.is_loopback and not address.is_unspecified
 
 
-def without_loopback(found: Mapping[Frontend, Rule], api_port: int) -> dict[Frontend, Rule]:
+def without_loopback(
+    found: Mapping[Frontend, Rule], api_port: int, machine: str = ""
+) -> dict[Frontend, Rule]:
     """Return rules that neither capture loopback ports nor lead to any but the API server's.
 
     The port decides, and not the Service: anyone who may write EndpointSlices in `default` can add
-    endpoints to `kubernetes`.
+    endpoints to `kubernetes`. A node with its own loopback reaches that port at `machine`.
     """
 
-    def is_allowed(backend: Backend) -> bool:
-        return _is_routable(backend.address) or backend.port == api_port
+    def allowed(backends: Sequence[Backend]) -> tuple[Backend, ...]:
+        return tuple(
+            backend
+            if _is_routable(backend.address)
+            else Backend(machine or backend.address, api_port)
+            for backend in backends
+            if _is_routable(backend.address) or backend.port == api_port
+        )
 
     return {
-        frontend: replace(rule, backends=tuple(filter(is_allowed, rule.backends)))
+        frontend: replace(
+            rule, backends=allowed(rule.backends), own_backends=allowed(rule.own_backends)
+        )
         for frontend, rule in found.items()
         if _is_routable(frontend.address)
     }
@@ -115,24 +148,22 @@ def without_loopback(found: Mapping[Frontend, Rule], api_port: int) -> dict[Fron
 def _frontends(
     service: JsonObject, port: JsonObject, node_addresses: Sequence[str]
 ) -> Iterable[tuple[Frontend, str]]:
-    """Yield the frontends of a Service port, each with its traffic policy."""
+    """Yield the frontends of a Service port, each with the field of its traffic policy."""
     protocol = string_at(port, "protocol") or "TCP"
     number = integer_at(port, "port")
-    inner = string_at(service, "spec", "internalTrafficPolicy")
-    outer = string_at(service, "spec", "externalTrafficPolicy")
     addresses = list_at(service, "spec", "clusterIPs") or [string_at(service, "spec", "clusterIP")]
     for address in addresses:
         if address not in ("", "None"):
-            yield Frontend(str(address), number, protocol), inner
+            yield Frontend(str(address), number, protocol), _INTERNAL
     for address in list_at(service, "spec", "externalIPs"):
-        yield Frontend(str(address), number, protocol), outer
+        yield Frontend(str(address), number, protocol), _EXTERNAL
     for one in list_at(service, "status", "loadBalancer", "ingress"):
         if string_at(one, "ip") and string_at(one, "ipMode") != "Proxy":
-            yield Frontend(string_at(one, "ip"), number, protocol), outer
+            yield Frontend(string_at(one, "ip"), number, protocol), _EXTERNAL
     node_port = integer_at(port, "nodePort")
     if node_port:
         for address in node_addresses:
-            yield Frontend(address, node_port, protocol), outer
+            yield Frontend(address, node_port, protocol), _EXTERNAL
 
 
 def _endpoints(slices: Iterable[JsonObject], port_name: str) -> list[_Found]:
@@ -154,10 +185,9 @@ def _endpoints(slices: Iterable[JsonObject], port_name: str) -> list[_Found]:
     return [found[backend] for backend in sorted(found)]
 
 
-def _backends(found: Sequence[_Found], *, is_local: bool, node_name: str) -> tuple[Backend, ...]:
-    near = [one for one in found if not is_local or one.node == node_name]
-    ready = tuple(one.backend for one in near if one.is_ready)
-    return ready or tuple(one.backend for one in near if one.is_serving)
+def _backends(endpoints: Sequence[_Found]) -> tuple[Backend, ...]:
+    ready = tuple(endpoint.backend for endpoint in endpoints if endpoint.is_ready)
+    return ready or tuple(endpoint.backend for endpoint in endpoints if endpoint.is_serving)
 
 
 def _affinity_s(service: JsonObject) -> int:

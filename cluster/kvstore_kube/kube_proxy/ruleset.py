@@ -1,6 +1,7 @@
 """Renders proxy rules as an nftables table. Pure.
 
-    services    map     address . protocol . port to the Service's chain
+    services    map     address . protocol . port to the Service's chain, or to `drop`
+    own         map     the same, and before it, for connections from the node and its pods
     closed      set     the same key, for Services without endpoints: connections are rejected
     hairpins    set     endpoint . endpoint, for a pod that reaches itself through a Service
     service-H   chain   picks an endpoint at random, or by session affinity
@@ -21,6 +22,7 @@ from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule
 _BASE = """\
 add table ip {table}
 add map ip {table} services {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
+add map ip {table} own {{ type ipv4_addr . inet_proto . inet_service : verdict; }}
 add set ip {table} closed {{ type ipv4_addr . inet_proto . inet_service; }}
 add set ip {table} hairpins {{ type ipv4_addr . ipv4_addr; }}
 add chain ip {table} prerouting {{ type nat hook prerouting priority -100; }}
@@ -31,6 +33,7 @@ add chain ip {table} refuse-forward {{ type filter hook forward priority 0; }}
 add chain ip {table} refuse-output {{ type filter hook output priority 0; }}
 """
 _LEAD = "ip daddr . meta l4proto . th dport vmap @services"
+_LEAD_OWN = "ip daddr . meta l4proto . th dport vmap @own"
 _REFUSE = "ct state new ip daddr . meta l4proto . th dport @closed reject"
 _BASE_RULES = {
     "prerouting": _LEAD,
@@ -53,6 +56,9 @@ class Ruleset:
 
     services: dict[Frontend, str] = field(default_factory=dict)
     """The chain of each frontend that has endpoints."""
+    own: dict[Frontend, str] = field(default_factory=dict)
+    """The chain for the node and its pods, where that differs."""
+    dropped: list[Frontend] = field(default_factory=list)
     closed: list[Frontend] = field(default_factory=list)
     endpoints: set[str] = field(default_factory=set)
     """The addresses of all endpoints."""
@@ -75,20 +81,32 @@ def compiled(rules: Mapping[Frontend, Rule]) -> tuple[Ruleset, list[str]]:
         if not is_ipv4(frontend.address):
             failures.append(f"{frontend.address}:{frontend.port}: only IPv4 is supported")
             continue
-        backends = [backend for backend in rule.backends if is_ipv4(backend.address)]
-        if backends:
-            ruleset.endpoints.update(backend.address for backend in backends)
+        if backends := _ipv4(rule.own_backends):
+            ruleset.own[frontend] = _add_service(ruleset, frontend.protocol, rule, backends)
+        if backends := _ipv4(rule.backends):
             ruleset.services[frontend] = _add_service(ruleset, frontend.protocol, rule, backends)
+        elif rule.is_elsewhere:
+            ruleset.dropped.append(frontend)
         else:
             ruleset.closed.append(frontend)
     return ruleset, failures
 
 
-def update(table: str, ruleset: Ruleset, present: frozenset[str]) -> str:
-    """Return the transaction that updates a table which has the chains and sets `present`."""
+def _ipv4(backends: Iterable[Backend]) -> list[Backend]:
+    return [backend for backend in backends if is_ipv4(backend.address)]
+
+
+def update(table: str, ruleset: Ruleset, present: frozenset[str], pod_cidr: str = "") -> str:
+    """Return the transaction that updates a table which has the chains and sets `present`.
+
+    Without `pod_cidr`, the node's own connections cannot be told from external ones.
+    """
     lines = [_BASE.format(table=table)]
     for chain, rule in _BASE_RULES.items():
         lines += [f"flush chain ip {table} {chain}", f"add rule ip {table} {chain} {rule}"]
+    if pod_cidr:
+        lines.append(f"insert rule ip {table} prerouting ip saddr {pod_cidr} {_LEAD_OWN}")
+        lines.append(f"insert rule ip {table} output {_LEAD_OWN}")
     for name, declared in ruleset.sets.items():
         if name not in present:
             lines.append(f"add set ip {table} {name} {{ {declared} }}")
@@ -96,10 +114,14 @@ def update(table: str, ruleset: Ruleset, present: frozenset[str]) -> str:
         if name not in present:
             lines.append(f"add chain ip {table} {name}")
             lines += [f"add rule ip {table} {name} {rule}" for rule in chain_rules]
-    lines += [f"flush map ip {table} services"]
+    lines += [f"flush map ip {table} {name}" for name in ("services", "own")]
     lines += [f"flush set ip {table} {name}" for name in ("closed", "hairpins")]
-    goals = [f"{_key(one)} : goto {chain}" for one, chain in ruleset.services.items()]
-    lines += _elements(table, "services", goals)
+    for name, chains in (("services", ruleset.services), ("own", ruleset.own)):
+        goals = [f"{_key(frontend)} : goto {chain}" for frontend, chain in chains.items()]
+        lines += _elements(table, name, goals)
+    lines += _elements(
+        table, "services", [f"{_key(frontend)} : drop" for frontend in ruleset.dropped]
+    )
     lines += _elements(table, "closed", [_key(one) for one in ruleset.closed])
     twice = [f"{address} . {address}" for address in sorted(ruleset.endpoints)]
     lines += _elements(table, "hairpins", twice)
@@ -125,6 +147,7 @@ def _add_service(ruleset: Ruleset, protocol: str, rule: Rule, backends: list[Bac
     """Add the chains of a rule, and return the name of its service chain."""
     match = f"meta l4proto {protocol.lower()}"
     count = len(backends)
+    ruleset.endpoints.update(backend.address for backend in backends)
     if not rule.affinity_s:
         goals = ", ".join(f"{n} : {one.address} . {one.port}" for n, one in enumerate(backends))
         chosen = f"{match} dnat ip addr . port to numgen random mod {count} map {{ {goals} }}"

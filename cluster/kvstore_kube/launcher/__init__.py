@@ -4,7 +4,7 @@ companion         plans the API server process of `kvstore local up --kube`
 nodes             plans the other components, for `--nodes`
 leftovers         removes the containers, mounts and networks that outlive them
 supervisor        keeps those components running; `readiness` waits for their nodes
-addresses         the IP ranges; `host_network` configures the host for pod namespaces
+addresses         the IP ranges; `host_network` creates the nodes' networks from `network_rules`
 rootless          an ordinary user's subordinate IDs; `rootless_namespaces` holds and connects them
 pki               the CA, certificates and keys
 kubeconfig        writes kubeconfigs; `own_kubeconfig` edits the user's own

@@ -18,7 +18,7 @@ class Network(StrEnum):
     LOOPBACK = "loopback"
     """Each pod listens at its own loopback address of this machine."""
     NAMESPACES = "namespaces"
-    """Each pod has its own network namespace, and so can bind any port."""
+    """Each node and each pod has its own network namespace, and so can bind any port."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +76,11 @@ class Addresses:
     def dns(self) -> str:
         """The address of the cluster's DNS server: the tenth of the services' range."""
         return f"{self._services}.0.10"
+
+    @property
+    def machine(self) -> str:
+        """The address of this machine among nodes that have their own networks."""
+        return f"{self._pods}.0.1"
 
     def nodes(self, count: int) -> list[Node]:
         """Return the nodes: n1, n2 ... each with 253 addresses for pods."""

@@ -1,21 +1,17 @@
 """Removes what outlives the processes of a cluster: containers, mounts and networks."""
 
-import asyncio
-import errno
 import signal
 import socket
-import subprocess
 import time
 from pathlib import Path
 
 from kvstore_kube.kubelet.runtime.interface import Phase
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime
-from kvstore_kube.kubelet.sandbox.host_ports import removal
-from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
-from kvstore_kube.launcher.addresses import Addresses, Network
-from kvstore_kube.launcher.host_network import host_network
+from kvstore_kube.launcher import host_network
+from kvstore_kube.launcher.addresses import Addresses
 
 _KUBELET_PORT = 10250
+_PROBE_S = 1.0
 _GRACE_S = 10.0
 _POLL_S = 0.05
 
@@ -58,24 +54,23 @@ def _runtimes(directory: Path) -> list[RuncRuntime]:
     return [RuncRuntime(pods.parent) for pods in directory.glob("n[0-9]*/pods")]
 
 
-def remove_pod_networks(addresses: Addresses) -> None:
-    """Remove the namespaces, interfaces and firewall rules of all pods."""
-    if addresses.network is Network.NAMESPACES:
-        asyncio.run(PodNetworks("").keep_only(addresses.pod_range, ()))
-
-
-def remove_network(addresses: Addresses, count: int) -> None:
+def remove_network(addresses: Addresses) -> None:
     """Remove the network of a cluster that was killed, unless another one has taken it over."""
-    if addresses.network is Network.LOOPBACK:
+    if not addresses.has_networks or not host_network.own_addresses(addresses):
         return
-    nodes = addresses.nodes(count)
-    try:
-        socket.create_server((nodes[0].address, _KUBELET_PORT)).close()
-    except OSError as error:
-        if error.errno in (errno.EADDRINUSE, errno.EADDRNOTAVAIL):  # taken over, or gone
-            return
-        raise
-    with host_network(addresses, count):
-        remove_pod_networks(addresses)
-        script = "".join(removal(f"kube-proxy-{node.address}") for node in nodes)
-        subprocess.run(["nft", "-f", "-"], input=script, text=True, check=True)
+    with socket.socket() as probe:
+        probe.settimeout(_PROBE_S)
+        is_taken_over = not probe.connect_ex((addresses.nodes(1)[0].address, _KUBELET_PORT))
+    if not is_taken_over:
+        host_network.remove(addresses)
+
+
+def remove_shared_network(directory: Path, addresses: Addresses) -> None:
+    """Remove a killed cluster's network and containers if its nodes lack namespaces.
+
+    Earlier releases made each node an address on the machine's loopback interface.
+    """
+    if addresses.has_networks and set(host_network.own_addresses(addresses)) - {addresses.machine}:
+        terminate_containers(directory)
+        end_containers(directory)
+        host_network.remove(addresses)

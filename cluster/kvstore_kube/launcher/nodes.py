@@ -12,6 +12,7 @@ from kvstore.local.supervision import LIST_FILE
 from kvstore_kube.kubelet.namespaces import is_rootless
 from kvstore_kube.launcher import companion, kubeconfig, pki, rootless
 from kvstore_kube.launcher.addresses import Addresses, Network
+from kvstore_kube.launcher.host_network import namespace_file
 from kvstore_kube.launcher.supervisor import Program
 
 NAME = "kube-nodes"
@@ -129,13 +130,13 @@ def _release(place: Place) -> None:
     from kvstore_kube.launcher import leftovers
 
     directory = place.directory / companion.DIRECTORY
-    count, addresses = _layout(place)
+    _, addresses = _layout(place)
     if rootless.is_used(directory):  # mounts and networks end with its namespaces
         leftovers.kill_containers(directory)
     else:
         leftovers.end_containers(directory)
         if any((directory / one).exists() for one in (RUNNING, LIST_FILE)):
-            leftovers.remove_network(addresses, count)
+            leftovers.remove_network(addresses)
     for one in (RUNNING, LIST_FILE):
         (directory / one).unlink(missing_ok=True)
 
@@ -196,7 +197,18 @@ def programs(
             f"--port={dns}",
         ),
     ]
+    if has_networks:
+        outside = ("--outside-nodes", f"--node-address={addresses.machine}")
+        found.append(
+            program("proxy-machine", "proxy", "proxy", *outside, "--no-loopback-endpoints")
+        )
     for node in addresses.nodes(count):
+        own_host = [f"--node-network={namespace_file(node)}"] if has_networks else []
+        behind_machine = [
+            "--no-loopback-endpoints",
+            f"--pod-cidr={node.pod_cidr}",
+            f"--machine-address={addresses.machine}",
+        ]
         found += [
             program(
                 f"kubelet-{node.name}",
@@ -209,6 +221,7 @@ def programs(
                 f"--address={node.address}",
                 f"--pod-cidr={node.pod_cidr}",
                 *(["--pod-networks"] if has_networks else []),
+                *own_host,
                 *([f"--cluster-dns={addresses.dns}"] if dns == DNS_PORT else []),
                 f"--tls-cert-file={_serving(directory, node.name)}.crt",
                 f"--tls-private-key-file={_serving(directory, node.name)}.key",
@@ -220,7 +233,8 @@ def programs(
                 "proxy",
                 f"--node-name={node.name}",
                 f"--node-address={node.address}",
-                *(["--no-loopback-endpoints"] if has_networks else []),
+                *(behind_machine if has_networks else []),
+                *own_host,
             ),
         ]
     return found

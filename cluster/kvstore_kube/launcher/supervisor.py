@@ -45,7 +45,6 @@ class Supervisor:
 
     def run(self, stopping: threading.Event) -> None:
         """Keep all processes running until `stopping` is set, then stop them."""
-        self._kill_orphans()
         try:
             for program in self._programs:
                 self._kept[program.name] = SupervisedProcess(partial(_start, program))
@@ -56,11 +55,11 @@ class Supervisor:
         finally:
             self._stop()
 
-    def _kill_orphans(self) -> None:
+    def kill_orphans(self) -> None:
         """Kill the processes left by a supervisor that was killed, so that none runs twice."""
-        commands = {program.name: program.command for program in self._programs}
-        for name, pid, _ in read_list(self._list_file):
-            if tuple(command_line(pid)) == commands.get(name):
+        for _, pid, _ in read_list(self._list_file):
+            # Not by their whole command line: the flags or the number of nodes may have changed.
+            if any(f"={self._list_file.parent}/" in word for word in command_line(pid)):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
 

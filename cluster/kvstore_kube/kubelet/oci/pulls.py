@@ -4,7 +4,7 @@ import asyncio
 import base64
 import json
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from weakref import WeakValueDictionary
 
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable
@@ -33,16 +33,24 @@ class Pulling(CannotStart):
 
 
 class Pulls:
-    """Pulls in the background, from `registries` (`HOST` or `HOST:PORT`), or from any if empty."""
+    """Pulls in the background, from `registries` (`HOST` or `HOST:PORT`), or from any if empty.
+
+    `prefix` precedes the commands that connect to a registry.
+    """
 
     def __init__(
-        self, environment: Environment, store: ImageStore, registries: Collection[str] = ()
+        self,
+        environment: Environment,
+        store: ImageStore,
+        registries: Collection[str] = (),
+        prefix: Sequence[str] = (),
     ) -> None:
         self._api = environment.api
         self._recorder = environment.recorder
         self._clock = environment.clock
         self._store = store
         self._registries = registries
+        self._prefix = prefix
         self._slots = asyncio.Semaphore(_PULLS_MAX)
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """By image, so that the replicas that wait for one download take only one slot."""
@@ -125,7 +133,7 @@ class Pulls:
         ]
         for logins in matching[:_LOGINS_MAX] or [{}]:
             try:
-                return await sources.pull(self._store, name, logins, report)
+                return await sources.pull(self._store, name, logins, report, self._prefix)
             except ImageError as error:
                 errors.append(str(error))
         text = "; ".join(dict.fromkeys(errors))

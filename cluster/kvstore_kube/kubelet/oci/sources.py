@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -31,7 +31,11 @@ _INDEX_BYTES_MAX = 4 << 20
 
 
 async def pull(
-    store: ImageStore, name: Reference, logins: JsonObject, report: Callable[[int], None]
+    store: ImageStore,
+    name: Reference,
+    logins: JsonObject,
+    report: Callable[[int], None],
+    prefix: Sequence[str] = (),
 ) -> StoredImage:
     """Ask the registry which image a name means, and download it unless the store has it.
 
@@ -44,7 +48,9 @@ async def pull(
             if name.is_loopback:
                 flags.append("tls-verify=false")
             check = tools.Download(draft, report).check
-            run = partial(tools.run, directory=draft, check=check, descriptors=[file.fileno()])
+            run = partial(
+                tools.run, *prefix, directory=draft, check=check, descriptors=[file.fileno()]
+            )
             manifest = await run(
                 "skopeo", "inspect", "--raw", *(f"--{one}" for one in flags), f"docker://{name}"
             )

@@ -95,6 +95,8 @@ def fqdn_of(pod: JsonObject, domain: str) -> str:
 def hosts_of(pod: JsonObject, address: str, domain: str, machine: str) -> str:
     """Return a pod's hosts file, with `hostAliases`. With `hostNetwork`, it extends the host's."""
     lines = ["# Kubernetes-managed hosts file (host network).", machine.rstrip("\n")]
+    if (node := string_at(pod, "spec", "nodeName")) and node not in machine.split():
+        lines.append(f"{address}\t{node}")  # the hostname of a node with its own network
     if member(pod, "spec", "hostNetwork") is not True:
         lines = ["# Kubernetes-managed hosts file.", "127.0.0.1\tlocalhost", "::1\tlocalhost"]
         lines.append("\t".join(_unique([address, fqdn_of(pod, domain), hostname_of(pod)])))

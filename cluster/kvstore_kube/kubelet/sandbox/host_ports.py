@@ -20,7 +20,7 @@ table ip {table} {{
   }}
   chain postrouting {{
     type nat hook postrouting priority 101;
-    ct status dnat ip saddr {{ 127.0.0.0/8, {pod} }} ip daddr {pod} snat to {node}
+    ct status dnat ip saddr {{ 127.0.0.0/8, {pod} }} ip daddr {pod} masquerade
   }}
 }}
 """
@@ -64,8 +64,8 @@ def _is_same(one: HostPort, other: HostPort) -> bool:
 def forwarding(table: str, ports: Iterable[HostPort], *, pod: str, node: str) -> str:
     """Return the nftables transaction that DNATs host ports to the pod IP.
 
-    Traffic from loopback or from the pod itself is SNATed to the node's address, because replies
-    could not be routed back otherwise.
+    Traffic from loopback or from the pod itself is masqueraded, because replies could not
+    be routed back otherwise.
     """
     rules = [
         f"ip daddr {one.address or node} {one.protocol.lower()} dport {one.number}"
@@ -73,7 +73,7 @@ def forwarding(table: str, ports: Iterable[HostPort], *, pod: str, node: str) ->
         for one in ports
         if is_ipv4(one.address or node)
     ]
-    return _TABLE.format(table=table, rules="\n    ".join(rules), pod=pod, node=node)
+    return _TABLE.format(table=table, rules="\n    ".join(rules), pod=pod)
 
 
 def removal(table: str) -> str:

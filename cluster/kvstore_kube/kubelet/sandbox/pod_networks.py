@@ -24,7 +24,7 @@ from kvstore_kube.kubelet.sandbox.host_ports import HostPort, forwarding, remova
 T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
-_NAMESPACES = Path("/run/netns")
+NAMESPACES = Path("/run/netns")
 _NAME = "pod-"
 _SETTINGS = Path("/proc/sys/net/ipv4/conf")
 """A directory per interface. /sys/class/net would show another network after `nsenter --net`."""
@@ -48,15 +48,19 @@ come before NAT, so a Service can still lead to the API server."""
 
 
 class PodNetworks:
-    """Creates and removes pod networks. `node` is the host's address as pods see it."""
+    """Creates and removes pod networks. `node` is the host's address as pods see it.
 
-    def __init__(self, node: str) -> None:
+    If the node has its own network, `on_machine` is the prefix for commands in the machine's.
+    """
+
+    def __init__(self, node: str, on_machine: Sequence[str] = ()) -> None:
         self._node = node
+        self._on_machine = on_machine
         self._nft_lock = asyncio.Lock()
 
     def namespace(self, address: str) -> Path:
         """Return the path of the network namespace of the pod with this IP."""
-        return _NAMESPACES / f"{_NAME}{address}"
+        return NAMESPACES / f"{_NAME}{address}"
 
     async def join(self, address: str, ports: Sequence[HostPort] = ()) -> None:
         """Create a pod's network unless it exists, and forward the host `ports` to it.
@@ -92,6 +96,10 @@ class PodNetworks:
         if ports:
             await _ip(f"link set {interface} alias {_PUBLIC}")
             await self._nft(forwarding(interface, ports, pod=address, node=self._node))
+            elsewhere = [port for port in ports if port.address not in ("", self._node)]
+            if elsewhere and self._on_machine:  # such as 127.0.0.1
+                script = forwarding(interface, elsewhere, pod=address, node=self._node)
+                await self._nft(script, self._on_machine)
         await _ip(f"link set {interface} alias {_COMPLETE}{_PUBLIC if ports else ''}")
 
     async def leave(self, address: str) -> None:
@@ -100,6 +108,8 @@ class PodNetworks:
         try:
             if (await _alias(interface)).endswith(_PUBLIC):
                 await self._nft(removal(interface))
+                if self._on_machine:
+                    await self._nft(removal(interface), self._on_machine)
             if (_SETTINGS / interface).exists():
                 await _ip(f"link del {interface}")
             if namespace.exists():
@@ -115,15 +125,15 @@ class PodNetworks:
             if address not in addresses:
                 await self.leave(address)
 
-    async def _nft(self, script: str) -> None:
+    async def _nft(self, script: str, prefix: Sequence[str] = ()) -> None:
         # nft rereads all tables whenever another nft commits, so many at once starve each other.
         async with self._nft_lock:
-            await _run("nft", "--file", "-", script=script)
+            await _run(*prefix, "nft", "--file", "-", script=script)
 
 
 def addresses_in(pods: str) -> list[str]:
     """Return the IPs in the CIDR `pods` that have a network namespace."""
-    found = [one.name.removeprefix(_NAME) for one in _NAMESPACES.glob(f"{_NAME}*")]
+    found = [one.name.removeprefix(_NAME) for one in NAMESPACES.glob(f"{_NAME}*")]
     return [address for address in found if ip_address(address) in ip_network(pods)]
 
 
