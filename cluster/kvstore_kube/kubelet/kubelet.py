@@ -10,10 +10,11 @@ from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import Change, key_of
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
 from kvstore_kube.kubelet.node import NodeConfig
+from kvstore_kube.kubelet.pods.dependencies import Node
 from kvstore_kube.kubelet.pods.manifests import is_mirror
 from kvstore_kube.kubelet.pods.pod_lifecycle import has_ended
 from kvstore_kube.kubelet.pods.pod_status import latest_runs
-from kvstore_kube.kubelet.pods.pod_worker import Node, PodWorker
+from kvstore_kube.kubelet.pods.pod_worker import PodWorker
 from kvstore_kube.kubelet.pods.resizing import Obstacle, why_pending
 from kvstore_kube.kubelet.pods.static_pods import StaticPods
 from kvstore_kube.kubelet.runtime.interface import Run, Runtime
@@ -100,7 +101,7 @@ class Kubelet:
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             # Start with the pods that have an IP, so that no newer pod is allocated it.
-            for pod in sorted(self._pods.all(), key=_is_without_address):
+            for pod in sorted(self._pods.all(), key=lambda pod: not self._last_address(pod)):
                 if not is_mirror(pod):
                     self._add_pod(pod)
             self._follow_manifests()
@@ -230,7 +231,12 @@ class Kubelet:
     def _address_of(self, uid: str, pod: JsonObject) -> str:
         if member(pod, "spec", "hostNetwork") is True:
             return self._node.host_ip
-        return self._addresses.take(uid, string_at(pod, "status", "podIP"))
+        return self._addresses.take(uid, self._last_address(pod))
+
+    def _last_address(self, pod: JsonObject) -> str:
+        """Return the IP that a pod had before, if any. Its status may not have been written."""
+        sandbox = self._runtime.sandbox(string_at(pod, "metadata", "uid"))
+        return (sandbox.pod_ip if sandbox else "") or string_at(pod, "status", "podIP")
 
     def _begin(
         self, uid: str, pod: JsonObject, address: str, *, is_static: bool = False
@@ -259,7 +265,3 @@ class Kubelet:
             for pod in self._pods.all():  # a pod may be waiting for an IP
                 if string_at(pod, "metadata", "uid") not in self._workers and not is_mirror(pod):
                     self._add_pod(pod)
-
-
-def _is_without_address(pod: JsonObject) -> bool:
-    return not string_at(pod, "status", "podIP")

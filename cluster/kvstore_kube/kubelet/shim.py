@@ -22,6 +22,7 @@ import time
 import warnings  # noqa: F401  # execvpe imports it, possibly after a mount hides the stdlib
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import cache
 from typing import Any
 
 if not __package__:  # run as a script, with only the standard library on the path
@@ -58,7 +59,7 @@ def main(directory: str) -> None:
     # As a subreaper, the shim adopts the container's orphaned processes.
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     # During an upgrade, an old kubelet, which writes fewer keys, may start the new shim.
-    running = {"image": config.get("image", "")}
+    running = {"image": config.get("image", ""), "boot": boot_id()}
     log, bundle = _Log(config["log"]), Bundle(directory)
     try:
         if isolation := config.get("isolation"):
@@ -153,6 +154,13 @@ def start_time(pid: int) -> int:
     """Return a process's start time in ticks since boot, which detects PID reuse."""
     with open(f"/proc/{pid}/stat", "rb") as file:
         return int(file.read().rpartition(b")")[2].split()[19])
+
+
+@cache
+def boot_id() -> str:
+    """Return the ID of this boot of the machine."""
+    with open("/proc/sys/kernel/random/boot_id") as file:
+        return file.read().strip()
 
 
 def _become_container(config: dict[str, Any], streams: _Streams, directory: str) -> None:

@@ -1,141 +1,34 @@
-"""The kubelet against a fake API server and runtime, including restarts."""
+"""The kubelet against a fake API server and runtime.
+
+A test that takes `machine` runs in every `Way`. Those that count a container's starts are
+marked `same_sandbox`, which leaves out the way that restarts all containers.
+"""
 
 import asyncio
-import contextlib
 import json
 import signal
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from kvstore_kube.informer.api import Ref
-from kvstore_kube.informer.environment import Environment
-from kvstore_kube.informer.resources import CONFIG_MAPS, NODES, PODS, SERVICES
+from kvstore_kube.informer.resources import CONFIG_MAPS, PODS
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.idle_node import EXIT_CODE, IdlePreparation
-from kvstore_kube.kubelet.kubelet import Kubelet
-from kvstore_kube.kubelet.node import NodeConfig
-from kvstore_kube.kubelet.pods import pod_worker
-from kvstore_kube.kubelet.runtime.idle_runtime import IdleRuntime
-from kvstore_kube.kubelet.runtime.interface import ContainerConfig, ContainerId
-from kvstore_kube.kubelet.sandbox.images import Images
-from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
-from tests.support.kube_fake_api import FakeApi, SettableClock
-from tests.support.kube_objects import node, pod
-from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
-
-
-class HookedRuntime(IdleRuntime):
-    """A fake runtime whose exec results the test controls."""
-
-    def __init__(self, directory: Path) -> None:
-        super().__init__(directory, SettableClock())
-        self.codes: asyncio.Queue[int] = asyncio.Queue()
-        self.started: list[ContainerId] = []
-        self.configs: dict[str, ContainerConfig] = {}
-        self.is_stubborn = False
-        """Whether containers ignore every signal but SIGKILL."""
-
-    def start(self, container: ContainerId, config: ContainerConfig) -> None:
-        if container not in (run.id for run in self.runs()):
-            self.started.append(container)
-            self.configs[container.name] = config
-        super().start(container, config)
-
-    def signal(self, container: ContainerId, number: int) -> None:
-        if number == signal.SIGKILL or not self.is_stubborn:
-            super().signal(container, number)
-
-    async def execute(
-        self, container: ContainerId, command: Sequence[str], timeout_s: float
-    ) -> tuple[int, str]:
-        return await self.codes.get(), ""
-
-
-class Machine:
-    """A node whose kubelet can be restarted."""
-
-    def __init__(self, directory: Path, pod_cidr: str = "127.20.1.0/24") -> None:
-        self.clock = SettableClock()
-        self.api = FakeApi(self.clock)
-        self.runtime = HookedRuntime(directory)
-        self.config = NodeConfig(
-            name="n1",
-            address="127.20.1.1",
-            port=1,
-            directory=directory,
-            pod_cidr=pod_cidr,
-            manifests=directory / "manifests",
-        )
-        self.config.manifests.mkdir()
-        self.node: JsonObject = {}
-        self.api.put(NODES, node("n1"))
-        self.informers = LateInformers(self.api)
-        self.recorder = SilentRecorder()
-        self.preparation: type[NodePreparation] = NodePreparation
-
-    def kubelet(self) -> Kubelet:
-        informers = self.informers = LateInformers(self.api)
-        environment = Environment(self.api, informers, self.recorder, self.clock, CountingEntropy())
-        images = Images(self.config.directory)
-        services = informers.store(SERVICES)
-        preparation = self.preparation(
-            self.api,
-            self.runtime,
-            images,
-            self.clock,
-            self.node,
-            services=services,
-            can_mount=False,
-        )
-        made = Kubelet(environment, self.runtime, preparation, self.config)
-        informers.relist()
-        return made
-
-    def status(self, name: str) -> JsonObject:
-        found = self.api.collection(PODS).objects.get(f"default/{name}", {})
-        return dict(found.get("status") or {})
-
-    @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
-        """Run a kubelet inside the block."""
-        task = asyncio.ensure_future(self.kubelet().run())
-        try:
-            yield
-        finally:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
-
-    async def until(self, is_so: Callable[[], bool], *, notifies: bool = True) -> None:
-        """Wait for a condition; with `notifies`, deliver pod events to the kubelet meanwhile."""
-        async with asyncio.timeout(60):
-            while not is_so():
-                for late in self.informers.behind() if notifies else ():
-                    self.informers.deliver(late)
-                await asyncio.sleep(0)
-
-    async def until_running(self, *names: str) -> None:
-        async with self.running():
-            await self.until(
-                lambda: all(self.status(name).get("phase") == "Running" for name in names)
-            )
-
+from kvstore_kube.kubelet.pods import run_supervisor
+from kvstore_kube.kubelet.runtime.interface import ContainerId
+from tests.support.kube_objects import pod
+from tests.support.kubelet_machine import HookedRuntime, Machine, Way, placed
 
 ITERATIONS = 100
-
-
-def placed(name: str) -> JsonObject:
-    one = pod(name, nodeName="n1")
-    one["spec"]["containers"][0]["image"] = "busybox"
-    return one
+same_sandbox = pytest.mark.parametrize("way", [Way.UNDISTURBED, Way.KUBELET_RESTART])
 
 
 async def test_a_pod_keeps_its_address_though_a_newer_one_comes_first_in_the_list(
-    tmp_path: Path,
+    machine: Machine,
 ) -> None:
-    machine = Machine(tmp_path)
     machine.api.put(PODS, placed("web"))
     await machine.until_running("web")
     address = machine.status("web")["podIP"]
@@ -160,8 +53,9 @@ async def test_a_stale_watch_event_does_not_change_the_pod_status(tmp_path: Path
             assert machine.status("web") == written
 
 
-async def test_a_terminated_pod_releases_its_ip(tmp_path: Path) -> None:
-    machine = Machine(tmp_path, pod_cidr="127.20.1.0/30")
+@same_sandbox
+async def test_a_terminated_pod_releases_its_ip(machine: Machine) -> None:
+    machine.config = replace(machine.config, pod_cidr="127.20.1.0/30")
     one = placed("first")
     one["spec"]["restartPolicy"] = "Never"
     machine.api.put(PODS, one)
@@ -182,8 +76,8 @@ def mortal(name: str, **metadata: object) -> JsonObject:
     return one
 
 
-async def test_a_pod_held_by_a_finalizer_keeps_its_final_status(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+@same_sandbox
+async def test_a_pod_held_by_a_finalizer_keeps_its_final_status(machine: Machine) -> None:
     machine.api.put(PODS, mortal("job", finalizers=["batch.kubernetes.io/job-tracking"]))
 
     def held() -> JsonObject:
@@ -204,8 +98,8 @@ async def test_a_pod_held_by_a_finalizer_keeps_its_final_status(tmp_path: Path) 
     assert machine.status("job")["containerStatuses"] == ended
 
 
-async def test_a_restarted_kubelet_keeps_the_logs_of_terminated_pods(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+@same_sandbox
+async def test_a_restarted_kubelet_keeps_the_logs_of_terminated_pods(machine: Machine) -> None:
     machine.api.put(PODS, mortal("job"))
     async with machine.running():
         await machine.until(lambda: machine.status("job").get("phase") == "Running")
@@ -219,14 +113,15 @@ async def test_a_restarted_kubelet_keeps_the_logs_of_terminated_pods(tmp_path: P
     assert machine.status("job") == before
 
 
-async def test_no_hook_failure_prevents_a_container_from_stopping(tmp_path: Path) -> None:
+async def test_no_hook_failure_prevents_a_container_from_stopping(
+    machine: Machine, tmp_path: Path
+) -> None:
     class Spoiled(HookedRuntime):
         async def execute(
             self, container: ContainerId, command: Sequence[str], timeout_s: float
         ) -> tuple[int, str]:
             raise ValueError("embedded null byte")
 
-    machine = Machine(tmp_path)
     machine.runtime = Spoiled(tmp_path)
     one = placed("web")
     one["spec"]["containers"][0]["lifecycle"] = {"preStop": {"exec": {"command": ["a\0"]}}}
@@ -241,7 +136,7 @@ async def test_no_hook_failure_prevents_a_container_from_stopping(tmp_path: Path
 async def test_a_container_gets_the_minimum_grace_period_after_a_slow_hook(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pod_worker, "GRACE_MIN_S", 0.25)
+    monkeypatch.setattr(run_supervisor, "GRACE_MIN_S", 0.25)
     machine = Machine(tmp_path)
     signals: list[tuple[int, float]] = []
     end = machine.runtime.signal
@@ -271,9 +166,8 @@ def deleted(one: JsonObject, *, grace_s: int) -> JsonObject:
     return {**one, "metadata": {**one["metadata"], **ending}}
 
 
-async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(tmp_path: Path) -> None:
+async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(machine: Machine) -> None:
     """Conditions that other components set stay untouched."""
-    machine = Machine(tmp_path)
     gate = {"type": "example.com/gate", "status": "True", "reason": "Open"}
     unready = {"type": "Ready", "status": "False", "reason": "ContainersNotReady", "message": "c"}
     machine.api.put(PODS, {**placed("web"), "status": {"conditions": [unready, gate]}})
@@ -287,8 +181,8 @@ async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(tmp_pat
     assert conditions()[gate["type"]] == gate
 
 
-async def test_an_event_reports_why_a_container_restarts(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+@same_sandbox
+async def test_an_event_reports_why_a_container_restarts(machine: Machine) -> None:
     one = placed("web")
     probe = {"exec": {"command": ["is", "well"]}, "failureThreshold": 1}
     one["spec"]["containers"][0] |= {"name": "c", "livenessProbe": probe}
@@ -313,9 +207,8 @@ async def test_an_event_reports_why_a_container_restarts(tmp_path: Path) -> None
     assert messages()[1:] == ["Container c failed liveness probe, will be restarted"]
 
 
-async def test_a_waiting_container_reports_its_reason(tmp_path: Path) -> None:
+async def test_a_waiting_container_reports_its_reason(machine: Machine) -> None:
     """The reason is also reported between start attempts."""
-    machine = Machine(tmp_path)
     one = placed("web")
     one["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "settings"}}]
     machine.api.put(PODS, one)
@@ -337,8 +230,9 @@ async def test_a_waiting_container_reports_its_reason(tmp_path: Path) -> None:
     }
 
 
+@same_sandbox
 async def test_a_pod_with_a_conflicting_host_port_is_rejected(
-    tmp_path: Path,
+    machine: Machine,
 ) -> None:
     def wanting(name: str, address: str) -> JsonObject:
         one = placed(name)
@@ -346,7 +240,6 @@ async def test_a_pod_with_a_conflicting_host_port_is_rejected(
         one["spec"]["containers"][0]["ports"] = [port]
         return one
 
-    machine = Machine(tmp_path)
     machine.api.put(PODS, wanting("first", "127.0.0.1"))
     async with machine.running():
         await machine.until(lambda: machine.status("first").get("phase") == "Running")
@@ -359,16 +252,18 @@ async def test_a_pod_with_a_conflicting_host_port_is_rejected(
     assert len(machine.runtime.started) == 2
 
 
-async def test_no_container_is_started_twice(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+@same_sandbox
+async def test_no_container_is_started_twice(machine: Machine) -> None:
     machine.api.put(PODS, placed("web"))
     await machine.until_running("web")
     await machine.until_running("web")
     assert [one.name for one in machine.runtime.started] == ["c"]
 
 
-async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+@same_sandbox
+async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(
+    machine: Machine,
+) -> None:
     one = placed("web")
     hook = {"exec": {"command": ["warm", "up"]}}
     one["spec"]["containers"][0]["lifecycle"] = {"postStart": hook}
@@ -389,8 +284,9 @@ async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(tmp_p
     assert machine.status("web")["containerStatuses"][0]["restartCount"] == 1
 
 
-async def test_a_post_start_hook_holds_back_the_next_container(tmp_path):
-    machine, one = Machine(tmp_path), placed("web")
+@same_sandbox
+async def test_a_post_start_hook_holds_back_the_next_container(machine: Machine):
+    one = placed("web")
     hook = {"postStart": {"exec": {"command": ["wait"]}}}
     one["spec"]["containers"].insert(0, {"name": "proxy", "image": "busybox", "lifecycle": hook})
     machine.api.put(PODS, one)
@@ -404,8 +300,8 @@ async def test_a_post_start_hook_holds_back_the_next_container(tmp_path):
     assert len(machine.runtime.started) == 3
 
 
-async def test_a_corrected_image_ends_the_backoff(tmp_path):
-    machine, one = Machine(tmp_path), placed("web")
+async def test_a_corrected_image_ends_the_backoff(machine: Machine):
+    one = placed("web")
     one["spec"]["containers"][0]["image"] = "bussybox"
     machine.api.put(PODS, one)
     async with machine.running():
@@ -416,8 +312,9 @@ async def test_a_corrected_image_ends_the_backoff(tmp_path):
     assert machine.runtime.configs["c"].image == "busybox"
 
 
-async def test_a_container_starts_with_the_current_config_map(tmp_path):
-    machine, one = Machine(tmp_path), placed("web")
+@same_sandbox
+async def test_a_container_starts_with_the_current_config_map(machine: Machine):
+    one = placed("web")
     one["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "m", "optional": True}}]
     machine.api.put(PODS, one)
     async with machine.running():
@@ -429,10 +326,10 @@ async def test_a_container_starts_with_the_current_config_map(tmp_path):
     assert machine.runtime.configs["c"].env["A"] == "new"
 
 
+@same_sandbox
 async def test_projected_files_of_a_running_pod_are_refreshed(
-    tmp_path: Path,
+    machine: Machine,
 ) -> None:
-    machine = Machine(tmp_path)
     colour: JsonObject = {"metadata": {"namespace": "default", "name": "colour"}}
     machine.api.put(CONFIG_MAPS, {**colour, "data": {"is": "red"}})
     one = placed("web")
@@ -468,9 +365,8 @@ class Manifest:
         self._path.unlink()
 
 
-@pytest.mark.slow
-async def test_a_static_pod_follows_its_manifest_regardless_of_its_mirror(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+@same_sandbox
+async def test_a_static_pod_follows_its_manifest_regardless_of_its_mirror(machine: Machine) -> None:
     manifest = Manifest(machine)
     started = machine.runtime.started
     mirrors = machine.api.collection(PODS).objects
@@ -495,27 +391,27 @@ async def test_a_static_pod_follows_its_manifest_regardless_of_its_mirror(tmp_pa
         await machine.until(is_running)
         manifest.spoil()
         machine.api.remove(PODS, "default/web-n1")
-        await machine.until(is_running)
+        await machine.wait(is_running)  # only this kubelet knows the last valid content
         assert len(started) == 2, "a slip ends no pod, and starts none"
         manifest.remove()
         await machine.until(lambda: not mirrors)
     assert not machine.runtime.runs(), "its containers have ended"
 
 
-async def test_a_pod_with_an_unsafe_sysctl_is_rejected(tmp_path: Path) -> None:
+async def test_a_pod_with_an_unsafe_sysctl_is_rejected(machine: Machine) -> None:
     one = placed("greedy")
     one["spec"]["securityContext"] = {"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}
-    machine = Machine(tmp_path)
     machine.api.put(PODS, one)
     async with machine.running():
         await machine.until(lambda: machine.status("greedy").get("phase") == "Failed")
     assert machine.status("greedy")["reason"] == "SysctlForbidden"
 
 
+@same_sandbox
 async def test_a_node_that_cannot_mount_rejects_a_volume_at_an_existing_host_path(
+    machine: Machine,
     tmp_path: Path,
 ) -> None:
-    machine = Machine(tmp_path)
     work = tmp_path / "work"
     work.mkdir()
     for name, volume, path in (
@@ -548,10 +444,10 @@ async def test_a_node_that_cannot_mount_rejects_a_volume_at_an_existing_host_pat
         ({"annotations": {EXIT_CODE: "3"}}, "Failed"),
     ],
 )
+@same_sandbox
 async def test_an_idle_node_pretends_to_run_any_pod(
-    tmp_path: Path, metadata: JsonObject, phase: str
+    machine: Machine, tmp_path: Path, metadata: JsonObject, phase: str
 ) -> None:
-    machine = Machine(tmp_path)
     machine.preparation = IdlePreparation
     machine.config = replace(machine.config, runs_probes=False)
     one, container = mortal("a", **metadata), {"name": "c", "image": "example.org/nothing"}
@@ -570,8 +466,9 @@ async def test_an_idle_node_pretends_to_run_any_pod(
     assert not (tmp_path / "volume").exists()
 
 
-async def test_a_crash_loop_has_a_warning_event(tmp_path):
-    machine, one = Machine(tmp_path), placed("web")
+@same_sandbox
+async def test_a_crash_loop_has_a_warning_event(machine: Machine):
+    one = placed("web")
     probe = {"exec": {"command": ["false"]}, "failureThreshold": 1}
     one["spec"]["containers"][0]["livenessProbe"] = probe
     machine.api.put(PODS, one)
@@ -582,8 +479,9 @@ async def test_a_crash_loop_has_a_warning_event(tmp_path):
     assert machine.recorder.events[-1][1:] == ("BackOff", "Back-off restarting failed container c")
 
 
-async def test_an_event_says_that_a_name_with_a_registry_means_a_process_image(tmp_path):
-    machine, one = Machine(tmp_path), placed("web")
+@same_sandbox
+async def test_an_event_says_that_a_name_with_a_registry_means_a_process_image(machine: Machine):
+    one = placed("web")
     one["spec"]["containers"][0]["image"] = "registry.example/team/busybox:1"
     machine.api.put(PODS, one)
     await machine.until_running("web")

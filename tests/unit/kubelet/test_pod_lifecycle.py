@@ -46,7 +46,10 @@ def running(name: str, attempt: int = 0) -> Run:
 
 
 def ended(name: str, code: int = 0, *, attempt: int = 0, at: float = NOW, ran_s: float = 5) -> Run:
-    return Run(ContainerId("u", name, attempt), Phase.EXITED, at - ran_s, at, code)
+    """Return a run that has exited, like all before it."""
+    return Run(
+        ContainerId("u", name, attempt), Phase.EXITED, at - ran_s, at, code, failures=attempt
+    )
 
 
 def seen(one: JsonObject, *runs: Run, **more: Any) -> Observation:
@@ -75,8 +78,8 @@ def test_a_sidecar_must_start_first_and_keeps_running() -> None:
     is_starting = {"s": Health(is_started=False)}
     assert starts(seen(one, running("s"), health=is_starting)) == []
     assert starts(seen(one, running("s"))) == [Start("main", 0)]
-    after = seen(one, ended("s", 1, at=NOW - 1), running("main"), failures={"s": 1})
-    assert starts(after) == [Start("s", 1)]
+    after = seen(one, ended("s", 1, at=NOW - 1), running("main"))
+    assert starts(after) == [Start("s", 1, failures=1)]
 
 
 @pytest.mark.parametrize(
@@ -92,8 +95,8 @@ def test_a_sidecar_must_start_first_and_keeps_running() -> None:
 def test_the_restart_policy_decides_whether_a_container_runs_again(
     policy: str, code: int, again: bool
 ) -> None:
-    observation = seen(pod(policy=policy), ended("main", code, at=NOW - 1), failures={"main": 1})
-    assert starts(observation) == ([Start("main", 1)] if again else [])
+    observation = seen(pod(policy=policy), ended("main", code, at=NOW - 1))
+    assert starts(observation) == ([Start("main", 1, failures=1)] if again else [])
     assert next_step(observation, NOW).is_over is not again
 
 
@@ -104,13 +107,13 @@ def test_a_container_restarts_when_its_image_changes(policy: str) -> None:
     assert next_step(seen(one, old), NOW).stop == []
     one["spec"]["containers"][0]["image"] = "j"
     assert next_step(seen(one, old), NOW).stop == ["main"]
-    last = replace(ended("main", 143), image="i")
-    assert starts(seen(one, last, failures={"main": 5})) == [Start("main", 1)], "without a wait"
+    last = replace(ended("main", 143), image="i", failures=4)
+    assert starts(seen(one, last)) == [Start("main", 1)], "without a wait"
     assert next_step(seen(one, replace(running("main", 1), image="j")), NOW).stop == []
 
 
 def test_the_second_consecutive_crash_causes_crash_loop_backoff() -> None:
-    observation = seen(pod(), ended("main", 1, attempt=1), failures={"main": 2})
+    observation = seen(pod(), ended("main", 1, attempt=1))
     step = next_step(observation, NOW)
     assert step.start == []
     assert step.resync_at == NOW + 10
@@ -118,7 +121,7 @@ def test_the_second_consecutive_crash_causes_crash_loop_backoff() -> None:
     assert step.waiting["main"].message == (
         "back-off 10s restarting failed container=main pod=p_default(u)"
     )
-    assert starts(observation, NOW + 10) == [Start("main", 2)]
+    assert starts(observation, NOW + 10) == [Start("main", 2, failures=2)]
 
 
 def test_an_ephemeral_container_runs_once() -> None:
@@ -136,8 +139,9 @@ def test_an_ephemeral_container_runs_once() -> None:
 
 def test_the_backoff_doubles_up_to_five_minutes_and_resets_after_a_long_run() -> None:
     assert [backoff_s(failures) for failures in range(1, 8)] == [0, 10, 20, 40, 80, 160, 300]
-    assert failures_after(ended("main", 1, ran_s=599), 3) == 4
-    assert failures_after(ended("main", 1, ran_s=600), 3) == 1
+    assert failures_after(ended("main", 1, attempt=3, ran_s=599)) == 4
+    assert failures_after(ended("main", 1, attempt=3, ran_s=600)) == 1
+    assert backoff_s(5000) == 300
 
 
 def test_a_failed_init_container_fails_a_pod_that_never_restarts() -> None:
@@ -181,12 +185,12 @@ def test_sidecars_stop_when_the_main_containers_finish() -> None:
     ],
 )
 def test_the_phase_sums_up_the_containers(runs: list[Run], policy: str, expected: str) -> None:
-    observation = seen(pod(policy=policy), *runs, failures={"main": 4})
+    observation = seen(pod(policy=policy), *runs)
     assert phase(observation) == expected
 
 
 def test_a_crashing_container_reports_its_waiting_reason_and_last_state() -> None:
-    observation = seen(pod(), ended("main", 7, attempt=2), failures={"main": 3})
+    observation = seen(pod(), ended("main", 7, attempt=2))
     step = next_step(observation, NOW)
     found = status(observation, step, Report("1.1.1.1", "2.2.2.2"), NOW)["containerStatuses"][0]
     assert found["state"]["waiting"]["reason"] == "CrashLoopBackOff"
@@ -265,7 +269,7 @@ def test_restart_rules_and_the_policy_of_a_container_precede_that_of_its_pod() -
     one = pod()
     rule = {"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}
     one["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
-    assert starts(seen(one, ended("main", 42))) == [Start("main", 1)]
+    assert starts(seen(one, ended("main", 42))) == [Start("main", 1, failures=1)]
     assert phase(seen(one, ended("main", 1))) == "Failed"
 
 
@@ -285,7 +289,7 @@ def test_a_container_that_was_stopped_for_a_new_image_is_not_reported_as_termina
 def test_the_previous_log_is_that_of_the_last_state() -> None:
     crashing = pod()
     assert last_terminated(crashing, "main") is None
-    crashing["status"] = reported(seen(crashing, ended("main", 1, attempt=5), failures={"main": 6}))
+    crashing["status"] = reported(seen(crashing, ended("main", 1, attempt=5)))
     assert last_terminated(crashing, "main") == ContainerId("u", "main", 5)
     crashing["status"] = reported(seen(crashing, running("main")))
     assert last_terminated(crashing, "main") is None

@@ -1,6 +1,7 @@
 """The process runtime with real processes: exec, attach, the shim, logs and mounts."""
 
 import asyncio
+import json
 import os
 import platform
 import re
@@ -494,3 +495,39 @@ async def test_usage_includes_the_orphans_of_a_container(running: Container) -> 
     assert machine_usage().working_set_bytes > 50 << 20
     await running.close()
     assert running.runtime.usage() == {}
+
+
+async def test_a_sandbox_outlasts_the_kubelet_but_not_a_stop(tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    sandbox = container.runtime.create_sandbox("uid", "127.0.0.2")
+    await container.start("sleep", "60", sandbox=sandbox.id, failures=3)
+    successor = ProcessRuntime(tmp_path)
+    assert successor.sandbox("uid") == sandbox
+    successor.kill_all()
+    await container.close()
+    assert successor.sandbox("uid") is None
+    assert [(run.sandbox, run.failures) for run in successor.runs()] == [(sandbox.id, 3)]
+    assert successor.create_sandbox("uid", "127.0.0.2") != sandbox
+
+
+async def test_a_sandbox_without_identity_lasts_while_a_container_runs(running: Container) -> None:
+    await running.start("sleep", "60")
+    assert running.runtime.sandbox("uid") == ("", "")
+    await running.close()
+    assert running.runtime.sandbox("uid") is None
+
+
+async def test_after_a_reboot_no_sandbox_is_left_and_no_process_is_ours(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    runtime = ProcessRuntime(tmp_path)
+    runtime.create_sandbox("uid", "127.0.0.2")
+    directory = runtime.log_path(CONTAINER).parent
+    directory.mkdir(parents=True)
+    stranger = {"pid": os.getpid(), "born": shim.start_time(os.getpid()), "boot": shim.boot_id()}
+    (directory / "running.json").write_text(json.dumps({**stranger, "started_at": 1.0}))
+    for unsynced in ("config.json", "exited.json"):
+        (directory / unsynced).touch()
+    monkeypatch.setattr(shim, "boot_id", lambda: "next")
+    assert runtime.sandbox("uid") is None
+    assert [run.reason for run in runtime.runs()] == ["ContainerStatusUnknown"]

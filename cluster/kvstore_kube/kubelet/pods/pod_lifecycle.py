@@ -3,19 +3,24 @@
 Init containers run in sequence; sidecars (init containers that always restart) keep running
 alongside the others. An exited container restarts according to the restart policy, with exponential
 backoff. When a pod terminates, the main containers stop first and the sidecars last.
+
+A run in an earlier sandbox is stale. If a main container still has to run, the pod starts over: the
+stale runs are stopped, all init containers run again, and no container waits for a backoff.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from kvstore_kube.kube_api.container_restarts import should_restart
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, member, string_at
-from kvstore_kube.kube_api.pod_resources import containers_of
+from kvstore_kube.kube_api.pod_resources import containers_of, is_sidecar
 from kvstore_kube.kubelet.pods.resizing import needs_restart
 from kvstore_kube.kubelet.runtime.interface import Phase, Run
 
 BACKOFF_FIRST_S = 10.0
 BACKOFF_MAX_S = 300.0
+_DOUBLINGS_MAX = 16
+"""More than reach the maximum; a thousand would overflow a float."""
 GRACE_MIN_S = 2.0
 """The minimum time between SIGTERM and SIGKILL."""
 _STEADY_AFTER_S = 600.0
@@ -46,6 +51,8 @@ class Start:
 
     name: str
     attempt: int
+    failures: int = 0
+    """How many exits in a row come before this run, and count toward its backoff."""
 
 
 @dataclass(slots=True)
@@ -72,10 +79,24 @@ class Observation:
     runs: Mapping[str, Run]
     """The latest run of each container that ever ran, by name."""
     health: Mapping[str, Health] = field(default_factory=dict)
-    failures: Mapping[str, int] = field(default_factory=dict)
-    """The number of consecutive exits that count toward backoff, by container name."""
     is_ending: bool = False
     """Whether the pod must terminate: it is deleted, evicted, or past its deadline."""
+    sandbox: str | None = ""
+    """The ID of the pod's sandbox; None if it has none."""
+
+    def is_stale(self, run: Run) -> bool:
+        """Whether a run belongs to an earlier sandbox."""
+        return run.sandbox != self.sandbox
+
+    def current(self, name: str) -> Run | None:
+        """Return a container's latest run in this sandbox."""
+        run = self.runs.get(name)
+        return None if run is None or self.is_stale(run) else run
+
+    @property
+    def has_started_mains(self) -> bool:
+        """Whether a main container has run in this sandbox."""
+        return any(self.current(name) for name in names(list_at(self.pod, "spec", "containers")))
 
 
 def has_ended(pod: JsonObject) -> bool:
@@ -88,11 +109,6 @@ def restart_policy(pod: JsonObject) -> str:
     return string_at(pod, "spec", "restartPolicy") or "Always"
 
 
-def is_sidecar(container: JsonObject) -> bool:
-    """Whether an init container is a sidecar, which runs for the pod's whole lifetime."""
-    return string_at(container, "restartPolicy") == "Always"
-
-
 def names(containers: Sequence[JsonObject]) -> list[str]:
     """Return the names of containers."""
     return [string_at(one, "name") for one in containers]
@@ -102,30 +118,35 @@ def backoff_s(failures: int) -> float:
     """Return the restart delay after `failures` consecutive exits; the first has none."""
     if failures <= 1:
         return 0.0
-    return min(BACKOFF_FIRST_S * 2.0 ** (failures - 2), BACKOFF_MAX_S)
+    return min(BACKOFF_FIRST_S * 2.0 ** min(failures - 2, _DOUBLINGS_MAX), BACKOFF_MAX_S)
 
 
-def failures_after(run: Run, before: int) -> int:
+def failures_after(run: Run) -> int:
     """Return a container's number of consecutive exits, including `run`."""
     is_steady = run.started_at > 0 and run.finished_at - run.started_at >= _STEADY_AFTER_S
-    return 1 if is_steady else before + 1
+    return 1 if is_steady else run.failures + 1
 
 
 def next_step(seen: Observation, now: float) -> Step:
     """Decide which containers to start and stop."""
     if seen.is_ending:
         return _stop_all(seen)
-    step = Step()
     inits = list_at(seen.pod, "spec", "initContainers")
     mains = list_at(seen.pod, "spec", "containers")
-    if _has_failed_init(seen, inits):
-        return _end(seen, step)
-    started_mains = any(name in seen.runs for name in names(mains))
-    if started_mains and _are_over(seen, mains):
-        return _end(seen, step)
-    _stop_some(seen, step, [*inits, *mains])
-    if _advance_inits(seen, step, inits, now, is_past=started_mains):
+    if _has_failed_init(seen, inits) or _are_over(seen, mains):
+        return _stop_all(seen)
+    if any(seen.is_stale(run) and run.phase is not Phase.EXITED for run in seen.runs.values()):
+        return replace(_stop_all(seen), is_over=False)
+    step, started_mains = Step(), seen.has_started_mains
+    _stop_some(seen, step, inits, mains)
+    is_initialized = _advance_inits(seen, step, inits, now, is_past=started_mains)
+    if is_initialized:
         _advance_mains(seen, step, mains, now)
+    for name in names([*inits, *mains]):
+        run = seen.runs.get(name)
+        if run and seen.is_stale(run) and (name in names(inits) or _restarts(seen.pod, run)):
+            reason = "ContainerCreating" if is_initialized else "PodInitializing"
+            step.waiting[name] = WaitingState(reason)
     # Ephemeral containers are added to a running pod, for debugging, and run once.
     ephemeral = names(list_at(seen.pod, "spec", "ephemeralContainers")) if started_mains else []
     step.start += [Start(name, 0) for name in ephemeral if name not in seen.runs]
@@ -164,14 +185,10 @@ def _advance_init(
         if not is_past or is_sidecar(init):
             step.start.append(Start(name, 0))
         return is_past
-    if is_sidecar(init):
-        if run.phase is Phase.EXITED:
-            _restart(seen, step, run, now)
-            return False
-        return run.phase is Phase.RUNNING and seen.health.get(name, Health()).is_started
     if run.phase is not Phase.EXITED:
-        return False
-    if run.exit_code == 0:
+        is_started = run.phase is Phase.RUNNING and seen.health.get(name, Health()).is_started
+        return is_sidecar(init) and is_started
+    if run.exit_code == 0 and not is_sidecar(init) and not seen.is_stale(run):
         return True
     _restart(seen, step, run, now)
     return False
@@ -179,10 +196,11 @@ def _advance_init(
 
 def _restart(seen: Observation, step: Step, run: Run, now: float) -> None:
     name = run.id.name
-    wait_s = 0.0 if _is_outdated(seen.pod, run) else backoff_s(seen.failures.get(name, 1))
+    failures = 0 if seen.is_stale(run) or _is_outdated(seen.pod, run) else failures_after(run)
+    wait_s = backoff_s(failures)
     due = run.finished_at + wait_s
-    if due <= now:
-        step.start.append(Start(name, run.id.attempt + 1))
+    if not wait_s or due <= now:  # the clock may have been set back
+        step.start.append(Start(name, run.id.attempt + 1, failures))
         if not _is_wanted(seen.pod, run):  # reported as terminated, it would have to stay so
             step.waiting[name] = WaitingState("ContainerCreating")
         return
@@ -225,13 +243,10 @@ def final_status(pod: JsonObject, name: str) -> JsonObject:
 
 
 def _is_outdated(pod: JsonObject, run: Run) -> bool:
-    """Whether a main container's image has changed, or a resize needs a restart."""
-    if needs_restart(_container(pod, run.id.name), run):
-        return True
-    return bool(run.image) and any(
-        string_at(one, "name") == run.id.name and string_at(one, "image") != run.image
-        for one in list_at(pod, "spec", "containers")
-    )
+    """Whether a container's image has changed, or a resize needs a restart."""
+    container = _container(pod, run.id.name)
+    has_new_image = bool(run.image) and string_at(container, "image") != run.image
+    return has_new_image or needs_restart(container, run)
 
 
 def _has_failed_init(seen: Observation, inits: Sequence[JsonObject]) -> bool:
@@ -252,22 +267,16 @@ def _are_over(seen: Observation, mains: Sequence[JsonObject]) -> bool:
     )
 
 
-def _stop_some(seen: Observation, step: Step, containers: Sequence[JsonObject]) -> None:
-    """Stop the containers that are unhealthy or run an outdated image."""
-    for name in names(containers):
+def _stop_some(
+    seen: Observation, step: Step, inits: Sequence[JsonObject], mains: Sequence[JsonObject]
+) -> None:
+    """Stop the sidecars and main containers that are unhealthy or run an outdated image."""
+    for name in names([*filter(is_sidecar, inits), *mains]):
         run = seen.runs.get(name)
         if run is None or run.phase is not Phase.RUNNING:
             continue
         if seen.health.get(name, Health()).is_failed or _is_outdated(seen.pod, run):
             step.stop.append(name)
-
-
-def _end(seen: Observation, step: Step) -> Step:
-    """Stop the sidecars of a pod whose main containers have all exited."""
-    stopping = _stop_all(seen)
-    stopping.is_over = True
-    stopping.waiting = step.waiting
-    return stopping
 
 
 def _stop_all(seen: Observation) -> Step:

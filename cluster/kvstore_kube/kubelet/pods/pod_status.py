@@ -11,7 +11,7 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
-from kvstore_kube.kube_api.pod_resources import qos_class
+from kvstore_kube.kube_api.pod_resources import is_sidecar, qos_class
 from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.kubelet.pods.pod_lifecycle import (
     Health,
@@ -20,7 +20,6 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     WaitingState,
     final_status,
     has_ended,
-    is_sidecar,
     names,
 )
 from kvstore_kube.kubelet.pods.resizing import IN_PROGRESS, PENDING, Obstacle, is_resizing
@@ -60,7 +59,7 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
     phase = _phase(seen, step, report)
     result: JsonObject = {
         "phase": phase,
-        "conditions": _conditions(seen, phase, container_statuses, init_statuses, now),
+        "conditions": _conditions(seen, step, phase, (container_statuses, init_statuses), now),
         "hostIP": report.host_ip,
         "hostIPs": [{"ip": report.host_ip}],
         "startTime": timestamp(report.started_at),
@@ -129,7 +128,7 @@ def _phase(seen: Observation, step: Step, report: Report) -> str:
     if step.is_over and not alive:
         is_success = all(run is not None and run.exit_code == 0 for run in mains)
         return "Succeeded" if is_success else "Failed"
-    if any(run is None or run.phase is Phase.STARTING for run in mains):
+    if any(run is None or (run.phase is Phase.STARTING and not run.id.attempt) for run in mains):
         return "Pending"
     return "Running"
 
@@ -144,13 +143,14 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
     health = seen.health.get(name, Health())
     waiting = step.waiting.get(name)
     is_running = run is not None and run.phase is Phase.RUNNING
+    is_stale = run is not None and seen.is_stale(run)
     found: JsonObject = {
         "name": name,
         "image": image,
         "imageID": (run.image_id or image) if run is not None else "",
-        "state": _state(run, waiting, is_init_done=_are_inits_done(seen)),
+        "state": _state(run, waiting, is_init_done=_are_inits_done(seen, step)),
         "lastState": {},
-        "ready": is_running and health.is_ready and health.is_started,
+        "ready": is_running and health.is_ready and health.is_started and not is_stale,
         "started": is_running and health.is_started,
         "restartCount": run.id.attempt if run is not None else 0,
     }
@@ -172,9 +172,19 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
     )
     if is_finished_init and name in names(list_at(seen.pod, "spec", "initContainers")):
         found["ready"] = True
-    if "terminated" not in found["state"]:  # the record of its run may have been lost
-        return final_status(seen.pod, name) or found
-    return found
+    return found if "terminated" in found["state"] else _unless_final(seen, run, found)
+
+
+def _unless_final(seen: Observation, run: Run | None, alive: JsonObject) -> JsonObject:
+    """Return the status of a container that is not terminated, if the API would accept it.
+
+    It does not for an init container that runs again in a pod that restarts only failed ones, or if
+    the record of a run was lost. A later failure is reported, and then frees the status.
+    """
+    final = final_status(seen.pod, alive["name"])
+    if final and run and run.exit_code and run.id.attempt > final.get("restartCount", 0):
+        return {**alive, "state": {"terminated": _terminated(run)}}
+    return final or alive
 
 
 def _former(pod: JsonObject, name: str) -> JsonObject:
@@ -227,9 +237,12 @@ def _terminated(run: Run) -> JsonObject:
     return found
 
 
-def _are_inits_done(seen: Observation) -> bool:
+def _are_inits_done(seen: Observation, step: Step) -> bool:
+    if seen.has_started_mains:
+        return True
     for init in list_at(seen.pod, "spec", "initContainers"):
-        run = seen.runs.get(string_at(init, "name"))
+        name = string_at(init, "name")
+        run = seen.runs.get(name) if step.is_over else seen.current(name)
         if run is None:
             return False
         if is_sidecar(init):
@@ -242,11 +255,12 @@ def _are_inits_done(seen: Observation) -> bool:
 
 def _conditions(
     seen: Observation,
+    step: Step,
     phase: str,
-    mains: Sequence[JsonObject],
-    inits: Sequence[JsonObject],
+    statuses: tuple[Sequence[JsonObject], Sequence[JsonObject]],
     now: float,
 ) -> list[JsonObject]:
+    mains, inits = statuses
     is_over = phase in ("Succeeded", "Failed")
     unready = [string_at(one, "name") for one in mains if not one["ready"]]
     text = f"containers with unready status: [{' '.join(unready)}]"
@@ -262,7 +276,7 @@ def _conditions(
         _Condition("PodReadyToStartContainers", not is_over),
         _Condition(
             "Initialized",
-            _are_inits_done(seen) or phase == "Succeeded",
+            _are_inits_done(seen, step) or phase == "Succeeded",
             "ContainersNotInitialized",
             pending if uninitialized else "",
         ),
@@ -306,6 +320,14 @@ class _Condition:
 def latest_runs(runs: Sequence[Run], pod_uid: str) -> dict[str, Run]:
     """Return the latest run of each container of a pod, by name."""
     return {run.id.name: run for run in runs if run.id.pod_uid == pod_uid}
+
+
+def reported_health(pod: JsonObject, run: ContainerId) -> Health | None:
+    """Return a run's probe results from the pod's status; None unless it shows it as running."""
+    former = _former(pod, run.name)
+    if former.get("containerID") != str(run) or not object_at(former, "state", "running"):
+        return None
+    return Health(former.get("started") is True, former.get("ready") is True)
 
 
 def last_terminated(pod: JsonObject, name: str) -> ContainerId | None:

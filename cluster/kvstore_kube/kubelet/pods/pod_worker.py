@@ -3,14 +3,10 @@
 import asyncio
 import json
 import logging
-import signal
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Protocol
 
-from kvstore.base.clock import Clock
 from kvstore_kube.informer.api import (
-    Api,
     ApiError,
     DeleteOptions,
     PatchKind,
@@ -18,41 +14,43 @@ from kvstore_kube.informer.api import (
     is_not_found,
     ref_to,
 )
-from kvstore_kube.informer.recorder import EventSink
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
-    list_at,
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pod_resources import containers_of
 from kvstore_kube.kube_api.times import timestamp, unix_of
 from kvstore_kube.kubelet.oci.pulls import Pulling
-from kvstore_kube.kubelet.pods.hooks import run_hook
+from kvstore_kube.kubelet.pods.dependencies import Node
 from kvstore_kube.kubelet.pods.pod_lifecycle import (
-    GRACE_MIN_S,
     Observation,
     Start,
     Step,
     WaitingState,
     backoff_s,
-    failures_after,
     grace_s,
     has_ended,
     next_step,
     restart_policy,
 )
-from kvstore_kube.kubelet.pods.pod_status import Report, latest_runs, status, status_patch
-from kvstore_kube.kubelet.pods.probes import ContainerHealth, Exec, NetworkProber
+from kvstore_kube.kubelet.pods.pod_status import (
+    Report,
+    latest_runs,
+    reported_health,
+    status,
+    status_patch,
+)
+from kvstore_kube.kubelet.pods.probes import ContainerHealth
 from kvstore_kube.kubelet.pods.resizing import Obstacle, as_running, is_resizing, resized
+from kvstore_kube.kubelet.pods.run_supervisor import RunSupervisor
 from kvstore_kube.kubelet.runtime.interface import (
     CannotStart,
-    ContainerConfig,
     ContainerId,
     Phase,
     Run,
-    Runtime,
 )
 
 logger = logging.getLogger(__name__)
@@ -64,40 +62,6 @@ _CONFIG_RETRY_S = 10.0
 """The retry delay after a container's configuration could not be built."""
 _VOLUMES_FRESH_S = 60.0
 """How often the files of ConfigMaps, Secrets and tokens are updated."""
-
-
-class Preparation(Protocol):
-    """Prepares what a pod needs from the node before its containers start."""
-
-    async def prepare(self, pod: JsonObject) -> None:
-        """Create or refresh the pod's volumes.
-
-        Raises:
-            CannotStart: a volume is not available yet.
-        """
-        ...
-
-    def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
-        """Build a container's runtime configuration.
-
-        Raises:
-            CannotStart: the image, or a source of its environment, is missing.
-        """
-        ...
-
-
-@dataclass(frozen=True, slots=True)
-class Node:
-    """The dependencies that all pod workers of a node share."""
-
-    api: Api
-    runtime: Runtime
-    preparation: Preparation
-    recorder: EventSink
-    clock: Clock
-    host_ip: str
-    runs_probes: bool = True
-    admit_resize: Callable[[JsonObject, Mapping[str, Run]], Obstacle | None] = lambda *_: None
 
 
 @dataclass(slots=True)
@@ -126,15 +90,11 @@ class PodWorker:
         self._wake = asyncio.Event()
         self._runs: Mapping[str, Run] = {}
         self._previous: dict[str, Run] = {}
-        self._failures: dict[str, int] = {}
-        self._counted: set[ContainerId] = set()
-        self._health: dict[ContainerId, ContainerHealth] = {}
-        self._tasks: dict[ContainerId, asyncio.Task[None]] = {}
-        self._stopping: dict[ContainerId, asyncio.Task[None]] = {}
-        self._graces: dict[ContainerId, float] = {}
-        """The grace periods of runs that are being stopped, in seconds."""
-        self._unsettled: set[ContainerId] = set()
-        """Runs whose postStart hook has not succeeded yet; they count as starting."""
+        self._supervisors: dict[ContainerId, RunSupervisor] = {}
+        """One for each run that has not exited."""
+        sandbox = node.runtime.sandbox(self._uid)
+        self._sandbox = sandbox.id if sandbox and sandbox.pod_ip in ("", pod_ip) else None
+        """The ID of the pod's sandbox; None until it gets a new one."""
         self._start_failures: dict[str, _StartFailure] = {}
         self._is_evicted = ("", "")
         self._pending_resize: Obstacle | None = None
@@ -216,13 +176,38 @@ class PodWorker:
 
     def runs_changed(self, runs: Mapping[str, Run]) -> None:
         """Handle the runtime's latest view of the pod's containers."""
-        if runs != self._runs:
-            for name, run in runs.items():
-                before = self._runs.get(name)
-                if before is not None and before.id != run.id:
-                    self._previous[name] = before
-            self._runs = runs
-            self._wake.set()
+        if runs == self._runs:
+            return
+        for name, run in runs.items():
+            before = self._runs.get(name)
+            if before is not None and before.id != run.id:
+                self._previous[name] = before
+            if run.phase is not Phase.EXITED:
+                self._supervise(run)
+            elif run.reason == "StartError" and run != before:
+                self._warn("Failed", f"Error: {run.message}")
+        alive = {run.id for run in runs.values() if run.phase is not Phase.EXITED}
+        for run_id in [run_id for run_id in self._supervisors if run_id not in alive]:
+            self._supervisors.pop(run_id).cancel()
+        self._runs = runs
+        self._wake.set()
+
+    def _supervise(self, run: Run) -> None:
+        if run.id not in self._supervisors:
+            self._supervisors[run.id] = RunSupervisor(
+                self._node.runtime,
+                run.id,
+                self._container(run.id.name),
+                pod_ip=self._pod_ip,
+                adopted=reported_health(self._pod, run.id),
+                changed=self._wake.set,
+                warn=self._warn,
+            )
+        if run.phase is Phase.RUNNING:
+            self._supervisors[run.id].watch(self._node.clock.unix() - run.started_at)
+
+    def _warn(self, reason: str, message: str) -> None:
+        self._node.recorder.warning(self._pod, reason, message)
 
     async def run(self) -> None:
         """Sync the pod until it has terminated and is deleted."""
@@ -230,8 +215,8 @@ class PodWorker:
             while not await self._sync():
                 await self._wait()
         finally:
-            for task in (*self._tasks.values(), *self._stopping.values()):
-                task.cancel()
+            for supervisor in self._supervisors.values():
+                supervisor.cancel()
         self._node.runtime.forget(self._uid)
 
     async def _wait(self) -> None:
@@ -249,7 +234,7 @@ class PodWorker:
         now = self._node.clock.unix()
         self._resync_at = now + _RESYNC_S
         self._check_deadline(now)
-        self._count_ends()
+        self._check_sandbox()
         self._admit_resize(now)
         step = next_step(self._observation(), now)
         if not step.is_over:
@@ -258,7 +243,7 @@ class PodWorker:
         self._stop(step)
         if step.resync_at is not None:
             self._resync_at = min(self._resync_at, step.resync_at)
-        is_alive = any(run.phase is not Phase.EXITED for run in self._runs.values())
+        is_alive = bool(self._supervisors)
         has_run = bool(self._runs) or bool(self._is_evicted[0])
         self.has_ended = step.is_over and not is_alive and has_run
         if self._is_gone:
@@ -271,26 +256,19 @@ class PodWorker:
         return bool(string_at(self._pod, "metadata", "deletionTimestamp"))
 
     def _observation(self) -> Observation:
-        return Observation(
-            self.allocated,
-            {
-                name: replace(run, phase=Phase.STARTING) if self._is_unsettled(run) else run
-                for name, run in self._runs.items()
-            },
-            {
-                name: self._health[run.id].health
-                for name, run in self._runs.items()
-                if run.id in self._health
-            },
-            self._failures,
-            is_ending=self._is_deleting
-            or self._is_gone
-            or bool(self._is_evicted[0])
-            or has_ended(self._pod),
-        )
+        runs, health = dict(self._runs), {}
+        for run_id, supervisor in self._supervisors.items():
+            health[run_id.name] = supervisor.probes.health
+            if supervisor.awaits_hook:
+                runs[run_id.name] = replace(runs[run_id.name], phase=Phase.STARTING)
+        is_ending = self._is_deleting or self._is_gone or bool(self._is_evicted[0])
+        is_ending = is_ending or has_ended(self._pod)
+        return Observation(self.allocated, runs, health, is_ending, self._sandbox)
 
-    def _is_unsettled(self, run: Run) -> bool:
-        return run.phase is Phase.RUNNING and run.id in self._unsettled
+    def _check_sandbox(self) -> None:
+        is_in_use = any(run.sandbox == self._sandbox for run in self._runs.values())
+        if is_in_use and not self.has_ended and not self._node.preparation.is_intact(self._pod):
+            self._sandbox = self._prepared_until = None
 
     def _check_deadline(self, now: float) -> None:
         seconds = integer_at(self._pod, "spec", "activeDeadlineSeconds")
@@ -303,80 +281,20 @@ class PodWorker:
         else:
             self._resync_at = min(self._resync_at, due)
 
-    def _count_ends(self) -> None:
-        """Start the probes of running containers; count each exit once and cancel its tasks."""
-        for name, run in self._runs.items():
-            if run.phase is Phase.RUNNING and run.id not in self._tasks:
-                if run.id in self._unsettled:
-                    self._tasks[run.id] = asyncio.ensure_future(self._run_post_start(run))
-                else:
-                    self._start_probes(run)
-            if run.phase is Phase.EXITED and run.id not in self._counted:
-                self._counted.add(run.id)
-                if run.reason == "StartError":
-                    self._node.recorder.warning(self._pod, "Failed", f"Error: {run.message}")
-                before = max(self._failures.get(name, 0), run.id.attempt)
-                self._failures[name] = failures_after(run, before)
-                self._health.pop(run.id, None)
-                self._unsettled.discard(run.id)
-                self._graces.pop(run.id, None)
-                for tasks in (self._tasks, self._stopping):
-                    task = tasks.pop(run.id, None)
-                    if task is not None:
-                        task.cancel()
-
-    async def _run_post_start(self, run: Run) -> None:
-        """Run the postStart hook, then start the probes. If the hook fails, stop the container."""
-        hook = object_at(self._container(run.id.name), "lifecycle", "postStart")
-        why = await self._run_hook(run, hook)
-        if why is None:
-            self._unsettled.discard(run.id)
-            self._start_probes(run)
-            self._wake.set()
-            return
-        logger.info("postStart failed", extra={"pod": self._uid, "why": why})
-        # The event omits the error: it may contain secrets, and events are widely readable.
-        self._node.recorder.warning(self._pod, "FailedPostStartHook", "PostStartHook failed")
-        if run.id not in self._stopping:
-            self._begin_stop(run)
-
-    def _exec(self, run: Run) -> Exec:
-        async def execute(command: list[str], timeout_s: float) -> tuple[int, str]:
-            return await self._node.runtime.execute(run.id, command, timeout_s)
-
-        return execute
-
-    def _start_probes(self, run: Run) -> None:
-        container = self._container(run.id.name)
-
-        def failed(kind: str, why: str) -> None:
-            self._node.recorder.warning(self._pod, "Unhealthy", f"{kind} probe failed: {why}")
-
-        health = ContainerHealth(
-            container,
-            NetworkProber(self._pod_ip, container, self._exec(run)),
-            self._wake.set,
-            failed,
-        )
-        self._health[run.id] = health
-        self._tasks[run.id] = asyncio.ensure_future(health.run())
-
     def _container(self, name: str) -> JsonObject:
-        spec = object_at(self.allocated, "spec")
-        for kind in ("containers", "initContainers", "ephemeralContainers"):
-            for one in list_at(spec, kind):
-                if string_at(one, "name") == name:
-                    ignored = () if self._node.runs_probes else _PROBES_AND_HOOKS
-                    return {key: value for key, value in one.items() if key not in ignored}
+        ignored = () if self._node.runs_probes else _PROBES_AND_HOOKS
+        for container, _ in containers_of(self.allocated["spec"]):
+            if container["name"] == name:
+                return {key: value for key, value in container.items() if key not in ignored}
         return {}
 
     # --- start
 
     async def _act(self, step: Step, now: float) -> None:
-        if not step.start and not self._runs:
+        if not step.start and (not self._runs or self._sandbox is None):
             return
         due = [start for start in step.start if not self._backs_off(step, start.name, now)]
-        if self._unsettled:
+        if any(supervisor.awaits_hook for supervisor in self._supervisors.values()):
             due = []  # a postStart hook holds back later containers; service meshes rely on it
         if due and self._prepared_until is not None:
             self._prepared_until = 0.0  # a container keeps its environment, so it must be current
@@ -417,29 +335,41 @@ class PodWorker:
                 why = await node.runtime.resize(run.id, object_at(container, "resources"))
                 if why is not None:
                     self._resize_error = f"Container {name}: {why}"
-                    node.recorder.warning(self._pod, "ResizeError", self._resize_error)
+                    self._warn("ResizeError", self._resize_error)
                     self._resync_at = min(self._resync_at, now + _CONFIG_RETRY_S)
 
     async def _prepare(self, now: float) -> None:
         """Create the pod's volumes, and refresh them periodically."""
         if self._prepared_until is None or self._prepared_until <= now:
             try:
+                if self._sandbox is None:
+                    await self._create_sandbox()
                 await self._node.preparation.prepare(self._pod)
             except (CannotStart, ApiError, Unreachable, OSError) as error:
-                self._node.recorder.warning(self._pod, "FailedMount", str(error))
+                reason = "FailedCreatePodSandBox" if self._sandbox is None else "FailedMount"
+                self._warn(reason, str(error))
                 if self._prepared_until is None:
                     self._resync_at = min(self._resync_at, now + _VOLUMES_RETRY_S)
                     return
             self._prepared_until = now + _VOLUMES_FRESH_S
         self._resync_at = min(self._resync_at, self._prepared_until)
 
+    async def _create_sandbox(self) -> None:
+        # Its ID is recorded before its parts are made, so new parts never pass for the old ones.
+        await self._node.preparation.reset(self._pod)
+        self._sandbox = self._node.runtime.create_sandbox(self._uid, self._pod_ip).id
+        if self._runs:
+            text = "Pod sandbox changed, it will be killed and re-created."
+            self._node.recorder.normal(self._pod, "SandboxChanged", text)
+
     def _start(self, step: Step, start: Start, now: float) -> None:
         node, name = self._node, start.name
         container = self._container(name)
+        assert self._sandbox is not None, "the pod is prepared"
         try:
-            run_id = ContainerId(self._uid, name, start.attempt)
             config = node.preparation.config(self._pod, container, string_at(container, "image"))
-            node.runtime.start(run_id, config)
+            config = replace(config, sandbox=self._sandbox, failures=start.failures)
+            node.runtime.start(ContainerId(self._uid, name, start.attempt), config)
         except Pulling as pulling:
             pulling.task.add_done_callback(lambda _: self._wake.set())
             step.waiting[name] = WaitingState(pulling.reason, pulling.message)
@@ -452,8 +382,6 @@ class PodWorker:
             self._cannot_start(step, container, error, now)
             return
         self._start_failures.pop(name, None)
-        if object_at(container, "lifecycle", "postStart"):
-            self._unsettled.add(run_id)
         self.runs_changed(latest_runs(node.runtime.runs(self._uid), self._uid))
         if config.isolation is None:  # otherwise its pull has reported
             text = f'Container image "{config.image}" already present on machine{config.image_note}'
@@ -477,69 +405,28 @@ class PodWorker:
         self._start_failures[name] = _StartFailure(image, due, times, reason, message)
         self._resync_at = min(self._resync_at, due)
         step.waiting[name] = WaitingState(error.reason, error.message)
-        self._node.recorder.warning(self._pod, "Failed", f"Error: {error.message}")
+        self._warn("Failed", f"Error: {error.message}")
 
     # --- stop
 
     def _stop(self, step: Step) -> None:
-        for name in step.stop:
-            run = self._runs[name]
-            if run.id not in self._stopping:
-                why = f"Stopping container {name}" if step.is_over else self._why_stopped(run)
+        for run_id, supervisor in self._supervisors.items():
+            if run_id.name in step.stop and supervisor.grace_s is None:
+                why = self._why_stopped(step, self._runs[run_id.name], supervisor.probes)
                 self._node.recorder.normal(self._pod, "Killing", why)
-                self._begin_stop(run)
-            elif self._grace(run) < self._graces[run.id]:  # the grace period was shortened
-                self._stopping[run.id].cancel()
-                self._begin_stop(run)
+            if run_id.name in step.stop or supervisor.has_hook_failed:
+                probe = supervisor.probes.failed_probe
+                supervisor.stop(0.0 if self._is_gone else grace_s(self._pod, probe))
 
-    def _why_stopped(self, run: Run) -> str:
-        """Return the event message for stopping a container of a pod that keeps running."""
-        health, why = self._health.get(run.id), "definition changed"
-        if health is not None and health.failed_probe is not None:
-            why = f"failed {'liveness' if health.health.is_started else 'startup'} probe"
+    def _why_stopped(self, step: Step, run: Run, probes: ContainerHealth) -> str:
+        if step.is_over or run.sandbox != self._sandbox:
+            return f"Stopping container {run.id.name}"
+        why = "definition changed"
+        if probes.failed_probe is not None:
+            why = f"failed {'liveness' if probes.health.is_started else 'startup'} probe"
             if restart_policy(self._pod) == "Never":
                 return f"Container {run.id.name} {why}"
         return f"Container {run.id.name} {why}, will be restarted"
-
-    def _begin_stop(self, run: Run) -> None:
-        self._graces[run.id] = self._grace(run)
-        self._stopping[run.id] = asyncio.ensure_future(self._stop_one(run, self._graces[run.id]))
-
-    def _grace(self, run: Run) -> float:
-        """Return a container's grace period, in seconds."""
-        health = self._health.get(run.id)
-        probe = health.failed_probe if health is not None else None
-        return 0.0 if self._is_gone else grace_s(self._pod, probe)
-
-    async def _stop_one(self, run: Run, grace: float) -> None:
-        """Run the preStop hook, send SIGTERM, and after the grace period SIGKILL."""
-        loop = asyncio.get_running_loop()
-        due = loop.time() + grace
-        hook = object_at(self._container(run.id.name), "lifecycle", "preStop")
-        if hook and grace:
-            try:
-                async with asyncio.timeout(grace):
-                    why = await self._run_hook(run, hook)
-                if why is not None:
-                    logger.info("preStop failed", extra={"pod": self._uid, "why": why})
-                    # As for postStart, the event omits the error.
-                    self._node.recorder.warning(
-                        self._pod, "FailedPreStopHook", "PreStopHook failed"
-                    )
-            except TimeoutError:
-                logger.info("preStop took all of the grace period", extra={"pod": self._uid})
-        if grace:
-            self._node.runtime.signal(run.id, signal.SIGTERM)
-            await asyncio.sleep(max(due - loop.time(), GRACE_MIN_S))
-        while True:
-            self._node.runtime.signal(run.id, signal.SIGKILL)
-            await asyncio.sleep(1.0)
-
-    async def _run_hook(self, run: Run, hook: JsonObject) -> str | None:
-        """Run a hook. Return its error message, or None on success."""
-        execute = self._exec(run)
-        prober = NetworkProber(self._pod_ip, self._container(run.id.name), execute)
-        return await run_hook(hook, prober, execute)
 
     # --- report
 
@@ -582,7 +469,7 @@ class PodWorker:
             for name, waiting in step.waiting.items():
                 if waiting.reason == "CrashLoopBackOff":
                     text = f"Back-off restarting failed container {name}"
-                    self._node.recorder.warning(self._pod, "BackOff", text)
+                    self._warn("BackOff", text)
 
     def _retry(self, error: Exception, now: float) -> None:
         logger.warning("status not written", extra={"pod": self._uid, "error": str(error)})

@@ -98,7 +98,10 @@ class Prober(Protocol):
 
 
 class ContainerHealth:
-    """Runs the probes of one container run, and tracks their results."""
+    """Runs the probes of one container run, and tracks their results.
+
+    They start from `adopted`, the results that an earlier kubelet has reported, if any.
+    """
 
     def __init__(
         self,
@@ -106,26 +109,18 @@ class ContainerHealth:
         prober: Prober,
         changed: Callable[[], None],
         failed: Callable[[str, str], None],
+        adopted: Health | None = None,
     ) -> None:
         self._prober = prober
         self._changed = changed
         self._failed = failed
-        self._container = container
+        known = adopted or Health(is_started=False, is_ready=False)
         startup = probe_of(container, "startupProbe")
         readiness = probe_of(container, "readinessProbe")
         liveness = probe_of(container, "livenessProbe")
-        self._startup = Tally(startup, is_good=False) if startup else None
-        self._readiness = Tally(readiness, is_good=False) if readiness else None
+        self._startup = Tally(startup, is_good=known.is_started) if startup else None
+        self._readiness = Tally(readiness, is_good=known.is_ready) if readiness else None
         self._liveness = Tally(liveness, is_good=True) if liveness else None
-        self._loops = [
-            (kind, probe, tally)
-            for kind, probe, tally in (
-                ("Readiness", readiness, self._readiness),
-                ("Liveness", liveness, self._liveness),
-            )
-            if probe is not None and tally is not None
-        ]
-        self._startup_probe = startup
 
     @property
     def failed_probe(self) -> JsonObject | None:
@@ -143,18 +138,24 @@ class ContainerHealth:
         is_ready = is_started and (self._readiness is None or self._readiness.is_good)
         return Health(is_started, is_ready, self.failed_probe is not None)
 
-    async def run(self) -> None:
-        """Run the startup probe until it passes, then the other probes until canceled."""
-        if self._startup_probe is not None and self._startup is not None:
-            await self._loop("Startup", self._startup_probe, self._startup, until_good=True)
+    async def run(self, started_s_ago: float = 0.0) -> None:
+        """Run the startup probe until it passes, then the other probes until canceled.
+
+        Initial delays count from the start of the container.
+        """
+        started_at = asyncio.get_running_loop().time() - max(started_s_ago, 0.0)
+        if self._startup is not None and not self._startup.is_good:
+            await self._loop("Startup", self._startup, started_at, until_good=True)
         async with asyncio.TaskGroup() as tasks:
-            for kind, probe, tally in self._loops:
-                tasks.create_task(self._loop(kind, probe, tally))
+            for kind, tally in (("Readiness", self._readiness), ("Liveness", self._liveness)):
+                if tally is not None:
+                    tasks.create_task(self._loop(kind, tally, started_at))
 
     async def _loop(
-        self, kind: str, probe: Probe, tally: Tally, *, until_good: bool = False
+        self, kind: str, tally: Tally, started_at: float, *, until_good: bool = False
     ) -> None:
-        await asyncio.sleep(probe.delay_s)
+        probe = tally.probe
+        await asyncio.sleep(max(started_at + probe.delay_s - asyncio.get_running_loop().time(), 0))
         while True:
             before = self.health
             try:

@@ -1,5 +1,6 @@
 """A container runtime that runs nothing: a container starts at once, and exits when signaled."""
 
+import itertools
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -11,6 +12,7 @@ from kvstore_kube.kubelet.runtime.interface import (
     ContainerId,
     Phase,
     Run,
+    Sandbox,
     Session,
     Usage,
 )
@@ -26,11 +28,22 @@ class IdleRuntime:
         self._directory = directory
         self._clock = clock
         self._runs: dict[str, dict[str, Run]] = {}
+        self._sandboxes: dict[str, Sandbox] = {}
+        self._numbers = itertools.count(1)
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         """Return the latest run of each container of a pod, or of all pods."""
         pods = [self._runs.get(pod_uid, {})] if pod_uid else self._runs.values()
         return [run for runs in pods for run in runs.values()]
+
+    def sandbox(self, pod_uid: str) -> Sandbox | None:
+        """Return a pod's sandbox, if it has one."""
+        return self._sandboxes.get(pod_uid)
+
+    def create_sandbox(self, pod_uid: str, pod_ip: str) -> Sandbox:
+        """Give a pod a new sandbox."""
+        self._sandboxes[pod_uid] = Sandbox(str(next(self._numbers)), pod_ip)
+        return self._sandboxes[pod_uid]
 
     def usage(self) -> Mapping[Run, Usage]:
         """Return no measurements."""
@@ -40,8 +53,14 @@ class IdleRuntime:
         """Mark the container as running."""
         runs = self._runs.setdefault(container.pod_uid, {})
         if container.name not in runs or runs[container.name].id != container:
-            now = self._clock.unix()
-            runs[container.name] = Run(container, Phase.RUNNING, now, image=config.image)
+            runs[container.name] = Run(
+                container,
+                Phase.RUNNING,
+                self._clock.unix(),
+                image=config.image,
+                sandbox=config.sandbox,
+                failures=config.failures,
+            )
             if config.argv[0] == EXIT:
                 self._end(container, int(config.argv[1]))
 
@@ -79,8 +98,9 @@ class IdleRuntime:
         return None
 
     def forget(self, pod_uid: str) -> None:
-        """Forget a pod's runs."""
+        """Forget a pod's runs and sandbox."""
         self._runs.pop(pod_uid, None)
+        self._sandboxes.pop(pod_uid, None)
 
     def directory(self, pod_uid: str) -> Path:
         """Return the pod's directory, creating it if necessary."""

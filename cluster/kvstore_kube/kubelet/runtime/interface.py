@@ -20,6 +20,16 @@ class ContainerId(NamedTuple):
         return f"process://{self.pod_uid}.{self.name}.{self.attempt}"
 
 
+class Sandbox(NamedTuple):
+    """What a pod's containers share, and a reboot takes away: its network and memory volumes.
+
+    Both fields are empty for the sandbox of containers that an older release has started.
+    """
+
+    id: str
+    pod_ip: str
+
+
 CAPABILITIES = (
     *("CHOWN", "DAC_OVERRIDE", "DAC_READ_SEARCH", "FOWNER", "FSETID", "KILL", "SETGID", "SETUID"),
     *("SETPCAP", "LINUX_IMMUTABLE", "NET_BIND_SERVICE", "NET_BROADCAST", "NET_ADMIN", "NET_RAW"),
@@ -60,6 +70,10 @@ class Run:
     """The name of its OCI image, with the digest; empty for a host process."""
     resources: str = ""
     """The `resources` in effect, as JSON; empty if the run cannot be resized."""
+    sandbox: str = ""
+    """The ID of the sandbox in which it was started."""
+    failures: int = 0
+    """How many exits in a row came before it, and count toward its backoff."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,6 +146,9 @@ class ContainerConfig:
     """None for a host process."""
     image_note: str = ""
     """What the `Pulled` event says about the image, besides that it is present."""
+    sandbox: str = ""
+    failures: int = 0
+    """As in `Run`, which has them from here."""
 
 
 class Usage(NamedTuple):
@@ -204,6 +221,14 @@ class Runtime(Protocol):
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         """Return the latest run of each container of a pod, or of all pods."""
+        ...
+
+    def sandbox(self, pod_uid: str) -> Sandbox | None:
+        """Return a pod's sandbox; None if it has had none since the node was last started."""
+        ...
+
+    def create_sandbox(self, pod_uid: str, pod_ip: str) -> Sandbox:
+        """Record a sandbox with a new ID, in place of the pod's last one."""
         ...
 
     def usage(self) -> Mapping[Run, Usage]:

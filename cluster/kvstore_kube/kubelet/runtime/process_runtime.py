@@ -4,6 +4,9 @@ A run's entire state is in its directory, `pods/UID/containers/NAME/ATTEMPT`: `c
 written before the start, `running.json` identifies the process, and `exited.json` records its exit.
 The shim holds a lock on `lock` for its whole lifetime. A run with no shim, no process and no
 `exited.json` has exited for an unknown reason.
+
+`pods/UID/sandbox.json` identifies the pod's sandbox. It is valid until the machine reboots, or
+`kill_all` removes it.
 """
 
 import asyncio
@@ -24,6 +27,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
+from kvstore.base.atomic_file import write_atomically
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet import enter, shim
 from kvstore_kube.kubelet.file_trees import remove_tree
@@ -38,6 +42,7 @@ from kvstore_kube.kubelet.runtime.interface import (
     ContainerId,
     Phase,
     Run,
+    Sandbox,
     Session,
     Usage,
 )
@@ -47,6 +52,7 @@ from kvstore_kube.kubelet.runtime.usage import ProcessTable
 
 logger = logging.getLogger(__name__)
 
+_SANDBOX = "sandbox.json"
 _TERMINATION_LOG = "termination-log"
 _TERMINATION_MESSAGE_MAX = 4096
 _OUTPUT_BYTES_MAX = 10240
@@ -68,7 +74,8 @@ class ProcessRuntime:
         self._remover = ThreadPoolExecutor(1, "remover")
         self._groups = groups
         self._shims: dict[ContainerId, subprocess.Popen[bytes]] = {}
-        self._ended: dict[ContainerId, Run] = {}
+        self._known: dict[ContainerId, Run] = {}
+        """The state of each run when it was last read."""
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         """Return the latest runs of a pod, or of all. Cost: one or two small files each."""
@@ -76,6 +83,21 @@ class ProcessRuntime:
             if process.poll() is not None:
                 del self._shims[container]
         return [self._run(container) for container in self._latest(pod_uid or "*")]
+
+    def sandbox(self, pod_uid: str) -> Sandbox | None:
+        """Return a pod's sandbox. One of an older release lasts while a container runs in it."""
+        if (record := _read(self._root / pod_uid / _SANDBOX)) is not None:
+            is_valid = record["boot"] == shim.boot_id()
+            return Sandbox(record["id"], record["pod_ip"]) if is_valid else None
+        alive = (run for run in self.runs(pod_uid) if run.phase is not Phase.EXITED)
+        return Sandbox("", "") if any(not run.sandbox for run in alive) else None
+
+    def create_sandbox(self, pod_uid: str, pod_ip: str) -> Sandbox:
+        """Record a sandbox with a random ID."""
+        sandbox = Sandbox(uuid.uuid4().hex, pod_ip)
+        record = json.dumps({**sandbox._asdict(), "boot": shim.boot_id()})
+        write_atomically(self.directory(pod_uid) / _SANDBOX, record.encode())
+        return sandbox
 
     def usage(self) -> Mapping[Run, Usage]:
         """Measure the running containers that still have their shims."""
@@ -148,7 +170,7 @@ class ProcessRuntime:
             self._release(old)
             if int(old.name) < latest.attempt - 1:
                 remove_tree(old)
-                self._ended.pop(latest._replace(attempt=int(old.name)), None)
+                self._known.pop(latest._replace(attempt=int(old.name)), None)
 
     def _group(self, container: ContainerId, config: ContainerConfig) -> str:
         """Create the run's cgroup and return its path; empty if cgroups are unavailable."""
@@ -280,7 +302,9 @@ class ProcessRuntime:
             self._release_pod(directory)
 
     def kill_all(self) -> None:
-        """Kill every container, and wait for the shims."""
+        """End every sandbox, kill its containers, and wait for the shims."""
+        for record in self._root.glob(f"*/{_SANDBOX}"):
+            record.unlink(missing_ok=True)
         for _ in range(round(_END_TIMEOUT_S / _POLL_S)):
             alive = [run for run in self.runs() if run.phase is not Phase.EXITED]
             if not alive:
@@ -296,8 +320,8 @@ class ProcessRuntime:
 
     def forget(self, pod_uid: str) -> None:
         """Remove a pod's directory; in the background, since it may have any number of files."""
-        for container in [one for one in self._ended if one.pod_uid == pod_uid]:
-            del self._ended[container]
+        for container in [known for known in self._known if known.pod_uid == pod_uid]:
+            del self._known[container]
         self._release_pod(self._root / pod_uid)
         if (directory := self._root / pod_uid).exists():
             try:
@@ -335,46 +359,47 @@ class ProcessRuntime:
                 yield ContainerId(directory.parts[-3], directory.name, max(attempts))
 
     def _run(self, container: ContainerId) -> Run:
-        ended = self._ended.get(container)
-        if ended is not None:
-            return ended
-        directory = self._directory(container)
+        run = self._known.get(container) or self._configured(container)
+        if run.phase is not Phase.EXITED:
+            run = self._known[container] = self._refreshed(run)
+        return run
+
+    def _configured(self, container: ContainerId) -> Run:
+        config = _read(self._directory(container) / "config.json") or {}
+        known = {key: config[key] for key in ("image", "sandbox", "failures") if key in config}
+        return Run(container, Phase.STARTING, **known)
+
+    def _refreshed(self, run: Run) -> Run:
+        directory = self._directory(run.id)
         running = _read(directory / "running.json")
         exited = _read(directory / "exited.json")
-        started_at = float(running["started_at"]) if running is not None else 0.0
-        known = {key: (running or {}).get(key, "") for key in ("image", "image_id", "resources")}
+        if running is not None:
+            known = {key: running[key] for key in ("image_id", "resources") if key in running}
+            run = replace(run, phase=Phase.RUNNING, started_at=running["started_at"], **known)
         if exited is None:
             if _is_locked(directory) or (running is not None and _is_alive(running)):
-                phase = Phase.STARTING if running is None else Phase.RUNNING
-                return Run(container, phase, started_at, **known)
+                return run
             exited = _read(directory / "exited.json")  # it may have exited since the first read
         if exited is None:
-            run = Run(
-                container,
-                Phase.EXITED,
-                started_at,
-                started_at,
-                UNKNOWN_EXIT_CODE,
+            return replace(
+                run,
+                phase=Phase.EXITED,
+                finished_at=run.started_at,
+                exit_code=UNKNOWN_EXIT_CODE,
                 reason="ContainerStatusUnknown",
                 message=UNKNOWN_END,
-                **known,
             )
-        else:
-            code, number = int(exited["exit_code"]), int(exited["signal"])
-            run = Run(
-                container,
-                Phase.EXITED,
-                started_at or float(exited["finished_at"]),
-                float(exited["finished_at"]),
-                code,
-                number,
-                reason=_reason(exited),
-                message=exited.get("start_error")
-                or self._termination_message(container, has_failed=code != 0),
-                **known,
-            )
-        self._ended[container] = run
-        return run
+        return replace(
+            run,
+            phase=Phase.EXITED,
+            started_at=run.started_at or exited["finished_at"],
+            finished_at=exited["finished_at"],
+            exit_code=exited["exit_code"],
+            signal=exited["signal"],
+            reason=_reason(exited),
+            message=exited.get("start_error")
+            or self._termination_message(run.id, has_failed=exited["exit_code"] != 0),
+        )
 
     def _termination_message(self, container: ContainerId, *, has_failed: bool) -> str:
         """Return the container's termination message."""
@@ -441,6 +466,8 @@ def _is_locked(directory: Path) -> bool:
 
 def _is_alive(running: dict[str, Any]) -> bool:
     """Whether the PID still belongs to the container's process, and is not a zombie."""
+    if running.get("boot") not in (None, shim.boot_id()):
+        return False
     try:
         return shim.start_time(int(running["pid"])) == running["born"] and not _is_zombie(running)
     except (FileNotFoundError, ProcessLookupError):
@@ -455,7 +482,7 @@ def _is_zombie(running: dict[str, Any]) -> bool:
 def _read(path: Path) -> dict[str, Any] | None:
     try:
         return dict(json.loads(path.read_text()))
-    except FileNotFoundError:
+    except (FileNotFoundError, ValueError):  # none is synced, so a power cut can leave one empty
         return None
 
 

@@ -62,6 +62,10 @@ class PodNetworks:
         """Return the path of the network namespace of the pod with this IP."""
         return NAMESPACES / f"{_NAME}{address}"
 
+    def exists(self, address: str) -> bool:
+        """Whether the pod with this IP still has its namespace and its interface."""
+        return self.namespace(address).exists() and (_SETTINGS / _interface(address)).exists()
+
     async def join(self, address: str, ports: Sequence[HostPort] = ()) -> None:
         """Create a pod's network unless it exists, and forward the host `ports` to it.
 

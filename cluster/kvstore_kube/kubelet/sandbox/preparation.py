@@ -79,7 +79,7 @@ class ClusterDns:
 
 
 class NodePreparation:
-    """Implements `pod_worker.Preparation` with the API server and the pod's directory."""
+    """Implements `dependencies.Preparation` with the API server and the pod's directory."""
 
     def __init__(  # noqa: PLR0913  # injected dependencies
         self,
@@ -114,6 +114,24 @@ class NodePreparation:
         self._tokens: dict[tuple[str, str], tuple[float, str]] = {}
         self.pod_ips: dict[str, str] = {}
         """The IPs that the kubelet has allocated, by pod UID."""
+
+    def is_intact(self, pod: JsonObject) -> bool:
+        """Whether a prepared pod still has its network and its memory volumes."""
+        uid = string_at(pod, "metadata", "uid")
+        networks = self._networks if self._has_network(uid) else None
+        if networks is not None and not networks.exists(self.pod_ips[uid]):
+            return False
+        return not self._can_mount or all(
+            (self._runtime.directory(uid) / "volumes" / volume["name"]).is_mount()
+            for volume in list_at(pod, "spec", "volumes")
+            if string_at(volume, "emptyDir", "medium") == "Memory"
+        )
+
+    async def reset(self, pod: JsonObject) -> None:
+        """Remove what is left of the pod's network, which its init containers may have changed."""
+        uid = string_at(pod, "metadata", "uid")
+        if self._networks is not None and self._has_network(uid):
+            await self._networks.leave(self.pod_ips[uid])
 
     async def prepare(self, pod: JsonObject) -> None:
         """Set up the pod's network, fetch its referenced objects, and create its volumes."""
