@@ -67,6 +67,8 @@ def main(directory: str) -> None:
             pid = _start_with_runc(config, streams, bundle)
         else:
             pid = _start_process(config, streams, directory)
+        if config.get("stop_signal"):
+            running["stop_signal"] = config["stop_signal"]
         running |= {"pid": pid, "born": start_time(pid), "started_at": time.time()}
         _write(directory, "running.json", running)
     except OSError as error:

@@ -34,3 +34,11 @@ def test_a_port_without_a_host_ip_uses_the_node_address() -> None:
     assert rules.count("ip daddr 10.0.0.1 tcp dport 20080 dnat to 10.1.0.2:8080\n") == 2
     assert rules.count("ip daddr 127.0.0.1 udp dport 53 dnat to 10.1.0.2:5353\n") == 2
     assert "::1" not in rules
+
+
+def test_sidecars_have_host_ports_but_other_init_containers_do_not() -> None:
+    inits = [
+        {"ports": [{"hostPort": 1, "containerPort": 1}]},
+        {"ports": [{"hostPort": 2, "containerPort": 2}], "restartPolicy": "Always"},
+    ]
+    assert [port.number for port in host_ports({"spec": {"initContainers": inits}})] == [2]

@@ -531,3 +531,10 @@ async def test_after_a_reboot_no_sandbox_is_left_and_no_process_is_ours(
     monkeypatch.setattr(shim, "boot_id", lambda: "next")
     assert runtime.sandbox("uid") is None
     assert [run.reason for run in runtime.runs()] == ["ContainerStatusUnknown"]
+
+
+async def test_a_container_is_stopped_with_the_signal_of_its_spec(running: Container) -> None:
+    await running.start("sleep", "60", stop_signal=signal.SIGUSR1)
+    running.runtime.signal(CONTAINER, signal.SIGTERM)
+    await running.until(Phase.EXITED)
+    assert running.runtime.runs()[0].signal == signal.SIGUSR1

@@ -96,6 +96,7 @@ class PodWorker:
         self._sandbox = sandbox.id if sandbox and sandbox.pod_ip in ("", pod_ip) else None
         """The ID of the pod's sandbox; None until it gets a new one."""
         self._start_failures: dict[str, _StartFailure] = {}
+        self._warned: set[str] = set()
         self._is_evicted = ("", "")
         self._pending_resize: Obstacle | None = None
         self._resize_error = ""
@@ -383,6 +384,10 @@ class PodWorker:
             return
         self._start_failures.pop(name, None)
         self.runs_changed(latest_runs(node.runtime.runs(self._uid), self._uid))
+        for warning in config.warnings:
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self._warn("UnsupportedField", warning)
         if config.isolation is None:  # otherwise its pull has reported
             text = f'Container image "{config.image}" already present on machine{config.image_note}'
             node.recorder.normal(self._pod, "Pulled", text)

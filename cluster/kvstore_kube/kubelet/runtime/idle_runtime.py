@@ -24,6 +24,8 @@ EXIT = "exit"
 class IdleRuntime:
     """Implements the kubelet's runtime interface without any process."""
 
+    limits_processes = False
+
     def __init__(self, directory: Path, clock: Clock) -> None:
         self._directory = directory
         self._clock = clock

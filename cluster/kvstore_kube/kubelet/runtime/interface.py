@@ -146,6 +146,10 @@ class ContainerConfig:
     """None for a host process."""
     image_note: str = ""
     """What the `Pulled` event says about the image, besides that it is present."""
+    warnings: Sequence[str] = ()
+    """The messages of events about fields that have no effect."""
+    stop_signal: int = 0
+    """The signal that the pod's spec wants instead of SIGTERM or the image's; 0 for none."""
     sandbox: str = ""
     failures: int = 0
     """As in `Run`, which has them from here."""
@@ -218,6 +222,11 @@ class CannotStart(Exception):
 
 class Runtime(Protocol):
     """Manages the containers of this node."""
+
+    @property
+    def limits_processes(self) -> bool:
+        """Whether containers that are host processes get cgroups."""
+        ...
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         """Return the latest run of each container of a pod, or of all pods."""

@@ -73,6 +73,7 @@ class ProcessRuntime:
         self._trash.mkdir(0o700, exist_ok=True)
         self._remover = ThreadPoolExecutor(1, "remover")
         self._groups = groups
+        self.limits_processes = groups is not None
         self._shims: dict[ContainerId, subprocess.Popen[bytes]] = {}
         self._known: dict[ContainerId, Run] = {}
         """The state of each run when it was last read."""

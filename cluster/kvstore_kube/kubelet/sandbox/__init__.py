@@ -12,4 +12,5 @@ images            resolves image names to local executables
 security          capabilities and sysctls (pure)
 container_config  a container's command, environment and mounts (pure)
 isolated_config   what an OCI image adds to that
+unsupported_fields  warnings about what a node does not implement (pure)
 """

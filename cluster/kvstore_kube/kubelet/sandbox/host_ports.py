@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from kvstore_kube.kube_api.names import is_ipv4
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_sidecar
 
 _TABLE = """\
 add table ip {table}
@@ -37,7 +38,8 @@ class HostPort(NamedTuple):
 
 
 def host_ports(pod: JsonObject) -> list[HostPort]:
-    """Return the host ports that a pod requests."""
+    """Return the host ports that a pod's containers and sidecars request."""
+    sidecars = filter(is_sidecar, list_at(pod, "spec", "initContainers"))
     return [
         HostPort(
             string_at(port, "protocol") or "TCP",
@@ -45,7 +47,7 @@ def host_ports(pod: JsonObject) -> list[HostPort]:
             string_at(port, "hostIP").replace("0.0.0.0", ""),  # noqa: S104 - not listened on
             integer_at(port, "containerPort"),
         )
-        for container in list_at(pod, "spec", "containers")
+        for container in (*list_at(pod, "spec", "containers"), *sidecars)
         for port in list_at(container, "ports")
         if integer_at(port, "hostPort")
     ]

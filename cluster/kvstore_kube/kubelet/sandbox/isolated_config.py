@@ -77,7 +77,7 @@ def isolated_config(
             has_host_pids=spec.get("hostPID") is True,
             shares_pids=shares_pids,
             has_host_ipc=spec.get("hostIPC") is True,
-            stop_signal=_signal(string_at(image.config, "StopSignal")),
+            stop_signal=signal_number(string_at(image.config, "StopSignal")),
             oom_score_adj=_oom_score_adj(container, facts),
         ),
     )
@@ -101,7 +101,8 @@ def _read_only_volumes(spec: JsonObject) -> list[str]:
     ]
 
 
-def _signal(text: str) -> int:
+def signal_number(text: str) -> int:
+    """Return the number of a stop signal; that of SIGTERM if it is unknown."""
     known = {name: one.value for name, one in signal.Signals.__members__.items()}
     for step in range(signal.SIGRTMAX - signal.SIGRTMIN):
         known[f"SIGRTMIN+{step}"] = signal.SIGRTMIN + step

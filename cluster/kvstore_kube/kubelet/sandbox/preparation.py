@@ -21,17 +21,19 @@ from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, objec
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.times import unix_of
 from kvstore_kube.kube_api.volume_claims import claim_of
+from kvstore_kube.kubelet.namespaces import is_rootless
 from kvstore_kube.kubelet.oci.pulls import Pulls
 from kvstore_kube.kubelet.runtime.interface import ContainerConfig, Runtime
-from kvstore_kube.kubelet.sandbox import dns, env_files, image_volumes, volumes
+from kvstore_kube.kubelet.sandbox import dns, env_files, image_volumes, unsupported_fields, volumes
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_config
 from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
 from kvstore_kube.kubelet.sandbox.images import Images
-from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config
+from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config, signal_number
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.trust_bundles import TrustBundles
+from kvstore_kube.kubelet.sandbox.unsupported_fields import Where
 from kvstore_kube.kubelet.sandbox.volumes import FailedMount
 
 _TOKEN_RENEWAL_FRACTION = 0.8
@@ -262,7 +264,25 @@ class NodePreparation:
             config = volumes.without_mounts(config)
         for source in config.mounts.values():
             volumes.make_sub_path(source, facts.mounts.values())
-        return replace(config, network=str(self.namespace(uid) or ""))
+        if stop_signal := string_at(container, "lifecycle", "stopSignal"):
+            config = replace(config, stop_signal=signal_number(stop_signal))
+        warnings = unsupported_fields.warnings(pod, container, self._where(uid, config))
+        return replace(config, network=str(self.namespace(uid) or ""), warnings=warnings)
+
+    def _where(self, uid: str, config: ContainerConfig) -> list[Where]:
+        """Return which kinds of gaps concern a container on this node."""
+        is_process = config.isolation is None
+        concerns = {
+            Where.ALL: True,
+            Where.PROCESS: is_process,
+            Where.UNPRIVILEGED: not self._can_mount,
+            Where.UNPRIVILEGED_PROCESS: is_process and not self._can_mount,
+            Where.NO_MOUNTS: not self._can_mount and not self._has_user_namespaces,
+            Where.ROOTLESS_IMAGE: not is_process and is_rootless(),
+            Where.NO_CGROUP_PROCESS: is_process and not self._runtime.limits_processes,
+            Where.NO_POD_NETWORK: self._networks is None and self._has_network(uid),
+        }
+        return [where for where in Where if concerns[where]]
 
     def namespace(self, uid: str) -> Path | None:
         """Return the path of a pod's network namespace; None if it uses the host network."""

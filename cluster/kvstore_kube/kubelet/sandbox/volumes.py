@@ -133,7 +133,9 @@ def _prepare_one(
             ready.unlink(missing_ok=True)
             _mount_tmpfs(place, string_at(volume, "emptyDir", "sizeLimit"))
         if not ready.exists():
-            _open_to(place, 0o777, group)  # only once: containers may choose another mode
+            mode = integer_at(volume, "emptyDir", "mode", default=0o777)
+            mode |= 0 if group is None else 0o660
+            _open_to(place, mode, group)  # only once: containers may choose another mode
             ready.touch()
     else:
         write_all(place, files(volume), group)
