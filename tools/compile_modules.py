@@ -36,7 +36,7 @@ MODULES = {
     "member/loop": "admission applier commit_announcer forwarding proposals"
     " proposer publisher reads ready syncer",
     "mvcc": "changes compaction counts event history key_value layout long_values meta range"
-    " read_view handoff revision scan selection selection_model store write_txn",
+    " read_view handoff revision scan selection selection_model store usage write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
     "rpc": "access clients header kv_checks list_reply pipeline quota step_queue streams"

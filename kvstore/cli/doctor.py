@@ -37,6 +37,7 @@ from kvstore.server.tls.contexts import TlsFiles, TlsRules, own_certificate_prob
 
 _SYNCS = 200
 _WRITE_BYTES = 4096
+_USAGE_ROWS = 100
 _LOOP_S = 1.0
 _LOOP_STEP_S = 0.005
 _TIME_ERROR = 5
@@ -94,6 +95,8 @@ def doctor(
         found += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
         reports = [_probe(Session(settings), name) for name in settings.endpoints]
         found += findings.members(reports)
+        if full := [report.endpoint for report in reports if report.is_nearly_full]:
+            found.append(_of_usage(Session(settings), full[0]))
         if responding := [report.endpoint for report in reports if not report.problem]:
             found += of_peer_ports(Session(settings), responding[0])
     if as_json:
@@ -296,6 +299,18 @@ def _probe(session: Session, endpoint: str) -> MemberReport:
         repairs=repairs,
         backup=findings.backup_in(metrics),
     )
+
+
+def _of_usage(session: Session, endpoint: str) -> Finding:
+    from kvstore.ctl.commands.usage import read_usage, stand_out
+    from kvstore.wire.pb import usage_pb2
+
+    try:
+        usage = read_usage(session, usage_pb2.UsageRequest(limit=_USAGE_ROWS), endpoint)
+    except Stop as stop:
+        return Finding("quota", Grade.NOTE, f"cannot tell what fills the quota: {stop.message}")
+    fix = "`kvstorectl du` shows more. A compaction frees the history"
+    return Finding("quota", Grade.NOTE, f"the largest: {'; '.join(stand_out(usage.rows))}", fix)
 
 
 def _url(settings: Settings, endpoint: str) -> str:

@@ -78,6 +78,14 @@ class MemberReport:
     backup: BackupReport | None = None
     """None if the metrics are unavailable."""
 
+    @property
+    def quota_share(self) -> float:
+        return self.used_bytes / self.quota_bytes if self.quota_bytes > 0 else 0.0
+
+    @property
+    def is_nearly_full(self) -> bool:
+        return self.quota_share >= QUOTA_SHARE or any("NOSPACE" in alarm for alarm in self.alarms)
+
 
 def percentile(samples: Sequence[float], share: float) -> float:
     """Return the `share` quantile of the samples, for example 0.99 for the p99."""
@@ -278,7 +286,7 @@ def _lag(one: MemberReport, ahead: int) -> Finding:
 
 
 def _quota(one: MemberReport) -> Finding:
-    share = one.used_bytes / one.quota_bytes if one.quota_bytes > 0 else 0.0
+    share = one.quota_share
     text = f"{one.endpoint} uses {share:.0%} of its space quota"
     if share < QUOTA_SHARE:
         return Finding("quota", Grade.OK, text)

@@ -17,7 +17,7 @@ Modules:
 - Writing: `store` creates views and writers, and `write_txn` applies requests. `event` has the
   changes for watchers, and `counts` the counters for metrics. Fast paths are in `fast`.
 - Reading: `read_view`, which uses `range`, `history` and `changes`; `hash` lets members compare
-  their state.
+  their state, and `usage` finds what takes the space.
 - Scanning keys: `scan` executes a `selection`, in the C kernel or in `selection_model`. `handoff`
   lets another thread make the kernel's calls.
 - Removing old versions: `compaction`.

@@ -27,6 +27,7 @@ from kvstore.mvcc.range import (
 )
 from kvstore.mvcc.scan import select
 from kvstore.mvcc.selection import Output, Selection
+from kvstore.mvcc.usage import Largest, Rows, usage_slices
 
 _SHORT_SLICES: Final = 16
 """The most slices read in one step: a few thousand keys, in about a millisecond."""
@@ -174,6 +175,10 @@ class ReadView:
     def hash_all(self) -> Generator[None, None, int]:
         """Hash all stored data, in slices."""
         return hash_all(self._txn)
+
+    def usage(self, largest: Largest) -> Generator[None, None, Rows]:
+        """Find the prefixes and keys that take the most space, in slices."""
+        return usage_slices(self._txn, largest)
 
     def close(self) -> None:
         """Release the view's pages; idempotent."""

@@ -25,7 +25,7 @@ until all members have been upgraded.
 - `call`: the interfaces to the wire layer. `local_calls`: calls from one service to another.
 - `clients`: names the client behind a call.
 - `kv_checks`, `txn_overlaps`, `quota`: request validation. `tokens`: auth token providers.
-- `steps`, `step_queue`, `list_reply`, `slow_clients`: long requests, served in slices.
+- `steps`, `step_queue`, `list_reply`, `slow_clients`, `view_job`: long requests, served in slices.
 - `declining`, `held_requests`: what `readiness` does with the calls of plain gRPC clients.
 - `standby`: who may write during a migration.
 - `streams`: the registry of open streams, and their shared lifecycle.

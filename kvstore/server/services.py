@@ -31,6 +31,7 @@ from kvstore.rpc.services.recipes import Recipes
 from kvstore.rpc.services.reflection import ReflectionService
 from kvstore.rpc.services.revisions import RevisionsService
 from kvstore.rpc.services.snapshot import SnapshotService
+from kvstore.rpc.services.usage import UsageService
 from kvstore.rpc.services.versions import ClusterVersionService
 from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.standby import guarded_on_standby
@@ -91,6 +92,7 @@ class Services:
             **RangeStreamService(member, headers, pipeline, access, kv.queue).methods(),
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
             **SnapshotService(member, pipeline).methods(),
+            **UsageService(member, headers, pipeline).methods(),
             **WatchService(node.hub, self.gate, pipeline, access).methods(),
             **leases.methods(),
             **users.methods(),

@@ -63,8 +63,8 @@ export class Api {
   }
 
   /** Send a unary request. If it needs authentication, prompt the user to sign in and retry. */
-  call(path, body = {}, { signal } = {}) {
-    return this.#call(`/v3/${path}`, body, signal, TIMEOUT_MS);
+  call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS } = {}) {
+    return this.#call(`/v3/${path}`, body, signal, timeoutMs);
   }
 
   /** Fetch the cluster's name and every member's status. */

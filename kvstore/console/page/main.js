@@ -12,6 +12,7 @@ import { Live } from "./live.js";
 import { Moments } from "./moments.js";
 import { Monitor } from "./monitor.js";
 import { promptSignIn } from "./sign_in.js";
+import { SpaceView } from "./space_view.js";
 
 const api = new Api(promptSignIn);
 const live = new Live(api);
@@ -47,6 +48,7 @@ const views = {
   keys: ["Keys", keys],
   feed: ["Live", new FeedView(api)],
   cluster: ["Cluster", new ClusterView(api, monitor)],
+  space: ["Space", new SpaceView(api)],
   access: ["Access", new AccessView(api)],
 };
 const links = Object.fromEntries(Object.entries(views).map(([name, [title]]) => [name, h("a", { href: `#/${name}` }, title)]));

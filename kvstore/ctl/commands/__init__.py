@@ -41,6 +41,7 @@ _SECTIONS = {
         "alarm": "cluster:alarm",
         "snapshot": "snapshots:snapshot",
         "backup": "backups:backup",
+        "du": "usage:du",
         "defrag": "maintenance:defrag",
         "move-leader": "maintenance:move_leader",
         "downgrade": "maintenance:downgrade",
@@ -67,7 +68,7 @@ _SECTIONS = {
 _SUMMARY = 100
 """The maximum length of a command's summary in the command list."""
 _COMMANDS = {name: place for section in _SECTIONS.values() for name, place in section.items()}
-_EXTENSIONS = {*_SECTIONS["History, files and contexts"], "backup", "cluster-version"}
+_EXTENSIONS = {*_SECTIONS["History, files and contexts"], "backup", "cluster-version", "du"}
 """The commands that etcdctl does not have."""
 
 

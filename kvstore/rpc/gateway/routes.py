@@ -10,6 +10,7 @@ from kvstore.wire.pb import (
     replicas_pb2,
     revisions_pb2,
     rpc_pb2,
+    usage_pb2,
     v3election_pb2,
     v3lock_pb2,
     versions_pb2,
@@ -73,6 +74,7 @@ _PATHS = {
     },
     "kvstorepb.ReadReplicas": {"Add": "kvstore/replica/add", "Demote": "kvstore/replica/demote"},
     "kvstorepb.Revisions": {"Times": "kvstore/times"},
+    "kvstorepb.Usage": {"Largest": "kvstore/usage"},
     "v3lockpb.Lock": {"Lock": "lock/lock", "Unlock": "lock/unlock"},
     "v3electionpb.Election": {
         "Campaign": "election/campaign",
@@ -107,6 +109,7 @@ def _routes() -> dict[str, GatewayRoute]:
             rpc_pb2,
             replicas_pb2,
             revisions_pb2,
+            usage_pb2,
             versions_pb2,
             v3lock_pb2,
             v3election_pb2,

@@ -1,9 +1,8 @@
 """The Maintenance service (rpc.proto Maintenance), except for Snapshot (see `snapshot`)."""
 
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from functools import partial
-from typing import Generic, TypeVar
 
 from kvstore.apply import Outcome, Reply
 from kvstore.apply.alarms import CORRUPT, NOSPACE
@@ -27,10 +26,9 @@ from kvstore.rpc.access import AccessControl, Need
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline, decoded, malformed
-from kvstore.rpc.steps import run_step, step_later, step_soon
+from kvstore.rpc.steps import step_later
+from kvstore.rpc.view_job import ViewJob
 from kvstore.wire.pb import rpc_pb2
-
-_Hash = TypeVar("_Hash")
 
 _TRANSFER_ELECTIONS = 3
 """How many election timeouts MoveLeader waits for the new leader, as in etcd."""
@@ -95,7 +93,7 @@ class MaintenanceService:
         def slices(view: ReadView, handoff: Handoff) -> Generator[None, None, HashResult]:
             return view.hash_kv(request.revision, handoff)
 
-        _HashJob(self._member, call, slices, done).begin()
+        ViewJob(self._member, call, slices, done).begin()
 
     def _hash(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.HashRequest, raw)
@@ -104,7 +102,7 @@ class MaintenanceService:
             self._member.metrics.hash.observe(seconds)
             call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
 
-        _HashJob(self._member, call, lambda view, _handoff: view.hash_all(), done).begin()
+        ViewJob(self._member, call, lambda view, _handoff: view.hash_all(), done).begin()
 
     def _defragment(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.DefragmentRequest, raw)
@@ -174,65 +172,6 @@ class MaintenanceService:
             call.reply(header + outcome.body)
         else:
             call.fail(outcome.code, outcome.message)
-
-
-class _HashJob(Generic[_Hash]):
-    """Hashes a view that includes every write acknowledged before the request.
-
-    The work is done in steps; the view stays open until the last one.
-    """
-
-    def __init__(
-        self,
-        member: Member,
-        call: UnaryCall,
-        hash_: Callable[[ReadView, Handoff], Generator[None, None, _Hash]],
-        done: Callable[[_Hash, float], None],
-    ) -> None:
-        """`done` receives the hash and the elapsed seconds."""
-        self._member = member
-        self._call = call
-        self._hash = hash_
-        self._done = done
-        self._view: ReadView | None = None
-        self._slices: Generator[None, None, _Hash] | None = None
-        self._handoff = Handoff()
-        self._started = 0.0
-
-    def begin(self) -> None:
-        """Catch up with the writes that other members have acknowledged, then start hashing."""
-        self._member.read_best_effort(partial(run_step, self._open, self._fail))
-
-    def _open(self) -> None:
-        self._started = self._member.clock.monotonic()
-        self._view = self._member.keyspace.open_view()
-        self._slices = self._hash(self._view, self._handoff)
-        self._step()
-
-    def _step(self) -> None:
-        if not self._call.is_open:
-            self._release()
-            return
-        assert self._slices is not None
-        try:
-            next(self._slices)
-        except StopIteration as end:
-            self._done(end.value, self._member.clock.monotonic() - self._started)
-            self._release()
-        else:
-            resume = partial(step_soon, self._member.scheduler, self._step, self._fail)
-            self._member.scans.then(self._handoff, resume)
-
-    def _fail(self, error: RpcError) -> None:
-        self._release()
-        self._call.fail(error.code, error.message)
-
-    def _release(self) -> None:
-        view, self._view = self._view, None
-        if self._slices is not None:
-            self._slices.close()
-        if view is not None:
-            self._member.keyspace.close(view)
 
 
 _VERSION_PART = re.compile(r"[0-9]{1,18}")

@@ -1,0 +1,55 @@
+"""The Usage service, an extension of etcd's API: what fills the keyspace."""
+
+from kvstore.member import Member
+from kvstore.mvcc.usage import Largest, Rows
+from kvstore.rpc.access import Need
+from kvstore.rpc.call import Method, UnaryCall
+from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.view_job import ViewJob
+from kvstore.wire.pb import usage_pb2
+
+_DEPTH_MAX = 32
+_LIMIT, _LIMIT_MAX = 20, 1000
+
+
+class UsageService:
+    """The handlers of `/kvstorepb.Usage/*`."""
+
+    def __init__(self, member: Member, headers: ResponseHeaders, pipeline: Pipeline) -> None:
+        self._member = member
+        self._headers = headers
+        self._pipeline = pipeline
+
+    def methods(self) -> dict[str, Method]:
+        """Return the routes of this service."""
+        return {"/kvstorepb.Usage/Largest": self._pipeline.unary(self._largest, needs=Need.ROOT)}
+
+    def _largest(self, call: UnaryCall, raw: bytes) -> None:
+        request, member = decoded(usage_pb2.UsageRequest, raw), self._member
+        largest = Largest(
+            request.prefix,
+            separator=request.separator or b"/",
+            depth=min(request.depth or _DEPTH_MAX, _DEPTH_MAX),
+            limit=min(request.limit or _LIMIT, _LIMIT_MAX),
+        )
+
+        def done(rows: Rows, _seconds: float) -> None:
+            body = usage_pb2.UsageResponse(
+                used_bytes=member.keyspace.exact_live_bytes(),
+                quota_bytes=member.config.limits.quota_bytes,
+            )
+            for level, usage in rows:
+                body.rows.add(
+                    kind=usage_pb2.UsageRow.Kind.ValueType(usage.kind),
+                    name=usage.name,
+                    level=level,
+                    keys=usage.keys,
+                    current_bytes=usage.current_bytes,
+                    history_versions=usage.history_versions,
+                    history_bytes=usage.history_bytes,
+                )
+            header = self._headers.field(member.keyspace.revision, member.consensus.term)
+            call.reply(header + body.SerializeToString())
+
+        ViewJob(member, call, lambda view, _handoff: view.usage(largest), done).begin()
