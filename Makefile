@@ -32,8 +32,9 @@ SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.
 # The tests of the code that calls the runtime dependencies.
 LOWER_BOUND_TESTS := tests/e2e/test_examples.py \
   $(addprefix tests/unit/,auth backend cli client ctl local raft rpc server simulation transport wire)
-# These are slow, but no quick test drives Hypothesis' state machines.
-LOWER_BOUND_SLOW_TESTS := $(addprefix tests/unit/simulation/test_,hypothesis.py simulated_members.py)
+# These are slow, but no quick test drives Hypothesis' state machines or exports spans.
+LOWER_BOUND_SLOW_TESTS := $(addprefix tests/unit/simulation/test_,hypothesis.py simulated_members.py) \
+  tests/e2e/test_tracing.py::test_every_kind_of_call_follows_its_callers_decision
 
 # If there is a C compiler, the hot modules are compiled with mypyc, as in an installed package.
 # PLAIN=1 runs them uncompiled.
@@ -94,7 +95,7 @@ test-all: $(READY) ### Run all tests, compiled and beside etcd; needs the progra
 	  '$(PYTEST) -n 3 --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
 	  '$(PYTEST) -n 2 --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
 
-extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, and test (pytest, Hypothesis)
+extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, tracing, and test (pytest, Hypothesis)
 
 compiled: $(COMPILER) ### Compile the C kernel, and the hot modules with mypyc; `make cluster` then uses them
 	@$(COMPILE)

@@ -6,8 +6,10 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PYPROJECT = ROOT / "pyproject.toml"
-_PINNED_EXTRAS = ("hypothesis", "time-machine")
-"""The simulation and the test kit rely on their internals."""
+_PINNED_EXTRAS = (
+    *("hypothesis", "time-machine"),  # the simulation and the test kit rely on their internals
+    *("opentelemetry-exporter-otlp-proto-grpc", "opentelemetry-sdk"),
+)
 
 
 def dependency_group(name: str) -> list[str]:

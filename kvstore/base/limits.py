@@ -83,6 +83,8 @@ class Limits:
     """Revisions removed per slice of background compaction."""
     slice_s: float = 0.010
     """The longest step of a background task on the event loop, which must not block for 20 ms."""
+    slow_apply_s: float = 0.1
+    """A transaction that takes longer to apply is logged."""
     catch_up_revisions_max: int = 1000
     """Revisions in one response to an unsynced watcher, as in etcd."""
 

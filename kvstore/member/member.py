@@ -116,7 +116,7 @@ class Member(ConsensusHost):
         """Gets the last of the entries that are about to be applied."""
         self.metrics = MemberMetrics()
         self._applier = Applier(
-            config.limits.slice_s,
+            config.limits,
             clock=clock,
             scheduler=self.scheduler,
             metrics=self.metrics,

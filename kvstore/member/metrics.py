@@ -17,9 +17,6 @@ from kvstore.base.histogram import (
 from kvstore.base.ids import MemberId
 from kvstore.mvcc import Counts
 
-SLOW_APPLY_S = 0.1
-"""etcd's --warning-apply-duration."""
-
 
 def _disk() -> Histogram:
     return Histogram(DISK_BOUNDS_S)
@@ -60,6 +57,8 @@ class MemberMetrics:
     backend_commit: Histogram = field(default_factory=_disk)
     apply: Histogram = field(default_factory=lambda: Histogram(CALL_BOUNDS_S))
     """The duration of each apply transaction."""
+    apply_started_at: float = 0.0
+    """When the latest one began, on the monotonic clock."""
     slow_applies: int = 0
     ranges: Histogram = field(default_factory=lambda: Histogram(CALL_BOUNDS_S))
     """The duration of range reads, excluding the wait for ReadIndex."""

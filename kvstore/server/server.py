@@ -287,6 +287,7 @@ class Server:
             self._entropy,
             auth=config.auth,
             auth_worker=FailStopWorker(self._auth_worker, self._member),
+            traced=self._start_tracing(),
         )
         if config.backup.target:
             from kvstore.server.continuous_backup import ContinuousBackup  # noqa: PLC0415
@@ -300,6 +301,15 @@ class Server:
         self._has_to_replay = opened.applied.index < opened.journal.last_index
         if not config.corruption.at_start and not self._has_to_replay:
             await self._listen(self._services)
+
+    def _start_tracing(self) -> Callable[[str, Method], Method] | None:
+        if self._config.tracing is None:
+            return None
+        from kvstore.server.tracing import Tracing  # noqa: PLC0415 - an extra
+
+        tracing = Tracing(self._config.tracing, self._member, self._entropy)
+        self._closers.append(tracing.close)
+        return tracing.traced
 
     def _serve_peers(self) -> None:
         transport = self._transport

@@ -1,6 +1,6 @@
 """Assembles all RPC services of a member."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from kvstore.base import fast_paths
@@ -42,7 +42,7 @@ from kvstore.server.config.auth import AuthSettings, token_provider
 class Services:
     """The RPC methods by path, and the registry of their open streams. Does no I/O."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         node: Node,
         headers: ResponseHeaders,
@@ -50,6 +50,7 @@ class Services:
         *,
         auth: AuthSettings,
         auth_worker: Worker,
+        traced: Callable[[str, Method], Method] | None = None,
     ) -> None:
         member = node.member
         election_s = member.config.election_timeout_s
@@ -106,6 +107,8 @@ class Services:
             **ElectionService(self._recipes, pipeline, self.gate).methods(),
         }
         routes |= ReflectionService(routes, partial(self.gate, on_learner=True)).methods()
+        if traced is not None:
+            routes = {path: traced(path, method) for path, method in routes.items()}
         self.recovery_gate = RecoveryGate(member, node.recovery)
         self.readiness = Readiness(
             member, self.recovery_gate, is_receiving_snapshot=lambda: node.is_receiving_snapshot

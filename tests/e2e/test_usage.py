@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from kvstore.client import Client, errors
+from kvstore.base.errors import SpaceExceeded
+from kvstore.client import Client
 from tests.support import browser as browsers
 from tests.support.cluster_process import KVSTORED, ClusterProcess
 
@@ -25,7 +26,7 @@ def endpoint():
         with Client(endpoint) as client:
             for number in range(30):
                 client.put(f"config/{number}", "x" * 10_000)
-            with pytest.raises(errors.SpaceExceeded):  # noqa: PT012
+            with pytest.raises(SpaceExceeded):  # noqa: PT012
                 for _ in range(100):
                     client.put(KEY, "x" * 100_000)
             for name in ("root", "reader"):
@@ -68,7 +69,7 @@ def test_the_web_ui_draws_the_shares(endpoint):
     with browsers.browser(is_root=os.geteuid() == 0) as browser:
         visit = browsers.Visit(browser.new_context(), f"http://{endpoint}/ui/#/space")
         page = visit.page
-        page.get_by_label("User").fill("root")
+        page.get_by_label("Name").fill("root")
         page.get_by_label("Password").fill("password")
         page.keyboard.press("Enter")
         visit.sees(SHOWN, at="[aria-label=Space] tbody tr:nth-child(2)")

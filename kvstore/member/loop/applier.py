@@ -12,9 +12,9 @@ from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
 from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.ids import LogIndex
-from kvstore.base.limits import MIB
+from kvstore.base.limits import MIB, Limits
 from kvstore.member.interfaces import Scheduler
-from kvstore.member.metrics import SLOW_APPLY_S, MemberMetrics
+from kvstore.member.metrics import MemberMetrics
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.membership import decode_membership
 
@@ -36,7 +36,7 @@ class Applier:
 
     def __init__(  # noqa: PLR0913
         self,
-        slice_s: float,
+        limits: Limits,
         *,
         clock: Clock,
         scheduler: Scheduler,
@@ -45,7 +45,7 @@ class Applier:
         applied: Callable[[ApplyResult, Membership | None], None],
         ended: Callable[[], None],
     ) -> None:
-        """Set the time limit of a slice, and the callbacks.
+        """Set the time limits and the callbacks.
 
         `applied` gets the result of every transaction. `ended` is also called if the transaction
         took more than one slice.
@@ -54,7 +54,8 @@ class Applier:
         """Whether a write transaction is open across loop iterations."""
         self.is_disk_full = False
         """Whether the last attempt to apply failed for lack of disk space."""
-        self._slice_s = slice_s
+        self._slice_s = limits.slice_s
+        self._slow_s = limits.slow_apply_s
         self._has_fast_paths = fast_paths.ARE_ON
         self._clock = clock
         self._scheduler = scheduler
@@ -152,13 +153,28 @@ class Applier:
                 "disk full: nothing is applied until space is free", extra={"why": str(problem)}
             )
 
+    def _report_slow(self, entries: Sequence[Entry], seconds: float) -> None:
+        """Log etcd's message. The requests of a transaction are not timed one by one."""
+        self._metrics.slow_applies += 1
+        size, operations = _measure(entries)
+        logger.warning(
+            "apply request took too long",
+            extra={
+                "took": f"{seconds * 1000:.3f}ms",
+                "expected-duration": f"{self._slow_s * 1000:g}ms",
+                "requests": operations,
+                "request bytes": size,
+                "index": entries[-1].index,
+            },
+        )
+
     def _steps(
         self, txn: ApplyTxn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
     ) -> Iterator[bool]:
         """Yield False between steps, and True once just before the commit."""
         membership = None
         clock, metrics = self._clock.monotonic, self._metrics
-        started = clock()
+        metrics.apply_started_at = started = clock()
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
                 for _ in txn.apply(entry.index, entry.term, entry.data, read.get(entry.index)):
@@ -175,7 +191,8 @@ class Applier:
         now = clock()
         metrics.backend_commit.observe(now - committing)
         metrics.apply.observe(now - started)
-        metrics.slow_applies += now - started > SLOW_APPLY_S
+        if now - started > self._slow_s:
+            self._report_slow(entries, now - started)
         metrics.counts.add(applied.counts)
         for ttl_s in applied.granted_ttls_s:
             metrics.lease_ttl.observe(ttl_s)

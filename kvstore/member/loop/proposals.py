@@ -8,7 +8,7 @@ of the queue.
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from kvstore.apply import Outcome, joined
 from kvstore.apply.command import (
@@ -38,6 +38,16 @@ DoneEach = Callable[[int, Sequence[Outcome]], None]
 
 If it raises an unexpected exception, it is called again with the resulting error.
 """
+
+
+class BatchObserver(Protocol):
+    """Follows this member's batches, for tracing."""
+
+    def sent(self, sequence: int) -> None: ...
+
+    def responding(self, sequence: int | None) -> None:
+        """The responses until the next call belong to this batch, or to none."""
+        ...
 
 
 class _Requests:
@@ -111,6 +121,7 @@ class Proposals:
         self.sequence = first_number(incarnation)
         """The sequence number of the most recent batch."""
         self._sent: dict[int, _Batch] = {}
+        self.observer: BatchObserver | None = None
         self.failed = 0
         """The number of requests that timed out or ended with an unknown outcome."""
 
@@ -178,6 +189,8 @@ class Proposals:
             capacity -= requests.bytes + fitting * OPERATION_OVERHEAD_BYTES
         self.sequence += 1
         self._sent[self.sequence] = _new(_Batch, (taken, sent_to))
+        if self.observer is not None:
+            self.observer.sent(self.sequence)
         batch_id = _new(BatchId, (self._member, self._incarnation, self.sequence))
         return encode_batch(batch_id, _grouped(taken))
 
@@ -187,8 +200,13 @@ class Proposals:
 
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
         """Respond to the requests of an applied batch, if it is this member's and still pending."""
-        if self.is_own(batch_id) and batch_id.sequence in self._sent:
-            self.respond(batch_id.sequence, joined(outcomes))
+        if not self.is_own(batch_id) or batch_id.sequence not in self._sent:
+            return
+        if self.observer is not None:
+            self.observer.responding(batch_id.sequence)
+        self.respond(batch_id.sequence, joined(outcomes))
+        if self.observer is not None:
+            self.observer.responding(None)
 
     def respond(self, sequence: int, outcomes: Sequence[Outcome]) -> None:
         """Respond to the requests of this member's batch `sequence`, if it is still pending."""

@@ -132,7 +132,8 @@ def _metadata(headers: Mapping[str, str]) -> Mapping[str, str]:
         for name, value in headers.items()
         if name.startswith(_METADATA_PREFIX)
     }
-    if "authorization" in headers:
-        metadata["authorization"] = headers["authorization"]
+    for name in ("authorization", "traceparent", "tracestate"):
+        if name in headers:
+            metadata[name] = headers[name]
     metadata[_FROM_GATEWAY] = headers.get("accept", "")
     return metadata

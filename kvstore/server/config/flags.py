@@ -104,13 +104,10 @@ def _legacy(name: str, default: str, check: Callable[[str], object] = str) -> Fl
     return Flag(name, default, "A flag of older etcd versions; has no effect.", check, Use.LEGACY)
 
 
-_TRACING: tuple[tuple[str, str, Callable[[str], object]], ...] = (
-    ("enable-distributed-tracing", "false", boolean),
-    ("distributed-tracing-address", "localhost:4317", str),
-    ("distributed-tracing-service-name", "etcd", str),
-    ("distributed-tracing-instance-id", "", str),
-    ("distributed-tracing-sampling-rate", "0", integer),
-)
+def _tracing(name: str, default: str, text: str, check: Callable[[str], object] = str) -> Flag:
+    return Flag(name, default, text, check, aliases=(f"experimental-{name}",))
+
+
 GROUPS: dict[str, tuple[Flag, ...]] = {
     "Member": (
         Flag("name", "default", "Human-readable name for this member."),
@@ -215,6 +212,9 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("warning-unary-request-duration", "0s",
             "Log unary requests slower than this, at the cost of timing each (0: disabled).",
             duration_s, aliases=("experimental-warning-unary-request-duration",)),
+        Flag("warning-apply-duration", "100ms",
+            "Log and count the transactions that take longer than this to apply.",
+            duration_s, aliases=("experimental-warning-apply-duration",)),
         Flag("bootstrap-defrag-threshold-megabytes", "0",
             "Defragment at startup if that frees at least this many megabytes (0: disabled).",
             natural, aliases=("experimental-bootstrap-defrag-threshold-megabytes",)),
@@ -361,6 +361,17 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
             "Log rotation settings as JSON; maxsize is in MiB, maxage in days (0: no limit).",
             Rotation.of),
     ),
+    "Distributed tracing": (
+        _tracing("enable-distributed-tracing", "false",
+            "Send OpenTelemetry traces of client requests. Needs the extra 'tracing'.", boolean),
+        _tracing("distributed-tracing-address", "localhost:4317",
+            "The collector's address for OTLP over gRPC; with https://, over TLS."),
+        _tracing("distributed-tracing-service-name", "etcd", "The service name of the spans."),
+        _tracing("distributed-tracing-instance-id", "",
+            "The service instance ID of the spans. Default: the member's name."),
+        _tracing("distributed-tracing-sampling-rate", "0",
+            "Traced requests per million, besides those that their caller traces.", integer),
+    ),
     "Not supported (rejected unless set to their defaults)": (
         _unsupported("discovery", "", "v2 discovery; use --discovery-endpoints"),
         _unsupported("discovery-proxy", "", "v2 discovery"),
@@ -386,18 +397,11 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         _ignored("downgrade-check-time", "5s", duration_s, ("experimental-downgrade-check-time",)),
         _ignored("enable-pprof", "false", boolean),
         _ignored("discovery-fallback", "exit"),
-        *(
-            _ignored(name, default, check, (f"experimental-{name}",))
-            for name, default, check in _TRACING
-        ),
         _ignored(
             "compaction-sleep-interval",
             "10ms",
             duration_s,
             ("experimental-compaction-sleep-interval",),
-        ),
-        _ignored(
-            "warning-apply-duration", "100ms", duration_s, ("experimental-warning-apply-duration",)
         ),
         _ignored("v2-deprecation", "write-only", _v2_deprecation),
     ),

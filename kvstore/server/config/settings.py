@@ -19,12 +19,13 @@ from kvstore.base.urls import Url, cluster_urls, url_texts
 from kvstore.member.config import AutoCompactionConfig, CorruptionConfig, PeersConfig, VersionConfig
 from kvstore.raft.consensus import Membership
 from kvstore.raft.timing import RaftTiming
-from kvstore.server.config import feature_gates, flags, parser, peers
+from kvstore.server.config import feature_gates, flags, parser, peers, tracing
 from kvstore.server.config.auth import AuthSettings
 from kvstore.server.config.backup import BackupSettings
 from kvstore.server.config.discovery import DiscoverySettings
 from kvstore.server.config.file import read_config_file
 from kvstore.server.config.log import LogConfig, Rotation
+from kvstore.server.config.tracing import TracingSettings
 from kvstore.server.net.resolver import UrlComparer
 from kvstore.server.tls.contexts import (
     TlsFiles,
@@ -244,6 +245,7 @@ class ServerConfig:
     versions: VersionConfig = field(default_factory=VersionConfig)
     features: Mapping[str, bool] = field(default_factory=lambda: feature_gates.DEFAULTS)
     """Whether each of etcd's feature gates is enabled."""
+    tracing: TracingSettings | None = None
     measures_rpcs: bool = False
     """Whether the metrics include RPC latency histograms."""
     slow_rpc_s: float = 0.0
@@ -478,6 +480,7 @@ def _config(
             delay_s=values.duration_s("cluster-version-delay"),
         ),
         features=features,
+        tracing=TracingSettings.of(values),
         measures_rpcs=values.text("metrics") == "extensive",
         slow_rpc_s=values.duration_s("warning-unary-request-duration"),
         busy_poll_s=values.duration_s("busy-poll"),
@@ -523,6 +526,7 @@ def _limits(values: parser.FlagValues) -> Limits:
         retained_entries=values.integer("snapshot-catchup-entries"),
         quota_bytes=values.integer("quota-backend-bytes") or QUOTA_BYTES_DEFAULT,
         compaction_batch=values.integer_above_0("compaction-batch-limit"),
+        slow_apply_s=values.duration_s("warning-apply-duration") or defaults.slow_apply_s,
     )
 
 
@@ -548,6 +552,7 @@ def _warnings(values: parser.FlagValues, environment: Mapping[str, str]) -> tupl
         f"the cipher suite {name} is insecure, and is not offered"
         for name in TlsRules(cipher_suites=values.names("cipher-suites")).unavailable_suites
     ]
+    ineffective += tracing.warnings(values)
     older = values.set_by(flags.Use.LEGACY)
     if older:
         names = ", ".join(flag.name for flag in older)
