@@ -37,7 +37,6 @@ from kvstore.server.tls.contexts import TlsFiles, TlsRules, own_certificate_prob
 
 _SYNCS = 200
 _WRITE_BYTES = 4096
-_USAGE_ROWS = 100
 _LOOP_S = 1.0
 _LOOP_STEP_S = 0.005
 _TIME_ERROR = 5
@@ -306,7 +305,7 @@ def _of_usage(session: Session, endpoint: str) -> Finding:
     from kvstore.wire.pb import usage_pb2
 
     try:
-        usage = read_usage(session, usage_pb2.UsageRequest(limit=_USAGE_ROWS), endpoint)
+        usage = read_usage(session, usage_pb2.UsageRequest(), endpoint)
     except Stop as stop:
         return Finding("quota", Grade.NOTE, f"cannot tell what fills the quota: {stop.message}")
     fix = "`kvstorectl du` shows more. A compaction frees the history"

@@ -69,11 +69,15 @@ class Largest:
     out, because that part says more.
     """
 
-    def __init__(self, prefix: bytes, *, separator: bytes, depth: int, limit: int) -> None:
+    def __init__(
+        self, prefix: bytes, *, separator: bytes, depth: int, limit: int, share_min: float = 0.0
+    ) -> None:
+        """Below the first level, rows with less than `share_min` of the whole are left out too."""
         self.prefix = prefix
         self._separator = separator
         self._depth = depth
         self._limit = limit
+        self._share_min = share_min
         self._open = [Usage(Kind.PREFIX, prefix)]
         self._kept: list[tuple[int, int, Usage]] = []
         """A heap by size. Of equal ones, the first in key order stay."""
@@ -100,7 +104,8 @@ class Largest:
         for usage in sorted([kept[2] for kept in self._kept], key=_key_order):
             while not usage.name.startswith(path[-1].name):
                 path.pop()
-            parts[path[-1]].append(usage)
+            if path[-1] is root or usage.total_bytes >= self._share_min * root.total_bytes:
+                parts[path[-1]].append(usage)
             parts[usage] = []
             if usage.kind is Kind.PREFIX:
                 path.append(usage)

@@ -48,6 +48,7 @@ def test_du_names_the_key_whose_history_fills_the_quota(endpoint):
     names = [line.split("  ")[-1] for line in shown.stdout.splitlines()]
     assert names == ["NAME", "*", SHOWN, "config/*", "config/10", "(all others)"]
     assert "of its quota of 4.0 MB" in shown.stderr
+    assert len(run(endpoint, "du").stdout.splitlines()) == 4, "small keys are left out"
     whole, key = map(json.loads, run(endpoint, "du", "jobs/", "-w", "json").stdout.splitlines())
     assert (whole["kind"], key["kind"], key["keys"]) == ("prefix", "key", 1)
     assert key["current_bytes"] // 1000 == 100
@@ -76,5 +77,5 @@ def test_the_web_ui_draws_the_shares(endpoint):
         bar = page.locator("[aria-label=Space] tbody tr:nth-child(2) .space-bar")
         assert bar.locator(".history").bounding_box()["width"] > 0.8 * bar.bounding_box()["width"]
         page.get_by_role("button", name="config/").click()
-        visit.sees("config/29", at="[aria-label=Space]")
         visit.sees("config/…", at="[aria-label=Space] tbody tr:nth-child(1)")
+        visit.sees("config/29", at="[aria-label=Space]")

@@ -5,7 +5,6 @@ import { fromBase64, shownKey, toBase64 } from "./bytes.js";
 import { h, number, size, table } from "./dom.js";
 
 const CODE_NOT_FOUND = 5;
-const ROWS = 40;
 const TIMEOUT_MS = 600_000; // the member reads every version
 
 export class SpaceView {
@@ -26,12 +25,12 @@ export class SpaceView {
     const { signal } = (this.#measuring = new AbortController());
     this.element.replaceChildren(h("p", { class: "quiet" }, "Measuring …"));
     try {
-      const usage = await this.#api.call("kvstore/usage", { prefix: toBase64(prefix), limit: ROWS }, { signal, timeoutMs: TIMEOUT_MS });
+      const usage = await this.#api.call("kvstore/usage", { prefix: toBase64(prefix) }, { signal, timeoutMs: TIMEOUT_MS });
       const rows = usage.rows.map(readRow);
       this.element.replaceChildren(
         h("h1", {}, "Space"),
         h("p", {}, quotaText(Number(usage.used_bytes ?? 0), Number(usage.quota_bytes ?? 0))),
-        h("p", { class: "quiet" }, h("span", { class: "swatch current" }), " current versions, which a delete frees · ", h("span", { class: "swatch history" }), " history, which a compaction frees"),
+        h("p", { class: "quiet" }, h("span", { class: "swatch current" }), " current versions · ", h("span", { class: "swatch history" }), " history, which a compaction frees"),
         prefix ? h("p", {}, h("button", { onclick: () => this.show() }, "All keys")) : "",
         table(["Name", "Share", "Total", "Current", "History", "Keys"], rows.map((row) => this.#cells(row, rows[0].total)), "Space"),
       );

@@ -25,12 +25,12 @@ _NUMBERS = ("TOTAL", "CURRENT", "HISTORY", "KEYS", "OLD VERSIONS")
 @click.command(
     cls=GoCommand,
     help="Show the prefixes and keys that take the most space, with their history.\n\n"
-    "A compaction frees the history; only a delete frees the current bytes. A prefix is shown with "
+    "A compaction frees the history, and a delete turns a key into history. A prefix is shown with "
     "a * at its end. With -w json, each row is one JSON object on its own line.",
     epilog="du\ndu /registry/ --depth 1 --limit 50",
 )
 @click.argument("prefix", default="", metavar="[PREFIX]")
-@integer_option("--limit", "Name this many prefixes and keys, at most 1000", default=20, least=1)
+@integer_option("--limit", "Name this many prefixes and keys, up to 1000 (0: the main 20)", least=0)
 @integer_option("--depth", "Tell apart only this many levels below PREFIX", default=32, least=1)
 @click.option("--separator", default="/", help="The text that ends a prefix")
 @click.pass_context

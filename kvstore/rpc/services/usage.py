@@ -1,6 +1,9 @@
 """The Usage service, an extension of etcd's API: what fills the keyspace."""
 
+from collections.abc import Generator
+
 from kvstore.member import Member
+from kvstore.mvcc import Handoff, ReadView
 from kvstore.mvcc.usage import Largest, Rows
 from kvstore.rpc.access import Need
 from kvstore.rpc.call import Method, UnaryCall
@@ -11,6 +14,7 @@ from kvstore.wire.pb import usage_pb2
 
 _DEPTH_MAX = 32
 _LIMIT, _LIMIT_MAX = 20, 1000
+_SHARE_MIN = 0.01
 
 
 class UsageService:
@@ -32,7 +36,14 @@ class UsageService:
             separator=request.separator or b"/",
             depth=min(request.depth or _DEPTH_MAX, _DEPTH_MAX),
             limit=min(request.limit or _LIMIT, _LIMIT_MAX),
+            share_min=0.0 if request.limit else _SHARE_MIN,
         )
+        revision = 0
+
+        def slices(view: ReadView, _handoff: Handoff) -> Generator[None, None, Rows]:
+            nonlocal revision
+            revision = view.revision
+            return view.usage(largest)
 
         def done(rows: Rows, _seconds: float) -> None:
             body = usage_pb2.UsageResponse(
@@ -49,7 +60,7 @@ class UsageService:
                     history_versions=usage.history_versions,
                     history_bytes=usage.history_bytes,
                 )
-            header = self._headers.field(member.keyspace.revision, member.consensus.term)
+            header = self._headers.field(revision, member.consensus.term)
             call.reply(header + body.SerializeToString())
 
-        ViewJob(member, call, lambda view, _handoff: view.usage(largest), done).begin()
+        ViewJob(member, call, slices, done).begin()

@@ -35,7 +35,9 @@ class UsageRequest(_message.Message):
     depth: _builtins.int
     """The most levels below `prefix` to tell apart. The default and the maximum is 32."""
     limit: _builtins.int
-    """The most prefixes and keys to name. The default is 20, and the maximum 1,000."""
+    """The most prefixes and keys to name, up to 1,000. The default is 20, of which those below the
+    first level must take 1% of the whole.
+    """
     def __init__(
         self,
         *,

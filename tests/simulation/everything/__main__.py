@@ -19,6 +19,7 @@ PROBES = (
     "restore asks for a chain",
     "snapshot saved",
     "member replaced",
+    "usage measured",
     "anonymous: refused",
     "anonymous: served",
     "narrow: denied",

@@ -28,6 +28,9 @@ class History:
         """The revisions whose state is known."""
         return sorted(self._states)
 
+    def state_at(self, revision: int) -> State | None:
+        return self._states.get(revision)
+
     def observe(self, revision: int, state: State, source: object) -> None:
         """Check a state against all others that were seen at its revision or that share a write."""
         self.acknowledged = max(self.acknowledged, revision)

@@ -17,6 +17,7 @@ from tests.simulation.everything.hosts import Host
 from tests.simulation.everything.runtime import Loop
 from tests.simulation.everything.strangers import LEASE, LEASED_KEY, NARROW, PASSWORD, Strangers
 from tests.simulation.everything.troubles import Troubles
+from tests.simulation.everything.usage import measure_now_and_then
 from tests.simulation.members.calls import Wire
 
 _PATIENCE_S = 90.0
@@ -93,6 +94,7 @@ class Site:
         await self.expect(self._has_checksums, "the keyspaces get no checksums")
         await self.add_users()
         self.root.begin()
+        measure_now_and_then(self)
         self._strangers.begin()
         self._follow_backup()
         await self.settle()
