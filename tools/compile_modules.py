@@ -42,13 +42,14 @@ MODULES = {
     "rpc": "access clients header kv_checks list_reply pipeline quota step_queue streams"
     " txn_overlaps",
     "rpc/fast": "gathered kv requests",
+    "rpc/load": "accounting costs ledger prefixes report request_keys",
     "rpc/services": "kv lease member_leases watch",
     "server": "runtime",
     "server/net": "listener",
     "transport": "connection link session transport",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
     "watch": "catch_up encoding hub range_index stream",
-    "wire": "origin protobuf",
+    "wire": "meters origin protobuf",
     "wire/grpc": "calls dispatch fast framing metadata replies tallies",
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
     " request_head sender stream stream_ids",

@@ -27,6 +27,7 @@ from kvstore.apply.fast.operations import FastOperations
 from kvstore.apply.fast.runs import RUN_LENGTH_MAX, Run, split_runs
 from kvstore.apply.fast.short import ShortEntry
 from kvstore.apply.mapped_txn import without_map
+from kvstore.apply.notices import NOTICED_KINDS, Notice, notice_of
 from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
 from kvstore.apply.reply import Outcome, Reply
@@ -57,6 +58,7 @@ class ApplyResult:
     """In revision order; can be iterated only once."""
     counts: Counts = field(default_factory=Counts)
     granted_ttls_s: list[int] = field(default_factory=list)
+    notices: list[Notice] = field(default_factory=list)
 
 
 class StateMachine:
@@ -241,12 +243,20 @@ class ApplyTxn:
                 self._short = self._short_methods()
             apply = self._short.get(kind)
             if apply is not None:
-                return apply(payload)
+                return self._noticed(user, kind, payload, apply(payload))
             if self._long is None:
                 self._long = self._long_methods()
             return (yield from self._long[kind](payload))
         except RequestRefused as refusal:
             return refusal
+
+    def _noticed(self, user: Identity, kind: int, payload: bytes, reply: Reply) -> Reply:
+        """Return `reply`, after noting a change that belongs in the member's log."""
+        if kind in NOTICED_KINDS:
+            notice = notice_of(self._applied.index + 1, user.name, kind, payload, reply.body)
+            if notice is not None:
+                self._result.notices.append(notice)
+        return reply
 
     def _short_methods(self) -> dict[int, Callable[[bytes], Reply]]:
         return {

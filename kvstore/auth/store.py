@@ -8,7 +8,6 @@
 The in-memory copy always equals the tree as the apply transaction sees it.
 """
 
-import logging
 from collections.abc import Iterable
 from hashlib import sha256
 from struct import Struct
@@ -40,8 +39,6 @@ from kvstore.base.errors import (
 )
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange
 from kvstore.wire.pb import auth_pb2
-
-logger = logging.getLogger(__name__)
 
 _USER, _LONG_USER = b"u", b"U"
 _ROLE, _LONG_ROLE = b"r", b"R"
@@ -209,7 +206,6 @@ class AuthStore:
             raise RootRoleMissing
         self.is_enabled = True
         txn.put(Tree.AUTH, _ENABLED, b"\x01")
-        logger.info("enabled authentication")
 
     def disable(self, txn: WriteTxn) -> None:
         """Turn authentication off, and invalidate all tokens."""
@@ -219,7 +215,6 @@ class AuthStore:
         txn.put(Tree.AUTH, _ENABLED, b"\x00")
         self._changed(txn)
         self.tokens.clear()
-        logger.info("disabled authentication")
 
     def adopt(
         self,

@@ -16,5 +16,7 @@ STANDBY: Final = CHECKSUMS
 """Every member knows the marks of a standby, so none accepts clients' writes or expires leases."""
 READ_REPLICAS: Final = 4
 """A membership may have read replicas."""
+CLIENT_LOAD: Final = READ_REPLICAS
+"""A member that supports it tells peers the load of its clients, at any cluster version."""
 
 NEWEST_VERSION: Final = READ_REPLICAS

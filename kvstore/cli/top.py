@@ -1,17 +1,12 @@
 """`kvstore top`: a live view of the status and request rates of a cluster's members."""
 
 import contextlib
-import os
-import select
 import shutil
 import sys
-import termios
 import threading
-import tty
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import Future
+from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -25,20 +20,17 @@ from kvstore.base.errors import (
     UserNameEmpty,
 )
 from kvstore.cli.top_view import TITLES, Sample, View, rows
+from kvstore.ctl.commands.top import show_clients
 from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
+from kvstore.ctl.output.keyboard import QUIT, cbreak_mode, pressed_keys, started
 from kvstore.ctl.output.terminal import live_display, visible
 from kvstore.ctl.session import Session, metrics_of
 
 if TYPE_CHECKING:
     from kvstore.client.sync_connection import Connection
 
-Result = TypeVar("Result")
-
 _TIMEOUT_S: Final = 2.0
-_POLL_S: Final = 0.1
-"""How soon the screen shows new samples, or follows a change of the terminal's size."""
-_QUIT: Final = frozenset("qQ\x04")
 _REFUSALS: Final = {
     UserNameEmpty.message: "login required for the full status: pass --user NAME",
     AuthenticationFailed.message: "login failed: check --user and its password",
@@ -67,7 +59,7 @@ class _Cluster:
         self._find_members()
         for removed in self._connections.keys() - self._names.keys():
             self._connections.pop(removed).close()
-        probes = [_started(partial(self._probe, endpoint)) for endpoint in self._names]
+        probes = [started(partial(self._probe, endpoint)) for endpoint in self._names]
         return [probe.result() for probe in probes]
 
     def _find_members(self) -> None:
@@ -153,32 +145,23 @@ def _printable(text: str) -> str:
     return visible(text.encode())
 
 
-def _started(function: Callable[[], Result]) -> Future[Result]:
-    """Run `function` in a daemon thread. An executor would make `q` wait for a frozen member."""
-    future: Future[Result] = Future()
-
-    def run() -> None:
-        try:
-            future.set_result(function())
-        except Exception as error:  # raised again by `result`
-            future.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return future
-
-
 @connection_options
 @click.command(epilog="Example: `kvstore top --interval 5`")
 @click.option(
     "--interval", "interval_s", type=click.FloatRange(0.2, 3600), default=1.0, show_default=True,
     help="Refresh interval in seconds.",
 )  # fmt: skip
-def top(interval_s: float, **flags: str | None) -> None:
+@click.option("--clients", is_flag=True, help="Show which clients cause the load instead.")
+def top(interval_s: float, *, clients: bool = False, **flags: str | None) -> None:
     """Monitor the members' status, request rates and watchers. Press ? for help, and q to quit.
 
     If the output is not a terminal, print one table after one interval and exit.
     """
     try:
+        if clients:
+            session = session_of(flags)
+            show_clients(session, shows_connections=False, is_once=False, interval_s=interval_s)
+            return
         with contextlib.closing(_Cluster(session_of(flags))) as cluster:
             first = cluster.sample_members()
             if sys.stdout.isatty():
@@ -202,39 +185,16 @@ def _monitor(cluster: _Cluster, first: Sequence[Sample], interval_s: float) -> N
 
     view, drawn = View(), ""
     view.add(first)
-    pending = _started(next_samples)
-    with _cbreak_mode(), live_display(full_screen=True) as draw:
+    pending = started(next_samples)
+    with cbreak_mode(), live_display(full_screen=True) as draw:
         while True:
             if pending.done() and not view.is_paused:
                 view.add(pending.result())
-                pending = _started(next_samples)
+                pending = started(next_samples)
             if (screen := view.screen(*shutil.get_terminal_size())) != drawn:
                 draw(screen)
                 drawn = screen
-            for key in _pressed_keys():
-                if key in _QUIT:
+            for key in pressed_keys():
+                if key in QUIT:
                     return
                 view.press(key)
-
-
-@contextlib.contextmanager
-def _cbreak_mode() -> Iterator[None]:
-    """Put the terminal in cbreak mode: keys are read without Enter and are not echoed."""
-    if not sys.stdin.isatty():
-        yield
-        return
-    before = termios.tcgetattr(sys.stdin)
-    tty.setcbreak(sys.stdin)
-    try:
-        yield
-    finally:
-        termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
-
-
-def _pressed_keys() -> str:
-    """Wait briefly for key presses, and return them. The end of the input reads as Ctrl-D."""
-    ready, _, _ = select.select([sys.stdin] if sys.stdin.isatty() else [], [], [], _POLL_S)
-    if not ready:
-        return ""
-    keys = os.read(sys.stdin.fileno(), 1024).decode(errors="replace") or "\x04"
-    return keys.partition("\x1b")[0]  # function keys send sequences with letters such as Q and S

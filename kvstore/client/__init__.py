@@ -93,6 +93,7 @@ if TYPE_CHECKING:
     from kvstore.client.async_lease import AsyncLease
     from kvstore.client.async_scan import AsyncScan
     from kvstore.client.async_watch import AsyncWatch
+    from kvstore.client.client_load import ClientLoad, Load, TopClients
     from kvstore.client.endpoints import Timing, Tls
     from kvstore.client.operations import (
         Comparison,
@@ -187,6 +188,7 @@ __all__ = [
     "Client",
     "ClientClosed",
     "ClientClosedWarning",
+    "ClientLoad",
     "ClusterMember",
     "ClusterVersionTooLow",
     "Compacted",
@@ -217,6 +219,7 @@ __all__ = [
     "LeaseNotFound",
     "LeaseOf",
     "LeaseState",
+    "Load",
     "Lock",
     "LockLost",
     "MemberNotFound",
@@ -258,6 +261,7 @@ __all__ = [
     "TooManyOperations",
     "TooManyReadReplicas",
     "TooManyRequests",
+    "TopClients",
     "Transaction",
     "Txn",
     "TxnResult",
@@ -282,6 +286,7 @@ __all__ = [
 
 _LAZY_NAMES = {
     "admin_values": ("Access", "AuthStatus", "Membership", "Permission", "Role", "User"),
+    "client_load": ("ClientLoad", "Load", "TopClients"),
     "async_client": ("AsyncClient",),
     "async_lease": ("AsyncLease",),
     "async_scan": ("AsyncScan",),

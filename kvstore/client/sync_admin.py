@@ -8,6 +8,7 @@ from datetime import datetime
 from kvstore.base.errors import NoLeader, NotLeader
 from kvstore.client import admin_calls, calls, sync_history, values
 from kvstore.client.admin_values import Access, AuthStatus, Membership, Role, User
+from kvstore.client.client_load import TopClients, top_clients
 from kvstore.client.keys import Keys
 from kvstore.client.past import Change
 from kvstore.client.sync_keyspace import Keyspace
@@ -188,6 +189,15 @@ class Admin(Keyspace):
     def status(self) -> values.MemberStatus:
         """Return the status of the member at the current endpoint."""
         return self._run(calls.status())
+
+    def top_clients(self) -> TopClients:
+        """Return the clients that cause the most load on all members, even without a quorum.
+
+        Raises:
+            PermissionDenied: authentication is enabled, and the user lacks the role `root`.
+            RpcError: with the code `UNIMPLEMENTED`, from etcd and from older releases.
+        """
+        return self._run(top_clients())
 
     def hash_kv(self, revision: int = 0) -> values.KeyspaceHash:
         """Return a hash of the keyspace of the member at the current endpoint.

@@ -53,6 +53,7 @@ _READS = frozenset(
         "RoleGet",
         "RoleList",
         "Times",
+        "Top",
     }
 )
 _UNTIMED = frozenset({"Lock", "Campaign", "Defragment"})

@@ -121,6 +121,11 @@ class Keyspace:
         return self._committed_tables
 
     @property
+    def applied_auth(self) -> AuthStore:
+        """The users without deferred entries: good for naming a client, not for authorizing it."""
+        return self.machine.auth
+
+    @property
     def may_be_standby(self) -> bool:
         """Whether this is a standby, or has no data yet. It applies no deferred entries.
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from kvstore.apply import ApplyResult, Outcome, StateMachine
+from kvstore.apply.notices import Notice
 from kvstore.base.clock import Clock
 from kvstore.base.errors import (
     ProposalConnectionLost,
@@ -114,6 +115,8 @@ class Member(ConsensusHost):
         """Whether it is recovering from a start without a log. `Recovery` owns both."""
         self.before_apply: Callable[[Entry], None] | None = None
         """Gets the last of the entries that are about to be applied."""
+        self.on_notice: Callable[[Notice], None] = lambda _: None
+        """Gets each applied change of alarms, users and roles."""
         self.metrics = MemberMetrics()
         self._applier = Applier(
             config.limits,
@@ -561,6 +564,8 @@ class Member(ConsensusHost):
         self.keyspace.changed()
         if membership is not None:
             self.cluster.set_applied(membership)
+        for notice in applied.notices:
+            self.on_notice(notice)
         self.publisher.publish(applied.changes)
         for batch_id, outcomes in applied.batches:
             self._admission.release(batch_id)

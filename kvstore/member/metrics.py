@@ -60,6 +60,10 @@ class MemberMetrics:
     apply_started_at: float = 0.0
     """When the latest one began, on the monotonic clock."""
     slow_applies: int = 0
+    applied_operations: int = 0
+    applied_bytes: int = 0
+    watch_s: float = 0.0
+    """The loop time spent on sending changes to watchers."""
     ranges: Histogram = field(default_factory=lambda: Histogram(CALL_BOUNDS_S))
     """The duration of range reads, excluding the wait for ReadIndex."""
     hash: Histogram = field(default_factory=lambda: Histogram(HASH_BOUNDS_S))

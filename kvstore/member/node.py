@@ -226,10 +226,13 @@ class Node:
 
     def _run_hub_step(self, step: Callable[[], None]) -> None:
         """Run a step of the watch hub. If it raises, fail all watch streams."""
+        member = self.member
+        started = member.clock.monotonic()
         try:
             step()
         except Exception as cause:  # does not affect the log or the keyspace
             self.hub.fail(request_failed(cause))
+        member.metrics.watch_s += member.clock.monotonic() - started
 
     def _watchers_fell_behind(self) -> None:
         if not self._is_catching_up:

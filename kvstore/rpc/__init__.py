@@ -23,7 +23,8 @@ until all members have been upgraded.
 - `services/`: one module per gRPC service. `fast/`: batched fast paths of the KV service.
 - `gateway/`: the same RPCs as JSON. `http/`: health, version and metrics endpoints.
 - `call`: the interfaces to the wire layer. `local_calls`: calls from one service to another.
-- `clients`: names the client behind a call.
+- `clients`: names the client behind a call. `load/`: what each client costs. `refusal_log`: failed
+  logins.
 - `kv_checks`, `txn_overlaps`, `quota`: request validation. `tokens`: auth token providers.
 - `steps`, `step_queue`, `list_reply`, `slow_clients`, `view_job`: long requests, served in slices.
 - `declining`, `held_requests`: what `readiness` does with the calls of plain gRPC clients.

@@ -19,6 +19,7 @@ from kvstore.member import Member
 from kvstore.member.loop.proposals import Done
 from kvstore.rpc.call import StreamCall, StreamHandler
 from kvstore.rpc.clients import Caller, Clients, token_of
+from kvstore.rpc.refusal_log import RefusalLog
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import rpc_pb2
 
@@ -43,6 +44,7 @@ class AccessControl:
         self._keyspace = member.keyspace
         self._tokens = tokens
         self._trusts_certificates = trusts_certificates
+        self.refusals = RefusalLog(member.clock)
         self.clients = Clients(member.keyspace, tokens, trusts_certificates=trusts_certificates)
 
     @property
@@ -69,6 +71,7 @@ class AccessControl:
         if token is not None:
             identity = self._tokens.identity_of(token, store)
             if identity is None:
+                self.refusals.invalid_token(caller.origin)
                 raise InvalidAuthToken
             return identity
         if self._trusts_certificates and caller.client_name:

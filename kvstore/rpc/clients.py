@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from kvstore.base.errors import AuthRevisionOld
 from kvstore.member.keyspace import Keyspace
 from kvstore.rpc.tokens import TokenProvider
+from kvstore.wire.meters import Meter
 from kvstore.wire.origin import Client, Origin
 
 _BEARER: Final = "Bearer "
@@ -50,8 +51,19 @@ class Clients:
 
         While authentication is off, a certificate still names its client, though it is no user.
         """
+        return self._client(caller, is_auth_on=self._keyspace.is_auth_enabled)
+
+    def of_meter(self, meter: Meter) -> Client:
+        """Like `of`, but it applies no deferred entries, and so is safe during any response."""
+        if meter.client is not None:
+            return meter.client
+        client = self._client(meter, is_auth_on=self._keyspace.applied_auth.is_enabled)
+        if client.user:
+            meter.client = client
+        return client
+
+    def _client(self, caller: Caller, *, is_auth_on: bool) -> Client:
         origin = caller.origin
-        is_auth_on = self._keyspace.is_auth_enabled
         if is_auth_on and (token := token_of(caller.metadata)) is not None:
             return self._holder_of(token, origin)
         name = caller.client_name
@@ -60,7 +72,7 @@ class Clients:
         return origin.anonymous
 
     def _holder_of(self, token: str, origin: Origin) -> Client:
-        store = self._keyspace.tables.auth
+        store = self._keyspace.applied_auth
         credentials = (token, store.revision)
         if credentials != origin.last_credentials:
             try:

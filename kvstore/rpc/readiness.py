@@ -78,6 +78,7 @@ _IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
         not rpc_pb2.MemberListRequest.FromString(raw).linearizable
     ),
     "/etcdserverpb.Lease/LeaseLeases": lambda _: True,
+    "/kvstorepb.ClientLoad/Top": lambda _: True,
     "/kvstorepb.Revisions/Times": lambda _: True,
 }
 """For each method that can be served without a quorum, a test of whether a request can be."""
@@ -110,6 +111,11 @@ class Readiness:
         self._is_ready = False
         self._is_probing = False
         self._has_logged = False
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the member has caught up with its cluster."""
+        return self._is_ready
 
     def tick(self) -> None:
         """Detect a loss of readiness, and probe with a linearizable read while not ready."""

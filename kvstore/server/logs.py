@@ -40,6 +40,8 @@ _NAMES = {
 }
 _TIME = r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}"
 """The timestamp in the names of rotated files."""
+_UNPRINTABLE = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+"""What JSON leaves as it is, but terminals act on or cannot encode. Clients choose some texts."""
 
 
 class JsonFormatter(logging.Formatter):
@@ -92,7 +94,8 @@ def _caller(record: logging.LogRecord) -> str:
 
 
 def _json(content: dict[str, object]) -> str:
-    return json.dumps(content, default=str, separators=(",", ":"), ensure_ascii=False)
+    text = json.dumps(content, default=str, separators=(",", ":"), ensure_ascii=False)
+    return _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 class _BoundedQueueHandler(QueueHandler):

@@ -45,6 +45,7 @@ from kvstore.rpc.http.endpoints import HttpRoutes
 from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.server import founding, http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
+from kvstore.server.change_log import ChangeLog
 from kvstore.server.cluster_overview import ClusterOverview
 from kvstore.server.commit_hint import CommitHint
 from kvstore.server.config.settings import ServerConfig
@@ -53,7 +54,6 @@ from kvstore.server.handover import hand_over
 from kvstore.server.identity import load_identity
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
 from kvstore.server.metrics.expvar import variables
-from kvstore.server.metrics.rpc_counters import rpc_tallies
 from kvstore.server.net.listener import Listener
 from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
@@ -70,6 +70,7 @@ from kvstore.transport.discovery import ClusterDescription
 from kvstore.transport.session import Channel, PeerIdentity, Refusal
 from kvstore.transport.transport import PeerTransport
 from kvstore.wal import RealDisk
+from kvstore.wire.grpc.tallies import Tallies
 from kvstore.wire.http import HttpHandler
 
 if TYPE_CHECKING:
@@ -165,9 +166,8 @@ class Server:
         self._has_to_replay = False
         self._has_announced_ready = False
         self._backup: BackupAgent | None = None
-        self._tallies = rpc_tallies(
-            self._clock, measures_all=config.measures_rpcs, slow_s=config.slow_rpc_s
-        )
+        has_histograms = config.measures_rpcs or config.slow_rpc_s
+        self._tallies = Tallies(clock=self._clock.monotonic if has_histograms else None)
         self._closers: list[Callable[[], Awaitable[None] | None]] = [self._sockets.close]
 
     async def start(self) -> None:
@@ -281,14 +281,7 @@ class Server:
             self._log_worker.close,
             self._node.stop,
         ]
-        self._services = Services(
-            self._node,
-            headers,
-            self._entropy,
-            auth=config.auth,
-            auth_worker=FailStopWorker(self._auth_worker, self._member),
-            traced=self._start_tracing(),
-        )
+        self._start_services(headers)
         if config.backup.target:
             from kvstore.server.continuous_backup import ContinuousBackup  # noqa: PLC0415
 
@@ -301,6 +294,20 @@ class Server:
         self._has_to_replay = opened.applied.index < opened.journal.last_index
         if not config.corruption.at_start and not self._has_to_replay:
             await self._listen(self._services)
+
+    def _start_services(self, headers: ResponseHeaders) -> None:
+        config = self._config
+        self._services = Services(
+            self._node,
+            headers,
+            self._entropy,
+            auth=config.auth,
+            auth_worker=FailStopWorker(self._auth_worker, self._member),
+            traced=self._start_tracing(),
+            slow_rpc_s=config.slow_rpc_s,
+        )
+        self._changes = ChangeLog(self._member, self._committed_at_start, self._services.readiness)
+        self._closers.append(self._changes.limit.summarize)
 
     def _start_tracing(self) -> Callable[[str, Method], Method] | None:
         if self._config.tracing is None:
@@ -337,6 +344,7 @@ class Server:
             trusts_certificates=config.auth.trusts_certificates,
             message_bytes_max=config.limits.request_bytes_max
             + config.limits.request_overhead_bytes,
+            meters=services.meters,
         )
         http = HttpRoutes(
             member,
@@ -404,6 +412,7 @@ class Server:
             keepalive_timeout_s=listen.ping_timeout_s,
             admits=self._tls.admits_client,
             tallies=self._tallies,
+            meters=self._services.meters,
             delays_handshakes=self._services.readiness.sends_clients_away,
         )
         self._listeners.append(listener)
@@ -557,6 +566,7 @@ class Server:
         try:
             self._node.tick()
             self._services.tick()
+            self._changes.tick()
             self._tls.tick(self._listeners, self._transport)
             self._peers_file.tick()
             if now >= self._memory_release_due:

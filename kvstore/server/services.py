@@ -12,12 +12,15 @@ from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method
 from kvstore.rpc.fast.kv import FastKvService
 from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.load.accounting import Accounting
+from kvstore.rpc.load.request_log import RequestLog
 from kvstore.rpc.local_calls import LocalCalls
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.quota import Quota
 from kvstore.rpc.readiness import Readiness
 from kvstore.rpc.recovery_gate import RecoveryGate
 from kvstore.rpc.services.auth import AuthService
+from kvstore.rpc.services.client_load import ClientLoadService
 from kvstore.rpc.services.cluster import ClusterService
 from kvstore.rpc.services.election import ElectionService
 from kvstore.rpc.services.health import methods as health_methods
@@ -51,7 +54,9 @@ class Services:
         auth: AuthSettings,
         auth_worker: Worker,
         traced: Callable[[str, Method], Method] | None = None,
+        slow_rpc_s: float | None = None,
     ) -> None:
+        """`slow_rpc_s` is the threshold of `RequestLog`."""
         member = node.member
         election_s = member.config.election_timeout_s
 
@@ -85,8 +90,14 @@ class Services:
         )
         kv_service = FastKvService if fast_paths.ARE_ON else KvService
         kv = kv_service(member, headers, pipeline, quota, node.housekeeping, access=access)
+        watches = WatchService(node.hub, self.gate, pipeline, access, access.clients.of)
+        self._accounting = Accounting(member, access.clients, watches.watchers)
+        self.meters = self._accounting.meters
+        requests = RequestLog(self.meters, access.clients, slow_rpc_s)
+        self._log_limits = (requests.limit, access.refusals.limit)
         methods: dict[str, Method] = {
             **kv.methods(),
+            **ClientLoadService(member, self._accounting.report, headers, pipeline).methods(),
             **ClusterService(member, node.reconfiguration, headers, pipeline).methods(),
             **ClusterVersionService(member, node.versions, headers, pipeline).methods(),
             **MaintenanceService(member, headers, pipeline, access, node.defragmentation).methods(),
@@ -94,7 +105,7 @@ class Services:
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
             **SnapshotService(member, pipeline).methods(),
             **UsageService(member, headers, pipeline).methods(),
-            **WatchService(node.hub, self.gate, pipeline, access).methods(),
+            **watches.methods(),
             **leases.methods(),
             **users.methods(),
             **health_methods(),
@@ -124,9 +135,14 @@ class Services:
         self.readiness.tick()
         self.gate.tick()
         self._recipes.tick()
+        self._accounting.tick()
+        for limit in self._log_limits:
+            limit.tick()
         self._tokens.tick(self._member.keyspace.tables.auth)
 
     def stop(self) -> None:
         """End the open streams and the held requests, because the server is shutting down."""
         self.gate.stop()
         self.readiness.stop()
+        for limit in self._log_limits:
+            limit.summarize()

@@ -49,6 +49,8 @@ class Channel(IntEnum):
     SNAPSHOT = 3
     CLUSTER = 4
     HASH = 5
+    LOAD = 6
+    """Only for members that support cluster version 4."""
     CONTROL = 255
 
 
@@ -235,6 +237,7 @@ class PeerSession:
             Channel.LEASE: _Queue(4 * MIB),
             Channel.CLUSTER: _Queue(4 * MIB),
             Channel.HASH: _Queue(MIB),
+            Channel.LOAD: _Queue(MIB),
             Channel.SNAPSHOT: _Queue(4 * limits.peer_frame_bytes_max),
         }
         """One queue per channel, in order of priority."""

@@ -8,7 +8,7 @@ tested with function calls.
 - `grpc/`: messages and calls on top of HTTP/2 streams.
 - `http`: request and response types for everything that is not gRPC, in either HTTP version.
 - `http1`: HTTP/1.1 on the same port. `websocket`: an HTTP/1.1 connection after an upgrade.
-- `origin`: the connection that a call came from, and its client.
+- `origin`: the connection that a call came from, and its client. `meters`: what calls cost.
 - `protobuf`: varints and fields for hand-encoded messages. `pb/`: generated messages.
 - `proto/`: a generated copy of the client API's .proto files, installed with the package.
 - `server_proto/`: the other .proto files: Raft's messages, and gRPC's health and reflection.

@@ -27,6 +27,11 @@ CORRECTED: Mapping[str, str] = {
     "flags of kvstored: --stay-awake: it was '500us' unless given, and is '0' now": (
         "busy polling is opt-in since 0.2.0; that changes latency and CPU use, but no response"
     ),
+    **{
+        f"flags of kvstored: --{prefix}warning-unary-request-duration: it was '0s' unless given, "
+        "and is '300ms' now": "that adds log lines at a limited rate; a given value acts as before"
+        for prefix in ("", "experimental-")
+    },
     "commands: kvstore tls init --name: it was 'member' unless given, and is '' now": (
         "it still is, but for a certificate that is there and has another"
     ),

@@ -25,6 +25,7 @@ SERVICES = {path.split("/")[1] for path in METHODS} | {
     "grpc.health.v1.Health",
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
+    "kvstorepb.ClientLoad",
     "kvstorepb.ClusterVersion",
     "kvstorepb.ReadReplicas",
     "kvstorepb.Revisions",

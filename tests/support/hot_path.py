@@ -271,7 +271,9 @@ class HotPath:
             auth_worker=InlineWorker(loop),
         )
         http = HttpRoutes(self.member, HealthChecks(self.member), lambda: b"", dict, gateway=None)
-        self.listener = Listener(services.methods, http.handle, limits=limits, clock=clock)
+        self.listener = Listener(
+            services.methods, http.handle, limits=limits, clock=clock, meters=services.meters
+        )
         self.socket = ClientSocket()
         self.connection = Connection(self.listener)
         self.connection.connection_made(self.socket)

@@ -4,6 +4,7 @@ import { AccessView } from "./access_view.js";
 import { addressOf, readAddress } from "./address.js";
 import { Api } from "./api.js";
 import { shownText } from "./bytes.js";
+import { ClientsView } from "./clients_view.js";
 import { ClusterView } from "./cluster_view.js";
 import { byId, h } from "./dom.js";
 import { FeedView } from "./feed_view.js";
@@ -48,6 +49,7 @@ const views = {
   keys: ["Keys", keys],
   feed: ["Live", new FeedView(api)],
   cluster: ["Cluster", new ClusterView(api, monitor)],
+  clients: ["Clients", new ClientsView(api)],
   space: ["Space", new SpaceView(api)],
   access: ["Access", new AccessView(api)],
 };

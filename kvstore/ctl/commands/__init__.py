@@ -38,6 +38,7 @@ _SECTIONS = {
     "Cluster": {
         "member": "members:member",
         "endpoint": "cluster:endpoint",
+        "top": "top:top",
         "alarm": "cluster:alarm",
         "snapshot": "snapshots:snapshot",
         "backup": "backups:backup",
@@ -68,7 +69,7 @@ _SECTIONS = {
 _SUMMARY = 100
 """The maximum length of a command's summary in the command list."""
 _COMMANDS = {name: place for section in _SECTIONS.values() for name, place in section.items()}
-_EXTENSIONS = {*_SECTIONS["History, files and contexts"], "backup", "cluster-version", "du"}
+_EXTENSIONS = {*_SECTIONS["History, files and contexts"], "backup", "cluster-version", "du", "top"}
 """The commands that etcdctl does not have."""
 
 

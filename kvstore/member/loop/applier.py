@@ -87,6 +87,8 @@ class Applier:
             return False
         self.is_disk_full = self._is_logged = False
         self.is_under_way = True
+        self._metrics.applied_operations += operations
+        self._metrics.applied_bytes += size
         steps = self._steps(txn, entries, read or {})
         if is_one_step:
             for _ in steps:

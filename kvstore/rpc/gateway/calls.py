@@ -1,7 +1,8 @@
 """The call objects that the JSON gateway passes to services; they respond in JSON."""
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 from kvstore.base.errors import Code, RpcError
@@ -14,7 +15,7 @@ from kvstore.rpc.gateway.routes import GatewayRoute
 from kvstore.rpc.steps import step_soon
 from kvstore.wire.grpc.tallies import Tally
 from kvstore.wire.http import Body, BodyEvents, HttpResponse, Respond
-from kvstore.wire.origin import Origin
+from kvstore.wire.meters import Meter, start_of
 
 _REQUESTS_PER_STEP: Final = 256
 _STATUS = {
@@ -52,11 +53,27 @@ class CallContext(NamedTuple):
     """The inputs that unary and streaming gateway calls share."""
 
     route: GatewayRoute
-    metadata: Mapping[str, str]
-    origin: Origin
+    meter: Meter
+    """Has the call's metadata and origin."""
     respond: Respond
     tally: Tally
     scheduler: Scheduler
+
+
+class MeteredScheduler:
+    """Charges the actions that it runs, such as encoding JSON, to one call."""
+
+    def __init__(self, scheduler: Scheduler, meter: Meter) -> None:
+        self._scheduler = scheduler
+        self._meter = meter
+
+    def soon(self, action: Callable[[], None]) -> None:
+        """Run `action` in the next iteration of the loop."""
+        self._scheduler.soon(partial(self._meter.run, action))
+
+    def later(self, delay_s: float, action: Callable[[], None]) -> None:
+        """Run `action` after `delay_s` seconds."""
+        self._scheduler.later(delay_s, partial(self._meter.run, action))
 
 
 def _begin(tally: Tally) -> float:
@@ -72,9 +89,11 @@ class JsonUnaryCall:
     client_name = ""
     """Gateway clients are authenticated by token only."""
 
-    def __init__(self, context: CallContext) -> None:
-        self.metadata = context.metadata
-        self.origin = context.origin
+    def __init__(self, context: CallContext, request: bytes) -> None:
+        self._request = request
+        self._received_at = context.meter.meters.clock()
+        self.metadata = context.meter.metadata
+        self.origin = context.meter.origin
         self._context = context
         self._started = _begin(context.tally)
         self._writer: JsonWriter | None = None
@@ -87,9 +106,12 @@ class JsonUnaryCall:
 
     def reply(self, message: bytes) -> None:
         """Complete the call with status OK and `message`."""
-        self._end(Code.OK)
+        self._end(Code.OK, len(message))
         if len(message) <= SLICE_BYTES:
+            clock = self._context.meter.meters.clock
+            started = clock()
             body = json_of(self._context.route.reply.FromString(message)).encode()
+            self.charge(clock() - started)
             self._context.respond(
                 HttpResponse(status=200, body=body, content_type=_JSON, headers=_HEADERS)
             )
@@ -102,7 +124,7 @@ class JsonUnaryCall:
         """Start an OK response whose message is written in chunks."""
         if message_bytes <= SLICE_BYTES:
             return BufferedBody(self.reply)
-        self._end(Code.OK)
+        self._end(Code.OK, message_bytes)
         if not self.is_open:
             self._context.scheduler.soon(events.closed)
             return BufferedBody(lambda _: None)
@@ -113,10 +135,14 @@ class JsonUnaryCall:
         """Fail the call; a partly sent response is left as invalid JSON."""
         response = error_response(code, text)
         if self._writer is None:
-            self._end(code)
+            self._end(code, 0)
             self._context.respond(response)
         else:
             self._writer.abort(f"\n{response.body.decode()}\n")
+
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call after its handler had returned."""
+        self._context.meter.charge(seconds, self._request)
 
     def drained(self) -> None:
         """Resume writing now that the client has caught up."""
@@ -146,10 +172,11 @@ class JsonUnaryCall:
         self.fail(error.code, error.message)
         self.closed()
 
-    def _end(self, code: int) -> None:
+    def _end(self, code: int, sent_bytes: int) -> None:
+        self._context.meter.responded(self._request, sent_bytes, self._received_at)
         tally = self._context.tally
         if tally.clock is not None:
-            tally.took(tally.clock() - self._started, self.origin.address)
+            tally.seconds.observe(tally.clock() - self._started)
         if not self.is_open:
             tally.ended[Code.CANCELLED] += 1
         elif code:
@@ -164,8 +191,8 @@ class JsonStreamCall:
     client_name = ""
 
     def __init__(self, context: CallContext) -> None:
-        self.metadata = context.metadata
-        self.origin = context.origin
+        self.metadata = context.meter.metadata
+        self.origin = context.meter.origin
         self.is_open = True
         self._context = context
         self._started = _begin(context.tally)
@@ -175,6 +202,9 @@ class JsonStreamCall:
         """Requests that have not been delivered to the handler yet."""
         self._delivered: Callable[[], None] | None = None
         self._is_paused = False
+        self._request = b""
+        self._sent_bytes = 0
+        self._received_at = context.meter.meters.clock()
 
     def open(self, method: StreamMethod) -> None:
         """Start the handler."""
@@ -206,6 +236,9 @@ class JsonStreamCall:
         if not self.is_open or (writer := self._ensure_writer()) is None:
             return
         self._context.tally.sent += len(heads)
+        sent_bytes = sum(map(len, heads)) + len(heads) * len(body)
+        self._sent_bytes += sent_bytes
+        self._context.meter.streamed(sent_bytes, body)
         for head in heads:
             writer.text('{"result":')
             writer.message(self._context.route.reply, len(head) + len(body))
@@ -224,6 +257,10 @@ class JsonStreamCall:
             if code:
                 writer.text(error_response(code, text, is_stream=True).body.decode() + "\n")
             writer.end()
+
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call outside its handler's methods."""
+        self._context.meter.charge(seconds, self._request)
 
     def pause_reading(self) -> None:
         """Stop delivering requests."""
@@ -264,7 +301,10 @@ class JsonStreamCall:
             if self._is_paused:
                 return
             self._context.tally.received += 1
-            self._handler.message_received(self._requests.popleft())
+            request = self._requests.popleft()
+            self._request = start_of(request)
+            self._handler.message_received(request)
+            self._context.meter.handled(1, len(request), request)
         self._deliver_soon()
 
     def _deliver_soon(self) -> None:
@@ -289,6 +329,7 @@ class JsonStreamCall:
         self.is_open = False
         self._requests.clear()
         self._delivered = None
+        self._context.meter.stream_ended(self._request, self._sent_bytes, self._received_at)
         tally = self._context.tally
         tally.ended[code] += 1
         if tally.clock is not None:

@@ -17,6 +17,7 @@ from kvstore.rpc.gateway.calls import (
     CallContext,
     JsonStreamCall,
     JsonUnaryCall,
+    MeteredScheduler,
     error_response,
 )
 from kvstore.rpc.gateway.requests import RequestParser
@@ -24,6 +25,7 @@ from kvstore.rpc.gateway.routes import ROUTES, GatewayRoute
 from kvstore.rpc.gateway.websocket import WebSocketExchange, with_token
 from kvstore.wire.grpc.tallies import UNKNOWN, Tallies
 from kvstore.wire.http import HttpRequest, HttpResponse, Respond, Upgrade
+from kvstore.wire.meters import Meter, Meters
 
 _METADATA_PREFIX = "grpc-metadata-"
 _FROM_GATEWAY = "grpcgateway-accept"
@@ -47,12 +49,14 @@ class Gateway:
         *,
         trusts_certificates: bool,
         message_bytes_max: int = 2**31 - 1,
+        meters: Meters | None = None,
     ) -> None:
         """`message_bytes_max` limits the size of a request after conversion to protobuf."""
         self._parser = RequestParser(scheduler, message_bytes_max)
         self._methods = methods
         self._access = access
         self._tallies = tallies
+        self._meters = meters or Meters()
         self._scheduler = scheduler
         self._trusts_certificates = trusts_certificates
 
@@ -79,20 +83,23 @@ class Gateway:
 
     def _serve(self, route: GatewayRoute, request: HttpRequest, respond: Respond) -> None:
         """Serve a call whose requests are all in the body."""
+        meter = self._meter(route, request)
 
         def parsed(requests: list[bytes] | RpcError) -> None:
             if isinstance(requests, RpcError):
                 respond(error_response(requests.code, requests.message))
+                meter.handled(1, len(request.body), b"")
                 return
-            method, context = self._methods[route.method], self._context(route, request, respond)
+            method, context = self._methods[route.method], self._context(route, meter, respond)
             if isinstance(method, UnaryMethod):
-                method.handle(JsonUnaryCall(context), requests[0])
+                method.handle(JsonUnaryCall(context, requests[0]), requests[0])
+                meter.handled(1, len(requests[0]), requests[0])
             else:
                 call = JsonStreamCall(context)
                 call.open(method)
                 call.receive(requests, then=call.half_close)
 
-        self._parser.parse(route, request.body, parsed, lambda: respond.is_open)
+        self._parser.parse(route, request.body, parsed, lambda: respond.is_open, meter)
 
     def _serve_websocket(self, route: GatewayRoute, request: HttpRequest, upgrade: Upgrade) -> None:
         exchange = WebSocketExchange()
@@ -109,20 +116,25 @@ class Gateway:
 
             exchange.received = serve_first
             return
-        call = JsonStreamCall(self._context(route, request, exchange))
+        meter = self._meter(route, request)
+        call = JsonStreamCall(self._context(route, meter, exchange))
 
         def receive(body: bytes) -> None:
             socket.pause_reading()  # until the handler has consumed this message's requests
             parsed = partial(call.receive, then=socket.resume_reading)
-            self._parser.parse(route, body, parsed, lambda: call.is_open)
+            self._parser.parse(route, body, parsed, lambda: call.is_open, meter)
 
         exchange.events, exchange.received = call, receive
         call.open(method)
 
-    def _context(self, route: GatewayRoute, request: HttpRequest, respond: Respond) -> CallContext:
-        tally = self._tallies.of(route.method, UNKNOWN, is_stream=route.is_stream)
+    def _meter(self, route: GatewayRoute, request: HttpRequest) -> Meter:
+        """The certificate never authorizes a gateway call, but it names the client."""
         metadata = _metadata(request.headers)
-        return CallContext(route, metadata, request.origin, respond, tally, self._scheduler)
+        return Meter(self._meters, route.method, request.origin, metadata, request.client_name)
+
+    def _context(self, route: GatewayRoute, meter: Meter, respond: Respond) -> CallContext:
+        tally = self._tallies.of(route.method, UNKNOWN, is_stream=route.is_stream)
+        return CallContext(route, meter, respond, tally, MeteredScheduler(self._scheduler, meter))
 
 
 def _metadata(headers: Mapping[str, str]) -> Mapping[str, str]:

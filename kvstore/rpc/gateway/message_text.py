@@ -76,9 +76,10 @@ _ENCODERS: Final[dict[int, _Encode]] = {
     FieldDescriptor.TYPE_BYTES: _base64,
     FieldDescriptor.TYPE_STRING: json_text,
     FieldDescriptor.TYPE_BOOL: {False: "false", True: "true"}.__getitem__,
+    FieldDescriptor.TYPE_DOUBLE: repr,
     FieldDescriptor.TYPE_INT32: str,
     FieldDescriptor.TYPE_UINT32: str,
     FieldDescriptor.TYPE_INT64: _quoted,
     FieldDescriptor.TYPE_UINT64: _quoted,
 }
-"""Every type that occurs in etcd's responses, apart from enums."""
+"""Every type that occurs in responses, apart from enums."""

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Generator
+from functools import partial
 from typing import Final
 
 from kvstore.base.errors import Code, RpcError
@@ -11,6 +12,7 @@ from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.gateway.protojson import SPACE, read_message, work_of
 from kvstore.rpc.gateway.routes import GatewayRoute
 from kvstore.rpc.local_calls import CallFailed
+from kvstore.wire.meters import Meter
 
 _SHORT_BODY_BYTES: Final = 8 * KIB
 _STEP_WORK: Final = 2000
@@ -31,24 +33,33 @@ class RequestParser:
         """`message_bytes_max` limits the size of a request after conversion to protobuf."""
         self._scheduler = scheduler
         self._message_bytes_max = message_bytes_max
-        self._queue: deque[tuple[_ParseJob, ParseCallback, Callable[[], bool]]] = deque()
+        self._queue: deque[tuple[_ParseJob, ParseCallback, Callable[[], bool], Meter]] = deque()
 
     def parse(
-        self, route: GatewayRoute, body: bytes, done: ParseCallback, is_wanted: Callable[[], bool]
+        self,
+        route: GatewayRoute,
+        body: bytes,
+        done: ParseCallback,
+        is_wanted: Callable[[], bool],
+        meter: Meter,
     ) -> None:
-        """Parse `body` and call `done`, now or later, unless `is_wanted` has become false."""
+        """Parse `body` and call `done`, now or later, unless `is_wanted` has become false.
+
+        `meter` is charged for the time of both.
+        """
         parsing = self._requests(route, body)
         if len(body) <= _SHORT_BODY_BYTES:
-            while (outcome := _advance(parsing)) is None:
-                pass
-            deliver_result(done, outcome)
+            meter.run(partial(_parse_whole, parsing, done))
             return
         if not self._queue:
             self._scheduler.soon(self._step)
-        self._queue.append((parsing, done, is_wanted))
+        self._queue.append((parsing, done, is_wanted, meter))
 
     def _step(self) -> None:
-        parsing, done, is_wanted = self._queue[0]
+        self._queue[0][3].run(self._advance_first)
+
+    def _advance_first(self) -> None:
+        parsing, done, is_wanted, _ = self._queue[0]
         is_abandoned = not is_wanted()
         outcome = None if is_abandoned else _advance(parsing)
         if is_abandoned or outcome is not None:
@@ -84,6 +95,12 @@ class RequestParser:
             while position < len(text) and text[position] in SPACE:
                 position += 1
         return requests or [b""]
+
+
+def _parse_whole(parsing: _ParseJob, done: ParseCallback) -> None:
+    while (outcome := _advance(parsing)) is None:
+        pass
+    deliver_result(done, outcome)
 
 
 def _advance(parsing: _ParseJob) -> list[bytes] | RpcError | None:

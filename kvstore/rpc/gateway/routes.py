@@ -7,6 +7,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.wire.pb import (
+    client_load_pb2,
     replicas_pb2,
     revisions_pb2,
     rpc_pb2,
@@ -68,6 +69,7 @@ _PATHS = {
         "RoleGrantPermission": "auth/role/grant",
         "RoleRevokePermission": "auth/role/revoke",
     },
+    "kvstorepb.ClientLoad": {"Top": "kvstore/clients"},
     "kvstorepb.ClusterVersion": {
         "Status": "kvstore/version/status",
         "Raise": "kvstore/version/raise",
@@ -107,6 +109,7 @@ def _routes() -> dict[str, GatewayRoute]:
         service.full_name: service
         for module in (
             rpc_pb2,
+            client_load_pb2,
             replicas_pb2,
             revisions_pb2,
             usage_pb2,

@@ -5,7 +5,6 @@ worker thread, and never reach the Raft log or a log message. Verified passwords
 clients that log in for every command are cheap.
 """
 
-import logging
 from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
@@ -40,8 +39,6 @@ from kvstore.rpc.steps import run_step
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import bytes_field
-
-logger = logging.getLogger(__name__)
 
 PASSWORDS_PENDING_MAX = 100
 """How many passwords may be queued for the hashing thread: a few seconds of work."""
@@ -183,7 +180,7 @@ class AuthService:
             try:
                 self._check_password(call, request.name, request.password)
             except RpcError as refusal:
-                logger.warning("refused a login", extra={"user": request.name})
+                self._access.refusals.login(call.origin, request.name, refusal)
                 _fail(call, refusal)
 
         self._member.read(confirmed)
@@ -207,7 +204,7 @@ class AuthService:
             if not call.is_open:
                 return
             if token is None:
-                logger.warning("refused a login", extra={"user": name})
+                self._access.refusals.login(call.origin, name, AuthenticationFailed())
                 _fail(call, AuthenticationFailed())
             elif isinstance(token, RpcError):
                 _fail(call, token)

@@ -1,5 +1,6 @@
 """The Watch service (rpc.proto Watch): passes each client stream's requests to a `WatchStream`."""
 
+from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 from google.protobuf.message import DecodeError
@@ -14,6 +15,8 @@ from kvstore.rpc.clients import Caller
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.watch import WatchHub, WatchSpec
+from kvstore.watch.stream import WatchStream
+from kvstore.wire.origin import Client
 from kvstore.wire.pb import rpc_pb2
 
 _FIRST_KEY: Final = b"\x00"
@@ -49,7 +52,11 @@ class WatchService:
         register: RegisterStream,
         pipeline: Pipeline,
         access: RangeAccess,
+        client_of: Callable[[Caller], Client] = lambda caller: caller.origin.anonymous,
     ) -> None:
+        self._client_of = client_of
+        self._open: dict[WatchStream, tuple[Client, str]] = {}
+        """The client and the address of each stream, as of its start: tokens expire."""
         self._hub = hub
         self._register = register
         self._pipeline = pipeline
@@ -61,23 +68,33 @@ class WatchService:
 
     def open(self, call: StreamCall) -> StreamHandler:
         """Return the handler for a new stream, which may already have been rejected."""
-        return _WatchHandler(call, self._hub, self._register, self._access)
+        client = self._client_of(call)
+        return _WatchHandler(call, self._hub, self._register, self._access, self._open, client)
+
+    def watchers(self) -> Iterator[tuple[Client, str, int]]:
+        """Yield the client, the address and the number of watchers of each stream."""
+        for stream, (client, address) in self._open.items():
+            yield client, address, stream.watcher_count
 
 
 class _WatchHandler:
     """One Watch stream. As in etcd, its watchers continue after the client half-closes it."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913, PLR0917  # injected dependencies
         self,
         call: StreamCall,
         hub: WatchHub,
         register: RegisterStream,
         access: RangeAccess,
+        open_streams: dict[WatchStream, tuple[Client, str]],
+        client: Client,
     ) -> None:
         self._call = call
+        self._open_streams = open_streams
         self._access = access
         self._stream = hub.open(call, self._fail)
-        self._lifecycle = StreamLifecycle(call, register, self._stream.close)
+        open_streams[self._stream] = (client, call.origin.address)
+        self._lifecycle = StreamLifecycle(call, register, self._release)
 
     def message_received(self, message: bytes) -> None:
         if not self._lifecycle.is_open:
@@ -110,6 +127,10 @@ class _WatchHandler:
 
     def closed(self) -> None:
         self._lifecycle.close()
+
+    def _release(self) -> None:
+        del self._open_streams[self._stream]
+        self._stream.close()
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         filters = request.filters

@@ -248,8 +248,8 @@ class ServerConfig:
     tracing: TracingSettings | None = None
     measures_rpcs: bool = False
     """Whether the metrics include RPC latency histograms."""
-    slow_rpc_s: float = 0.0
-    """Unary RPCs that take longer are logged; 0 disables this and its timing overhead."""
+    slow_rpc_s: float | None = None
+    """Every slower unary RPC is logged; 0 for none. None for the default, at a limited rate."""
     busy_poll_s: float = 0.0
     """The loop busy-polls while ReadIndex rounds are at most this far apart; 0: never."""
     defragments_above_bytes: int = 0
@@ -482,7 +482,9 @@ def _config(
         features=features,
         tracing=TracingSettings.of(values),
         measures_rpcs=values.text("metrics") == "extensive",
-        slow_rpc_s=values.duration_s("warning-unary-request-duration"),
+        slow_rpc_s=values.duration_s("warning-unary-request-duration")
+        if values.is_given("warning-unary-request-duration")
+        else None,
         busy_poll_s=values.duration_s("busy-poll"),
         defragments_above_bytes=values.integer("bootstrap-defrag-threshold-megabytes") * MIB,
         auto_defragmentation_bytes=values.integer("auto-defrag-threshold-megabytes") * MIB,

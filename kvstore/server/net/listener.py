@@ -39,6 +39,7 @@ from kvstore.wire.http2.frames import PREFACE, is_only_handshake
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
+from kvstore.wire.meters import Meters
 from kvstore.wire.origin import NO_CONNECTION, Origin
 
 logger = logging.getLogger(__name__)
@@ -82,11 +83,12 @@ class Listener:
         keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S,
         admits: Callable[[Mapping[str, object] | None], bool] = lambda _: True,
         tallies: Tallies | None = None,
+        meters: Meters | None = None,
         delays_handshakes: Callable[[], bool] = lambda: False,
     ) -> None:
         """`admits` decides whether a client with a given verified certificate may connect.
 
-        `tallies` counts the calls, and may be shared with other listeners. While
+        `tallies` and `meters` count the calls, and may be shared with other listeners. While
         `delays_handshakes`, gRPC clients connect slowly, and so prefer other servers.
         """
         self.delays_handshakes = delays_handshakes
@@ -108,6 +110,7 @@ class Listener:
                 for path, method in routes.items()
             },
             tallies,
+            meters,
         )
         self._http = http
         self._connections: set[Connection] = set()
@@ -272,6 +275,7 @@ class Connection(asyncio.Protocol):
         self._listener = listener
         self._clock = listener.clock
         self._limits = listener.limits
+        self._meters = listener.routes.meters
         self._transport: asyncio.Transport | None = None
         self._http2: ServerConnection | None = None
         self._http1: Http1Connection | None = None
@@ -309,7 +313,9 @@ class Connection(asyncio.Protocol):
         if http2 is not None:
             if self._speaks_grpc:
                 self._listener.bytes_received += len(data)
-            http2.receive(data, self._clock.monotonic())
+            now = self._clock.monotonic()
+            self._meters.begin(now)
+            http2.receive(data, now)
             if not http2.accepts_streams and http2.is_finished:
                 self._wake()
             elif (

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, Protocol
 
 from kvstore.base import fast_paths
 from kvstore.base.errors import Code
-from kvstore.wire.grpc.metadata import OWN_USER_AGENT, metadata_of, timeout_s
+from kvstore.wire.grpc.metadata import OWN_USER_AGENT, timeout_s
 from kvstore.wire.grpc.replies import (
     OK_TRAILERS,
     begin_message,
@@ -21,6 +21,7 @@ from kvstore.wire.grpc.tallies import UNCOUNTED, Tally
 from kvstore.wire.http import BodyEvents
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Stream
+from kvstore.wire.meters import Meter
 from kvstore.wire.origin import Origin
 
 _ARE_FAST: Final = fast_paths.ARE_ON
@@ -29,9 +30,14 @@ _ARE_FAST: Final = fast_paths.ARE_ON
 class _Call:
     """The state that unary and streaming calls have in common."""
 
-    __slots__ = ("_rpc", "_sender", "_stream")
+    __slots__ = ("_rpc", "_sender", "_stream", "received_at", "request")
 
-    def __init__(self, sender: Sender, stream: Stream, rpc: "Rpc") -> None:
+    def __init__(
+        self, sender: Sender, stream: Stream, rpc: "Rpc", request: bytes, received_at: float
+    ) -> None:
+        self.request = request
+        """The latest request message; empty until one is complete."""
+        self.received_at = received_at
         self._sender = sender
         self._stream = stream
         self._rpc = rpc
@@ -68,6 +74,15 @@ class _Call:
         """Whether the client has a user agent, as every gRPC library does, and it is not ours."""
         return self._rpc.is_from_library
 
+    @property
+    def meter(self) -> Meter:
+        """Counts what this call costs."""
+        return self._rpc.meter
+
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call after its handler had returned."""
+        self._rpc.meter.charge(seconds, self.request)
+
     def defer(self) -> None:
         """Promise that no handler sees this call before `resume`."""
         self._sender.deferred.add(self._stream.id)
@@ -91,6 +106,7 @@ class UnaryCall(_Call):
     def reply(self, message: bytes) -> None:
         """Complete the call with status OK and `message`."""
         stream = self._stream
+        self._rpc.meter.responded(self.request, len(message), self.received_at)
         if stream.is_open and stream.trailers is None:
             self._rpc.tally.sent += 1
             if _ARE_FAST:
@@ -103,6 +119,7 @@ class UnaryCall(_Call):
     def begin(self, message_bytes: int, events: BodyEvents) -> "ReplyBody":
         """Start an OK response whose message of `message_bytes` is written in chunks."""
         self._rpc.tally.sent += 1
+        self._rpc.meter.responded(self.request, message_bytes, self.received_at)
         return ReplyBody(self._sender, self._stream, message_bytes, events)
 
     def fail(self, code: int, text: str) -> None:
@@ -110,6 +127,7 @@ class UnaryCall(_Call):
         assert code, "a unary call that succeeds has a message"
         if self.is_open:
             self._rpc.tally.ended[code] += 1
+            self._rpc.meter.responded(self.request, 0, self.received_at)
             send_status(self._sender, self._stream, code, text)
 
 
@@ -170,8 +188,10 @@ class TimedUnaryCall(UnaryCall):
 
     __slots__ = ("_started",)
 
-    def __init__(self, sender: Sender, stream: Stream, rpc: "Rpc") -> None:
-        super().__init__(sender, stream, rpc)
+    def __init__(
+        self, sender: Sender, stream: Stream, rpc: "Rpc", request: bytes, received_at: float
+    ) -> None:
+        super().__init__(sender, stream, rpc, request, received_at)
         self._started = _now(rpc.tally)
 
     def reply(self, message: bytes) -> None:
@@ -191,7 +211,7 @@ class TimedUnaryCall(UnaryCall):
 
     def _measure(self) -> None:
         tally = self._rpc.tally
-        tally.took(_now(tally) - self._started, self._sender.origin.address)
+        tally.seconds.observe(_now(tally) - self._started)
 
 
 def _now(tally: Tally) -> float:
@@ -202,9 +222,13 @@ def _now(tally: Tally) -> float:
 class UnaryCalls:
     """A batch of unary RPCs that arrived together on one connection with identical metadata."""
 
-    __slots__ = ("_rpc", "_sender", "_streams")
+    __slots__ = ("_received_at", "_requests", "_rpc", "_sender", "_streams")
 
-    def __init__(self, sender: Sender, streams: list[Stream], rpc: "Rpc") -> None:
+    def __init__(
+        self, sender: Sender, streams: list[Stream], rpc: "Rpc", requests: list[bytes]
+    ) -> None:
+        self._requests = requests
+        self._received_at = rpc.meter.meters.received_at
         self._sender = sender
         self._streams = streams
         self._rpc = rpc
@@ -216,11 +240,14 @@ class UnaryCalls:
 
     def one(self, index: int) -> UnaryCall:
         """Return one call of the batch, so that it can be handled separately."""
-        return UnaryCall(self._sender, self._streams[index], self._rpc)
+        return UnaryCall(
+            self._sender, self._streams[index], self._rpc, self._requests[index], self._received_at
+        )
 
     def reply_each(self, first: int, messages: list[bytes]) -> None:
         """Complete consecutive calls with status OK, starting at index `first`."""
         self._rpc.tally.sent += len(messages)
+        self._rpc.meter.responded_each(self._requests, first, messages, self._received_at)
         send_replies(self._sender, self._streams[first : first + len(messages)], messages)
 
     def fail(self, code: int, text: str) -> None:
@@ -232,10 +259,11 @@ class UnaryCalls:
 class StreamCall(_Call):
     """One streaming RPC, as seen by its handler."""
 
-    __slots__ = ("_started", "_tally")
+    __slots__ = ("_sent_bytes", "_started", "_tally")
 
     def __init__(self, sender: Sender, stream: Stream, rpc: "Rpc") -> None:
-        super().__init__(sender, stream, rpc)
+        super().__init__(sender, stream, rpc, b"", rpc.meter.meters.received_at)
+        self._sent_bytes = 0
         self._tally: Tally | None = rpc.tally
         """None once the final status has been counted."""
         rpc.tally.started += 1
@@ -251,6 +279,11 @@ class StreamCall(_Call):
         stream = self._stream
         if stream.trailers is None:
             self._rpc.tally.sent += len(heads)
+            sent_bytes = len(heads) * len(body)
+            for head in heads:
+                sent_bytes += len(head)
+            self._sent_bytes += sent_bytes
+            self._rpc.meter.streamed(sent_bytes, body)
             send_messages(self._sender, stream, heads, body)
 
     def finish(self, code: int = 0, text: str = "") -> None:
@@ -279,6 +312,7 @@ class StreamCall(_Call):
         tally, self._tally = self._tally, None
         if tally is not None:
             tally.ended[code] += 1
+            self._rpc.meter.stream_ended(self.request, self._sent_bytes, self.received_at)
             if tally.clock is not None:
                 tally.seconds.observe(tally.clock() - self._started)
 
@@ -330,19 +364,21 @@ class Refusal(NamedTuple):
 class Rpc:
     """The gRPC fields of a request head, parsed once per header block and cached as `route`."""
 
-    __slots__ = ("encoding", "is_from_library", "metadata", "route", "tally", "timeout_s")
+    __slots__ = ("encoding", "is_from_library", "metadata", "meter", "route", "tally", "timeout_s")
 
     def __init__(
         self,
         route: UnaryRoute | StreamRoute | Refusal,
         headers: Mapping[str, str],
+        meter: Meter,
         tally: Tally = UNCOUNTED,
     ) -> None:
         """Raises BadMetadata if a header is malformed."""
+        self.meter = meter
         self.route = route
         self.tally = tally
         self.encoding = headers.get("grpc-encoding")
         self.is_from_library = OWN_USER_AGENT not in headers.get("user-agent", OWN_USER_AGENT)
         timeout = headers.get("grpc-timeout")
         self.timeout_s = None if timeout is None else timeout_s(timeout)
-        self.metadata: Mapping[str, str] = metadata_of(headers)
+        self.metadata: Mapping[str, str] = meter.metadata

@@ -15,12 +15,13 @@ from kvstore.wire.grpc.calls import (
     UnaryRoute,
 )
 from kvstore.wire.grpc.framing import BadMessage, MessageReader
-from kvstore.wire.grpc.metadata import BadMetadata
+from kvstore.wire.grpc.metadata import BadMetadata, metadata_of
 from kvstore.wire.grpc.replies import send_status
 from kvstore.wire.grpc.tallies import UNCOUNTED, UNKNOWN, Tallies, Tally
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
+from kvstore.wire.meters import Meter, Meters, start_of
 
 HELD_BYTES_MAX: Final = 64 << 20
 """Default limit on the bytes of incomplete messages that one connection may buffer."""
@@ -39,9 +40,13 @@ class Routes:
     """The methods of a server by path, shared by its connections."""
 
     def __init__(
-        self, methods: Mapping[str, UnaryRoute | StreamRoute], tallies: Tallies | None = None
+        self,
+        methods: Mapping[str, UnaryRoute | StreamRoute],
+        tallies: Tallies | None = None,
+        meters: Meters | None = None,
     ) -> None:
         self.tallies = tallies or Tallies()
+        self.meters = meters or Meters()
         self._methods = dict(methods)
         self._services = {path.rpartition("/")[0] for path in methods}
 
@@ -93,9 +98,11 @@ class Dispatcher:
             return
         try:
             route = self._routes.find(head)
-            rpc = Rpc(route, head.headers, self._routes.tally(head, route))
+            path = UNKNOWN if isinstance(route, Refusal) else head.path
+            meter = self._meter(path, metadata_of(head.headers))
+            rpc = Rpc(route, head.headers, meter, self._routes.tally(head, route))
         except BadMetadata as error:
-            rpc = Rpc(Refusal(Code.INTERNAL, str(error), 400), {})
+            rpc = Rpc(Refusal(Code.INTERNAL, str(error), 400), {}, self._meter(UNKNOWN, {}))
         head.route = rpc
 
     def open(self, stream: Stream, head: RequestHead) -> Consumer:
@@ -105,14 +112,22 @@ class Dispatcher:
             return self._open_http(self.sender, stream, head)
         route = rpc.route
         if isinstance(route, Refusal):
+            rpc.meter.handled(1, 0, b"")
             return self._refuse(stream, route)
         reader = MessageReader(message_bytes_max=self.message_bytes_max, encoding=rpc.encoding)
         if isinstance(route, UnaryRoute):
             rpc.tally.started += 1
             kind = UnaryCall if rpc.tally.clock is None else TimedUnaryCall
-            return _UnaryConsumer(self, route, kind(self.sender, stream, rpc), reader)
+            unary = kind(self.sender, stream, rpc, b"", self._routes.meters.received_at)
+            return _UnaryConsumer(self, route, unary, reader)
         call = StreamCall(self.sender, stream, rpc)
-        return _StreamConsumer(self, route.open(call), call, reader)
+        handler = route.open(call)
+        rpc.meter.handled(0, 0, b"")
+        return _StreamConsumer(self, handler, call, reader)
+
+    def _meter(self, path: str, metadata: Mapping[str, str]) -> Meter:
+        sender = self.sender
+        return Meter(self._routes.meters, path, sender.origin, metadata, sender.client_name)
 
     def _refuse(self, stream: Stream, refusal: Refusal) -> Consumer:
         send_status(
@@ -196,6 +211,7 @@ class _UnaryConsumer:
         self._message: bytes | None = None
 
     def data(self, payload: bytes) -> None:
+        self._call.meter.handled(0, len(payload), b"")
         try:
             messages = self._body.messages(payload)
         except BadMessage as error:
@@ -221,7 +237,10 @@ class _UnaryConsumer:
                 "cardinality violation: received no request message from non-client-streaming RPC",
             )
         elif self._call.is_open:
-            self._route.handle(self._call, self._message)
+            call, message = self._call, self._message
+            call.request, call.received_at = message, call.meter.meters.received_at
+            self._route.handle(call, message)
+            call.meter.handled(1, 0, message)
 
     def drained(self) -> None:
         pass
@@ -268,8 +287,10 @@ class _StreamConsumer:
         self._call.count_received(len(messages))
         for message in messages:
             if not self._call.is_open:
-                return
+                break
+            self._call.request = start_of(message)
             self._handler.message_received(message)
+        self._call.meter.handled(len(messages), len(payload), self._call.request)
 
     def ended(self) -> None:
         self.expects_end = False

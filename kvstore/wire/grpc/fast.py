@@ -23,19 +23,8 @@ class FastDispatcher(Dispatcher):
         rpc = head.route
         if type(rpc) is Rpc and type(rpc.route) is UnaryRoute:
             messages = _messages(bodies, self.message_bytes_max)
-            handle_each = rpc.route.handle_each
             if messages is not None:
-                tally = rpc.tally
-                tally.started += len(streams)
-                if handle_each is not None and len(streams) > 1 and tally.clock is None:
-                    handle_each(UnaryCalls(self.sender, streams, rpc), messages)
-                    return
-                handle = rpc.route.handle
-                for index, stream in enumerate(streams):
-                    if tally.clock is None:
-                        handle(UnaryCall(self.sender, stream, rpc), messages[index])
-                    else:
-                        handle(TimedUnaryCall(self.sender, stream, rpc), messages[index])
+                self._handle(rpc, rpc.route, streams, messages)
                 return
         for stream, body in zip(streams, bodies, strict=True):
             stream.consumer = consumer = self.open(stream, head)
@@ -43,6 +32,25 @@ class FastDispatcher(Dispatcher):
                 consumer.data(body)
             if stream.is_open:
                 consumer.ended()
+
+    def _handle(
+        self, rpc: Rpc, route: UnaryRoute, streams: list[Stream], messages: list[bytes]
+    ) -> None:
+        tally, meter, sender = rpc.tally, rpc.meter, self.sender
+        count = len(streams)
+        tally.started += count
+        if route.handle_each is not None and count > 1 and tally.clock is None:
+            route.handle_each(UnaryCalls(sender, streams, rpc, messages), messages)
+            meter.handled(count, sum(map(len, messages)), messages[-1])
+            return
+        handle, now = route.handle, meter.meters.received_at
+        for index, stream in enumerate(streams):
+            message = messages[index]
+            if tally.clock is None:
+                handle(UnaryCall(sender, stream, rpc, message, now), message)
+            else:
+                handle(TimedUnaryCall(sender, stream, rpc, message, now), message)
+            meter.handled(1, len(message), message)
 
 
 def _messages(bodies: list[bytes], bytes_max: int) -> list[bytes] | None:

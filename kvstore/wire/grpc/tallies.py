@@ -6,7 +6,6 @@ or as canceled if the client had disconnected by then.
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
 
 from kvstore.base.errors import Code
 from kvstore.base.histogram import RPC_BOUNDS_S, Histogram
@@ -17,20 +16,10 @@ _OTHER = "other"
 UNKNOWN = "unknown"
 
 
-class SlowCalls(NamedTuple):
-    """The latency threshold for slow unary calls, and the callback that reports them."""
-
-    above_s: float
-    report: Callable[[str, float, str], None]
-    """Called with the method path, the latency in seconds and the client's address."""
-
-
 class Tally:
     """The counters of one method for one client version."""
 
     __slots__ = (
-        "_path",
-        "_slow",
         "clock",
         "ended",
         "is_stream",
@@ -42,15 +31,11 @@ class Tally:
 
     def __init__(
         self,
-        path: str = "",
         *,
         is_stream: bool = False,
         clock: Callable[[], float] | None = None,
-        slow: SlowCalls | None = None,
     ) -> None:
         """`clock` returns seconds; without it, latency is not measured."""
-        self._path = path
-        self._slow = slow
         self.is_stream = is_stream
         self.clock = clock
         self.started = 0
@@ -60,12 +45,6 @@ class Tally:
         self.ended: Counter[int] = Counter()
         """Completed calls by status code; successful unary calls are counted in `sent` instead."""
         self.seconds = Histogram(RPC_BOUNDS_S)
-
-    def took(self, seconds: float, client: str) -> None:
-        """Record the latency of a unary call, and report the call if it was slow."""
-        self.seconds.observe(seconds)
-        if self._slow is not None and seconds > self._slow.above_s:
-            self._slow.report(self._path, seconds, client)
 
     def by_code(self) -> Iterator[tuple[int, int]]:
         """Yield (status code, number of calls) for the completed calls."""
@@ -81,12 +60,9 @@ UNCOUNTED = Tally()
 class Tallies:
     """All call counters of a server, by method path and client version."""
 
-    def __init__(
-        self, *, clock: Callable[[], float] | None = None, slow: SlowCalls | None = None
-    ) -> None:
-        """`clock` returns seconds; without it, latency is not measured or reported."""
+    def __init__(self, *, clock: Callable[[], float] | None = None) -> None:
+        """`clock` returns seconds; without it, latency is not measured."""
         self._clock = clock
-        self._slow = slow
         self._tallies: dict[tuple[str, str], Tally] = {}
         self._versions: set[str] = set()
 
@@ -98,7 +74,7 @@ class Tallies:
             self._versions.add(version)
         found = self._tallies.get((path, version))
         if found is None:
-            found = Tally(path, is_stream=is_stream, clock=self._clock, slow=self._slow)
+            found = Tally(is_stream=is_stream, clock=self._clock)
             self._tallies[path, version] = found
         return found
 

@@ -16,7 +16,13 @@ DOCUMENTS = sorted(
     if not path.parent.name.startswith(".")
 )
 _PATH = re.compile(r"`((?:kvstore|cluster|proto|tests|tools|docs|bench)/[\w./-]*)`")
-_GATEWAY_ROUTES = {"cluster/member/", "kvstore/replica/", "kvstore/times", "kvstore/version/"}
+_GATEWAY_ROUTES = {
+    "cluster/member/",
+    "kvstore/clients",
+    "kvstore/replica/",
+    "kvstore/times",
+    "kvstore/version/",
+}
 _LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
 _RULE = re.compile(r"^\| [A-Z]\d+ \| .* \| (.*) \| (.*) \|$", re.MULTILINE)
 _CODE = re.compile(r"`([^`]+)`")

@@ -10,8 +10,9 @@ from kvstore.base.errors import Code
 from kvstore.rpc.call import Method, StreamCall, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.gateway.message_text import json_of
-from kvstore.wire.grpc.tallies import SlowCalls, Tallies, Tally
+from kvstore.wire.grpc.tallies import Tallies, Tally
 from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse
+from kvstore.wire.meters import Meters
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.support.manual_scheduler import ManualScheduler
 
@@ -53,9 +54,11 @@ class World:
         self.slow: list[tuple[str, float, str]] = []
         self.calls: list[UnaryCall] = []
         self.streams: list[StreamCall] = []
-        self.tallies = Tallies(
-            clock=lambda: self.now,
-            slow=SlowCalls(0.3, lambda *line: self.slow.append(line)),
+        self.tallies = Tallies(clock=lambda: self.now)
+        meters = Meters(lambda: self.now)
+        meters.slow_s = 0.3
+        meters.report = lambda meter, _request, _sent_bytes, seconds: self.slow.append(
+            (meter.path, seconds, meter.origin.address)
         )
         methods: dict[str, Method] = {
             PUT: UnaryMethod(lambda call, _: self.calls.append(call)),
@@ -70,6 +73,7 @@ class World:
             self.scheduler,
             trusts_certificates=False,
             message_bytes_max=100,
+            meters=meters,
         )
 
     def open(self, call: StreamCall) -> SimpleNamespace:

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import StreamCall, StreamMethod, UnaryCall, UnaryMethod
-from kvstore.server.metrics.rpc_counters import rpc_tallies
 from kvstore.server.net.listener import Listener
 from kvstore.server.net.sockets import listening_sockets
 from kvstore.wire.http import HttpRequest, HttpResponse
+from kvstore.wire.meters import Meters
 from tests.support.manual_clock import ManualClock
 
 STREAM_HEAD = b"\x83\x86\x04\x0e/t.Echo/Stream\x0f\x10\x10application/grpc"
@@ -64,7 +64,7 @@ class World:
         self,
         limits: Limits | None = None,
         *,
-        slow_rpc_s: float = 0.0,
+        meters: Callable[[ManualClock], Meters] = lambda _: Meters(),
         keepalive_interval_s: float = 7200.0,
     ) -> None:
         self.clock = ManualClock(1000.0)
@@ -82,7 +82,7 @@ class World:
             self.http,
             limits=limits or Limits(),
             clock=self.clock,
-            tallies=rpc_tallies(self.clock, slow_s=slow_rpc_s),
+            meters=meters(self.clock),
             keepalive_interval_s=keepalive_interval_s,
         )
         self.address = ""

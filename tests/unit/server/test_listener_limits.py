@@ -5,12 +5,14 @@ import contextlib
 import resource
 import socket
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import grpc
 import grpc.aio
 import pytest
 
 from kvstore.base.limits import Limits
+from kvstore.rpc.load.request_log import RequestLog
 from kvstore.server.net.open_files import RESERVED_FROM_CLIENTS
 from kvstore.server.net.sockets import listening_sockets
 from kvstore.wire.http2.errors import ErrorCode
@@ -26,6 +28,7 @@ from kvstore.wire.http2.frames import (
     settings_frame,
     window_update_frame,
 )
+from kvstore.wire.meters import Meters
 from tests.unit.server.echo_listener import STREAM_HEAD, RawClient, World, until
 
 # --- timeouts and limits
@@ -216,7 +219,12 @@ async def test_a_close_lets_calls_in_progress_finish() -> None:
 async def test_only_calls_above_the_threshold_are_logged_as_slow(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    world = await World(slow_rpc_s=0.3).start()
+    def logged(clock):
+        meters = Meters(clock.monotonic)
+        RequestLog(meters, SimpleNamespace(of_meter=lambda meter: meter.origin.anonymous), None)
+        return meters
+
+    world = await World(meters=logged).start()
     async with grpc.aio.insecure_channel(world.address) as channel:
         for number, seconds in enumerate((0.25, 1.5)):
             response = asyncio.ensure_future(channel.unary_unary("/t.Echo/Keep")(b""))

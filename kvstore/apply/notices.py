@@ -1,0 +1,92 @@
+"""Describes applied changes of alarms, users and roles for the log, without any password."""
+
+from typing import Final, NamedTuple
+
+from google.protobuf.message import Message
+
+from kvstore.apply.command import OperationKind
+from kvstore.base.limited_log import log_text
+from kvstore.wire.pb import auth_pb2, rpc_pb2
+
+
+class Notice(NamedTuple):
+    """One change that an operator should be able to find later."""
+
+    log_index: int
+    author: str
+    """The user who made it; empty without authentication, and for a member's own alarm."""
+    message: str
+    fields: dict[str, object]
+    is_warning: bool = False
+
+
+class _Form(NamedTuple):
+    message: str
+    request: type[Message]
+    fields: dict[str, str]
+    """Maps the names in the log to the only fields of the request that may appear there."""
+
+
+_USER: Final = {"user-name": "name"}
+_FORMS: Final[dict[int, _Form]] = {
+    OperationKind.AUTH_ENABLE: _Form("enabled authentication", rpc_pb2.AuthEnableRequest, {}),
+    OperationKind.AUTH_DISABLE: _Form("disabled authentication", rpc_pb2.AuthDisableRequest, {}),
+    OperationKind.AUTH_USER_ADD: _Form("added a user", rpc_pb2.AuthUserAddRequest, _USER),
+    OperationKind.AUTH_USER_DELETE: _Form("deleted a user", rpc_pb2.AuthUserDeleteRequest, _USER),
+    OperationKind.AUTH_USER_CHANGE_PASSWORD: _Form(
+        "changed a user's password", rpc_pb2.AuthUserChangePasswordRequest, _USER
+    ),
+    OperationKind.AUTH_USER_GRANT_ROLE: _Form(
+        "granted a role",
+        rpc_pb2.AuthUserGrantRoleRequest,
+        {"user-name": "user", "role-name": "role"},
+    ),
+    OperationKind.AUTH_USER_REVOKE_ROLE: _Form(
+        "revoked a role", rpc_pb2.AuthUserRevokeRoleRequest, {**_USER, "role-name": "role"}
+    ),
+    OperationKind.AUTH_ROLE_ADD: _Form(
+        "added a role", rpc_pb2.AuthRoleAddRequest, {"role-name": "name"}
+    ),
+    OperationKind.AUTH_ROLE_DELETE: _Form(
+        "deleted a role", rpc_pb2.AuthRoleDeleteRequest, {"role-name": "role"}
+    ),
+    OperationKind.AUTH_ROLE_GRANT_PERMISSION: _Form(
+        "granted a permission", rpc_pb2.AuthRoleGrantPermissionRequest, {"role-name": "name"}
+    ),
+    OperationKind.AUTH_ROLE_REVOKE_PERMISSION: _Form(
+        "revoked a permission",
+        rpc_pb2.AuthRoleRevokePermissionRequest,
+        {"role-name": "role", "key": "key", "range end": "range_end"},
+    ),
+}
+NOTICED_KINDS: Final = frozenset({*_FORMS, OperationKind.ALARM})
+
+
+def notice_of(index: int, author: str, kind: int, payload: bytes, response: bytes) -> Notice | None:
+    """Describe an operation of `NOTICED_KINDS` that succeeded; None if it changed nothing."""
+    if kind == OperationKind.ALARM:
+        alarm = rpc_pb2.AlarmRequest.FromString(payload)
+        if alarm.action == rpc_pb2.AlarmRequest.GET or not response:
+            return None
+        is_raised = alarm.action == rpc_pb2.AlarmRequest.ACTIVATE
+        message = "raised an alarm" if is_raised else "cleared an alarm"
+        return Notice(index, author, message, alarm_fields(alarm.memberID, alarm.alarm), is_raised)
+    form = _FORMS[kind]
+    request = form.request.FromString(payload)
+    fields = {name: _shown(getattr(request, field)) for name, field in form.fields.items()}
+    if isinstance(request, rpc_pb2.AuthRoleGrantPermissionRequest):
+        permission = request.perm
+        access = auth_pb2.Permission.Type.DESCRIPTOR.values_by_number.get(permission.permType)
+        fields["permission"] = permission.permType if access is None else access.name
+        fields["key"], fields["range end"] = _shown(permission.key), _shown(permission.range_end)
+    return Notice(index, author, form.message, fields)
+
+
+def alarm_fields(member: int, alarm: int) -> dict[str, object]:
+    """Return the log fields of an alarm, whose kind may be one that no release defines."""
+    known = rpc_pb2.AlarmType.DESCRIPTOR.values_by_number.get(alarm)
+    return {"alarm": alarm if known is None else known.name, "member": f"{member:x}"}
+
+
+def _shown(value: str | bytes | int) -> object:
+    return value if isinstance(value, int) else log_text(value)
