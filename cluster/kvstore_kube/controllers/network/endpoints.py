@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
 from kvstore_kube.controllers.network.service_endpoints import (
     Endpoint,
     Port,
@@ -158,7 +159,8 @@ class EndpointsController(Controller):
         try:
             await self._api.create(ENDPOINTS, {"apiVersion": "v1", "kind": "Endpoints", **body})
         except ApiError as error:
-            if not is_already_exists(error):  # the cache is stale; a watch event will follow
+            # Either way the cache is stale, and a watch event will follow.
+            if not (is_already_exists(error) or is_namespace_terminating(error)):
                 raise
 
     def _pod_changed(self, change: Change) -> None:
