@@ -1,6 +1,7 @@
 """`kvstore kube controller-manager`: all controllers in one process."""
 
 from functools import partial
+from ipaddress import IPv4Network
 from pathlib import Path
 
 import click
@@ -49,6 +50,12 @@ from kvstore_kube.informer.informers import SharedInformers
     help="Private key for --cluster-signing-cert-file.",
 )
 @click.option(
+    "--load-balancer-range",
+    type=IPv4Network,
+    metavar="CIDR",
+    help="Addresses for Services of type LoadBalancer. Without it, they stay pending.",
+)
+@click.option(
     "--leader-elect/--no-leader-elect",
     default=True,
     show_default=True,
@@ -61,6 +68,7 @@ def controller_manager(  # noqa: PLR0913  # one parameter per flag
     hostpath_provisioner_directory: Path | None,
     cluster_signing_cert_file: Path | None,
     cluster_signing_key_file: Path | None,
+    load_balancer_range: IPv4Network | None,
     leader_elect: bool,
 ) -> None:
     """Run the built-in controllers, which reconcile actual state with desired state."""
@@ -80,6 +88,7 @@ def controller_manager(  # noqa: PLR0913  # one parameter per flag
             where.certificate_authority,
             str(hostpath_provisioner_directory or ""),
             ca,
+            load_balancer_range,
         )
 
         async def controlling() -> None:

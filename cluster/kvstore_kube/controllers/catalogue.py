@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Network
 
 from kvstore_kube.controllers.autoscaling.autoscaler import AutoscalerController
 from kvstore_kube.controllers.batch.cron_job import CronJobController
@@ -24,6 +25,7 @@ from kvstore_kube.controllers.identity.root_ca_publisher import RootCertificateC
 from kvstore_kube.controllers.identity.service_accounts import ServiceAccountsController
 from kvstore_kube.controllers.network.endpoint_slices import EndpointSliceController
 from kvstore_kube.controllers.network.endpoints import EndpointsController
+from kvstore_kube.controllers.network.load_balancers import LoadBalancerController
 from kvstore_kube.controllers.network.slice_mirroring import SliceMirroringController
 from kvstore_kube.controllers.nodes.node_lifecycle import NodeLifecycleController
 from kvstore_kube.controllers.policy.admission_policies import PolicyStatusController, Read
@@ -61,6 +63,8 @@ class Setting:
     """The parent directory of provisioned hostPath volumes; empty disables provisioning."""
     authority: CertificateAuthority | None = None
     """The CA that signs approved CSRs; None disables signing."""
+    load_balancer_range: IPv4Network | None = None
+    """The addresses for LoadBalancer Services; None leaves them pending."""
 
 
 Factory = Callable[[Environment, Setting], Controller]
@@ -110,6 +114,9 @@ CONTROLLERS: Mapping[str, Factory] = {
     ),
     "root-ca-certificate-publisher": lambda environment, setting: RootCertificateController(
         environment, setting.root_certificate
+    ),
+    "service-lb": lambda environment, setting: LoadBalancerController(
+        environment, setting.load_balancer_range
     ),
     "serviceaccount": lambda environment, _: ServiceAccountsController(environment),
     "serviceaccount-token": lambda environment, setting: AccountTokensController(

@@ -1,4 +1,4 @@
-"""Controllers that publish the endpoints of Services.
+"""Controllers that publish the endpoints and addresses of Services.
 
 Both the Endpoints and the EndpointSlice API are maintained.
 
@@ -6,4 +6,5 @@ Both the Endpoints and the EndpointSlice API are maintained.
     endpoints          the Endpoints controller
     endpoint_slices    the EndpointSlice controller
     slice_mirroring    mirrors custom Endpoints into EndpointSlices
+    load_balancers     gives LoadBalancer Services their addresses
 """
