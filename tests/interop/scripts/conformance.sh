@@ -9,7 +9,8 @@
 # nftables, nginx, openssl, runc, skopeo and umoci. Logs go to KVSTORE_CONFORMANCE_LOGS.
 # KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 6).
 # KUBERNETES_VERSION selects the release of the specs and of the cluster (default: 1.37).
-# Arguments: a pattern that selects specs by name.
+# Arguments: a pattern that selects specs by name, and after it `--suite network-policy` for the
+# specs of NetworkPolicy instead.
 # Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."

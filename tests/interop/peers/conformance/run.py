@@ -21,6 +21,12 @@ from tests.support.oci_images import running_registry
 KVSTORE = (sys.executable, "-P", "-m", "kvstore.cli.umbrella")
 UP = ("up", "-d", "-n1", "--kube", "--nodes=2", "--network=namespaces", "--no-process-pods")
 TIMEOUT = "6h"
+SUITES = {
+    "conformance": ["--focus=({}).*\\[Conformance\\]"],
+    # Many kernels have no SCTP sockets.
+    "network-policy": ["--focus=Netpol.*({})", "--skip=Feature:SCTPConnectivity"],
+}
+"""How ginkgo selects each suite's specs; `{}` stands for the user's pattern."""
 
 
 class Spec(NamedTuple):
@@ -37,7 +43,9 @@ def main() -> int:
     parser.add_argument("programs", type=Path)
     parser.add_argument("etcd")
     parser.add_argument("pattern", nargs="?", default="")
+    parser.add_argument("--suite", choices=SUITES, default="conformance")
     arguments = parser.parse_args()
+    selection = [flag.format(arguments.pattern) for flag in SUITES[arguments.suite]]
     logs = Path(os.environ["KVSTORE_CONFORMANCE_LOGS"])
     (logs / "report.json").unlink(missing_ok=True)
     with (
@@ -51,7 +59,7 @@ def main() -> int:
         version = arguments.programs.name.removeprefix("kubernetes-")  # that of the specs
         local(cluster, *UP, f"--kube-version={version}")
         try:
-            run_specs(arguments.programs, cluster, logs, arguments.pattern)
+            run_specs(arguments.programs, cluster, logs, selection)
         finally:
             keep_logs(cluster, logs / "cluster")
             local(cluster, "stop")
@@ -69,13 +77,13 @@ def local(cluster: Path, *words: str) -> None:
     subprocess.run([*KVSTORE, "local", *words, f"--dir={cluster}"], check=True)
 
 
-def run_specs(programs: Path, cluster: Path, logs: Path, pattern: str) -> None:
+def run_specs(programs: Path, cluster: Path, logs: Path, selection: Sequence[str]) -> None:
     """Run the specs; ginkgo writes `report.json`, and logs progress to `specs.log`."""
     jobs = os.environ.get("KVSTORE_CONFORMANCE_JOBS", "6")
     ginkgo = [
         *(str(programs / "ginkgo"), f"--procs={jobs}", "--no-color", "-v", f"--timeout={TIMEOUT}"),
         *("--json-report=report.json", f"--output-dir={logs}"),
-        f"--focus=({pattern}).*\\[Conformance\\]",
+        *selection,
     ]
     options = [
         *(f"--kubeconfig={cluster}/kube/kubeconfig", "--provider=skeleton", "--num-nodes=2"),
@@ -102,17 +110,17 @@ def keep_logs(cluster: Path, place: Path) -> None:
 
 def conformance_specs(report: Sequence[Mapping[str, Any]]) -> Iterator[Spec]:
     """Yield the specs of a report that were selected to run."""
-    for one in (spec for suite in report for spec in suite["SpecReports"] or ()):
-        name = " ".join([*(one["ContainerHierarchyTexts"] or ()), one["LeafNodeText"]])
-        if one["LeafNodeType"] == "It" and one["State"] not in ("skipped", "pending"):
-            yield Spec(name, one["State"], one.get("Failure", {}).get("Message", ""))
+    for spec in (spec for suite in report for spec in suite["SpecReports"] or ()):
+        name = " ".join([*(spec["ContainerHierarchyTexts"] or ()), spec["LeafNodeText"]])
+        if spec["LeafNodeType"] == "It" and spec["State"] not in ("skipped", "pending"):
+            yield Spec(name, spec["State"], spec.get("Failure", {}).get("Message", ""))
 
 
 def print_verdict(specs: Sequence[Spec], logs: Path) -> int:
     """Print the verdict; return the exit status."""
-    failed = [one for one in specs if one.state != "passed"]
-    for one in failed:
-        print(f"{one.state}: {one.name}\n    {one.why.strip()[:600]}")
+    failed = [spec for spec in specs if spec.state != "passed"]
+    for spec in failed:
+        print(f"{spec.state}: {spec.name}\n    {spec.why.strip()[:600]}")
     print(f"{len(specs) - len(failed)} of {len(specs)} specs passed; {logs} has the details")
     return int(bool(failed) or not specs)
 
