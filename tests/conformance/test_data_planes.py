@@ -204,3 +204,12 @@ async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> 
         assert {await query_once(frontend) for _ in range(20)} == {first}
         assert await successor.apply({}) == []
         await successor.close()
+
+
+async def test_the_relay_does_not_take_sctp_for_tcp() -> None:
+    relay, frontend = Relay(SystemClock(), SystemEntropy()), Frontend(address(), PORT, "SCTP")
+    async with servers("TCP", 1) as backends:
+        assert await relay.apply({frontend: Rule("web", backends)}) == []
+        with pytest.raises(ConnectionRefusedError):
+            await query_once(frontend._replace(protocol="TCP"))
+    await relay.close()

@@ -167,6 +167,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         pod_cidr=pod_cidr,
         manifests=pod_manifest_path or root_dir / "manifests",
         runtime="process://1" if why_no_runc else "runc://1",
+        has_own_network=node_network is not None,
     )
 
     async def work(environment: Environment, informers: SharedInformers) -> None:

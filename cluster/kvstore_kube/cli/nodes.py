@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from kvstore_kube.launcher import nodes
+from kvstore_kube.launcher import add_ons, nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
 from kvstore_kube.launcher.leftovers import (
@@ -66,10 +66,16 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
         target=_announce, args=(Readiness(directory, count), stopping), daemon=True, name="announce"
     )
     announcing.start()
+    if count:
+        installing = add_ons.install(directory, addresses)
+        threading.Thread(
+            target=asyncio.run, args=(installing,), daemon=True, name="add-ons"
+        ).start()
+    has_policies = addresses.has_networks and asyncio.run(add_ons.may_have_policies(directory))
     try:
         supervisor.kill_orphans()
         remove_shared_network(directory, addresses)
-        with host_network(addresses, count):
+        with host_network(addresses, count, has_policies=has_policies):
             try:
                 (directory / nodes.RUNNING).touch()
                 supervisor.run(stopping)

@@ -1,8 +1,9 @@
 """`kvstore kube proxy`: the service proxy of one node."""
 
+import asyncio
 import logging
 import socket
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -13,6 +14,7 @@ from kvstore_kube.cli.node_network import enter_node, node_network_option
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.kube_proxy import nftables
+from kvstore_kube.kube_proxy.network_policy.enforcer import PolicyEnforcer
 from kvstore_kube.kube_proxy.nftables import NfTables
 from kvstore_kube.kube_proxy.proxy import DataPlane, Proxy
 from kvstore_kube.kube_proxy.relay import Relay
@@ -53,7 +55,14 @@ logger = logging.getLogger(__name__)
     "--pod-cidr",
     default="",
     callback=lambda _context, _option, text: _cidr(text),
-    help="CIDR of the node's pods, which `externalTrafficPolicy: Local` does not restrict.",
+    help="CIDR of the node's pods, which `externalTrafficPolicy: Local` does not restrict. "
+    "With --node-network, NetworkPolicies are enforced on them.",
+)
+@click.option(
+    "--cluster-dns",
+    type=IPv4Address,
+    metavar="ADDRESS",
+    help="A DNS server that NetworkPolicies select as the pod `k8s-app=kube-dns` in kube-system.",
 )
 @click.option(
     "--outside-nodes",
@@ -71,6 +80,7 @@ def proxy(  # noqa: PLR0913  # one parameter per flag
     node_network: Path | None,
     machine_address: str,
     pod_cidr: str,
+    cluster_dns: IPv4Address | None,
     outside_nodes: bool,
 ) -> None:
     """Run a node's service proxy, which routes service traffic to endpoints.
@@ -95,8 +105,17 @@ def proxy(  # noqa: PLR0913  # one parameter per flag
             only_loopback_port=api_port,
             machine=machine_address,
         )
+        loops = [component.run]
+        if node_network and pod_cidr:
+            loops.append(PolicyEnforcer(environment, IPv4Network(pod_cidr), cluster_dns).run)
+
+        async def run() -> None:
+            async with asyncio.TaskGroup() as tasks:
+                for loop in loops:
+                    tasks.create_task(loop())
+
         try:
-            await with_informers(informers, component.run)
+            await with_informers(informers, run)
         finally:
             await plane.close()
 

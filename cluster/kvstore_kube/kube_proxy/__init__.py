@@ -7,6 +7,8 @@
     conntrack  deletes the UDP conntrack entries of removed endpoints
     relay      the userspace data plane, for unprivileged hosts
 
+The package `network_policy` enforces NetworkPolicies from the same process.
+
 With the relay, Services have loopback addresses, so that a socket can bind each of them.
 
 Invariants:

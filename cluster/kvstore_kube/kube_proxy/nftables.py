@@ -37,7 +37,7 @@ async def why_not() -> str:
         }
     )
     try:
-        await _nft(update(_TRIAL_TABLE, trial, frozenset()) + _deletion(_TRIAL_TABLE))
+        await run_nft(update(_TRIAL_TABLE, trial, frozenset()) + _deletion(_TRIAL_TABLE))
     except NftError as error:
         return str(error)
     return ""
@@ -78,16 +78,16 @@ class NfTables:
 
     async def close(self) -> None:
         """Remove the table."""
-        await _nft(f"add table ip {self._table}\n{_deletion(self._table)}")
+        await run_nft(f"add table ip {self._table}\n{_deletion(self._table)}")
         self._present = frozenset()
 
     async def _bring_to(self, ruleset: Ruleset) -> None:
         if self._present is None:
             self._present = await _names_in(self._table)
-        await _nft(update(self._table, ruleset, self._present, self._pod_cidr))
+        await run_nft(update(self._table, ruleset, self._present, self._pod_cidr))
         unused = self._present - ruleset.names
         if unused:
-            await _nft(cleanup(self._table, unused))
+            await run_nft(cleanup(self._table, unused))
         self._present = ruleset.names
 
 
@@ -97,11 +97,12 @@ def _deletion(table: str) -> str:
 
 async def _names_in(table: str) -> frozenset[str]:
     """List the table's chains and sets: a previous process's sets still hold session affinity."""
-    listed = await _nft(f"add table ip {table}\nlist table ip {table}\n")
+    listed = await run_nft(f"add table ip {table}\nlist table ip {table}\n")
     return frozenset(_NAME.findall(listed))
 
 
-async def _nft(script: str) -> str:
+async def run_nft(script: str) -> str:
+    """Run a script as one transaction, and return its output without the sets' elements."""
     try:
         process = await asyncio.create_subprocess_exec(
             "nft",

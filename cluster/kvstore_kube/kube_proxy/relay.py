@@ -78,7 +78,11 @@ class Relay:
     async def apply(self, rules: Mapping[Frontend, Rule]) -> list[str]:
         """Switch to `rules`, and return an error message for each frontend that cannot be bound."""
         self._rules = rules
-        wanted = {frontend for frontend, rule in rules.items() if rule.backends}
+        wanted = {
+            frontend
+            for frontend, rule in rules.items()
+            if rule.backends and frontend.protocol != "SCTP"
+        }
         for frontend in set(self._servers) - wanted:
             self._servers.pop(frontend).close()
         for frontend in set(self._udp) - wanted:

@@ -19,6 +19,7 @@ SERVICE_NAME = "kubernetes.io/service-name"
 OTHER_PROXY = "service.kubernetes.io/service-proxy-name"
 """A service with this label is left to another proxy."""
 _AFFINITY_S = 10800
+_SAME_NODE = "PreferSameNode"
 _INTERNAL, _EXTERNAL = "internalTrafficPolicy", "externalTrafficPolicy"
 
 
@@ -95,6 +96,9 @@ def rules(
             name = f"{key}:{string_at(port, 'name')}"
             anywhere = Rule(name, _backends(endpoints), _affinity_s(service))
             near = _backends([endpoint for endpoint in endpoints if endpoint.node == node_name])
+            is_near_preferred = string_at(service, "spec", "trafficDistribution") == _SAME_NODE
+            if is_near_preferred and node_name and (ready := _ready_on(node_name, endpoints)):
+                anywhere = replace(anywhere, backends=ready)
             local = replace(
                 anywhere, backends=near, is_elsewhere=bool(anywhere.backends and not near)
             )
@@ -188,6 +192,10 @@ def _endpoints(slices: Iterable[JsonObject], port_name: str) -> list[_Found]:
 def _backends(endpoints: Sequence[_Found]) -> tuple[Backend, ...]:
     ready = tuple(endpoint.backend for endpoint in endpoints if endpoint.is_ready)
     return ready or tuple(endpoint.backend for endpoint in endpoints if endpoint.is_serving)
+
+
+def _ready_on(node_name: str, endpoints: Sequence[_Found]) -> tuple[Backend, ...]:
+    return tuple(found.backend for found in endpoints if found.is_ready and found.node == node_name)
 
 
 def _affinity_s(service: JsonObject) -> int:

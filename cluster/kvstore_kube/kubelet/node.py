@@ -22,6 +22,7 @@ from kvstore_kube.informer.api import (
 from kvstore_kube.informer.resources import LEASES, NODES
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.own_nodes import NETWORK_ANNOTATION, OWN_NETWORK, SHARED_NETWORK
 from kvstore_kube.kube_api.times import micro_timestamp, timestamp
 
 logger = logging.getLogger(__name__)
@@ -53,6 +54,7 @@ class NodeConfig:
     runs_probes: bool = True
     """If false, containers count as having no probes and no lifecycle hooks."""
     runtime: str = "process://1"
+    has_own_network: bool = False
 
 
 def node_object(config: NodeConfig, now: float) -> JsonObject:
@@ -65,10 +67,11 @@ def node_object(config: NodeConfig, now: float) -> JsonObject:
         "beta.kubernetes.io/arch": architecture(),
         **config.labels,
     }
+    annotations = {NETWORK_ANNOTATION: OWN_NETWORK if config.has_own_network else SHARED_NETWORK}
     return {
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": {"name": config.name, "labels": labels},
+        "metadata": {"name": config.name, "labels": labels, "annotations": annotations},
         "spec": {
             "podCIDR": config.pod_cidr,
             "podCIDRs": [config.pod_cidr],
@@ -198,10 +201,9 @@ class NodeKeeper:
         except ApiError as error:
             if not is_already_exists(error):
                 raise
-        labels = object_at(wanted, "metadata", "labels")
         await self._api.patch(
             Ref(NODES, "", self._config.name),
-            {"metadata": {"labels": labels}},
+            {"metadata": wanted["metadata"]},
             kind=PatchKind.MERGE,
         )
         return await self._write_status(is_forced=True)

@@ -3,6 +3,7 @@
 companion         plans the API server process of `kvstore local up --kube`
 nodes             plans the other components, for `--nodes`
 leftovers         removes the containers, mounts and networks that outlive them
+add_ons           creates the API objects that they need
 supervisor        keeps those components running; `readiness` waits for their nodes
 addresses         the IP ranges; `host_network` creates the nodes' networks from `network_rules`
 rootless          an ordinary user's subordinate IDs; `rootless_namespaces` holds and connects them

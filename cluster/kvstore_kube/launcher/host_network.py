@@ -10,9 +10,10 @@ import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from ipaddress import IPv4Address, ip_network
+from ipaddress import IPv4Address, IPv4Network, ip_network
 from pathlib import Path
 
+from kvstore_kube.kube_proxy.network_policy import ruleset as policies
 from kvstore_kube.kubelet.sandbox import dns
 from kvstore_kube.kubelet.sandbox.host_ports import removal
 from kvstore_kube.kubelet.sandbox.pod_networks import NAMESPACES
@@ -42,8 +43,10 @@ def namespace_file(node: Node) -> Path:
 
 
 @contextmanager
-def host_network(addresses: Addresses, count: int) -> Iterator[None]:
+def host_network(addresses: Addresses, count: int, *, has_policies: bool = False) -> Iterator[None]:
     """Set up the network of a cluster with `count` nodes; remove it after the block.
+
+    With `has_policies`, pods are closed until their node's proxy has read the NetworkPolicies.
 
     Raises:
         CannotSetUp: `ip` or `nft` is missing, or the process lacks CAP_NET_ADMIN.
@@ -58,7 +61,7 @@ def host_network(addresses: Addresses, count: int) -> Iterator[None]:
         _nft(removal(rules.machine_table_name(addresses)) + table)
         for node in addresses.nodes(count):
             if aliases.get(rules.link_of(node)) != _COMPLETE or not namespace_file(node).exists():
-                _add_node(addresses, node)
+                _add_node(addresses, node, has_policies=has_policies)
         yield
     finally:
         remove(addresses)
@@ -84,7 +87,7 @@ def remove(addresses: Addresses) -> None:
     _nft("".join(removal(table) for table in tables if _is_of(addresses, table)))
 
 
-def _add_node(addresses: Addresses, node: Node) -> None:
+def _add_node(addresses: Addresses, node: Node, *, has_policies: bool) -> None:
     link, namespace = rules.link_of(node), rules.namespace_of(node)
     _ip(
         [
@@ -103,6 +106,9 @@ def _add_node(addresses: Addresses, node: Node) -> None:
     resolv_conf = Path(dns.RESOLV_CONF)
     resolvers = dns.read(resolv_conf.read_text() if resolv_conf.exists() else "").servers
     _nft(rules.node_table(addresses, node, port_of(addresses.base_port), resolvers), inside)
+    if has_policies:
+        pods = IPv4Network(node.pod_cidr)
+        _nft(policies.update(policies.table_of(pods), policies.closed(pods)), inside)
     try:
         _nft(rules.spare_ports(addresses, node), inside)
     except CannotSetUp as error:  # some kernels lack nft_socket

@@ -187,6 +187,7 @@ def programs(
             f"--hostpath-provisioner-directory={directory / 'volumes'}",
             f"--cluster-signing-cert-file={pki.Files(directory).ca}",
             f"--cluster-signing-key-file={pki.Files(directory).ca_key}",
+            *([f"--load-balancer-range={addresses.load_balancer_range}"] if count else []),
         ),
         program("scheduler", "scheduler", "scheduler"),
         program(
@@ -208,6 +209,7 @@ def programs(
             "--no-loopback-endpoints",
             f"--pod-cidr={node.pod_cidr}",
             f"--machine-address={addresses.machine}",
+            f"--cluster-dns={addresses.dns}",
         ]
         found += [
             program(

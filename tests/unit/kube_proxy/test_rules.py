@@ -109,3 +109,10 @@ def test_of_the_loopback_ports_only_the_api_servers_stays_an_endpoint(address: s
 def test_a_load_balancer_cannot_capture_a_loopback_port() -> None:
     one = service() | {"status": {"loadBalancer": {"ingress": [{"ip": "127.0.0.1"}]}}}
     assert set(without_loopback(made(one), 6443)) == {CLUSTER_IP}
+
+
+def test_prefer_same_node_falls_back_to_other_nodes() -> None:
+    preferring, far = service(trafficDistribution="PreferSameNode"), endpoint("b", "n2")
+    assert made(preferring, endpoint("a"), far)[CLUSTER_IP].backends == (Backend("a", 8080),)
+    unready = endpoint("a", ready=False)
+    assert made(preferring, unready, far)[CLUSTER_IP].backends == (Backend("b", 8080),)

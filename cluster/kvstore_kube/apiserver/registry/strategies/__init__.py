@@ -5,6 +5,7 @@ pods           the initial status, and graceful deletion
 services       with `ip_families`, and the allocators `cluster_ips` and `node_ports`
 workloads      jobs, replication controllers, autoscalers, events
 generations    PriorityClasses, NetworkPolicies, webhook configurations
+node_support   warnings of what kvstore's nodes ignore in NetworkPolicies and Services
 certificates   CertificateSigningRequests
 api_machinery  CRDs, APIServices, flow control, ServiceCIDRs
 
@@ -49,6 +50,7 @@ from kvstore_kube.apiserver.registry.strategies.generations import (
     EmptinessStrategy,
     PriorityClassStrategy,
 )
+from kvstore_kube.apiserver.registry.strategies.node_support import NetworkPolicyStrategy
 from kvstore_kube.apiserver.registry.strategies.pod_certificates import PodCertificateStrategy
 from kvstore_kube.apiserver.registry.strategies.pods import PodStrategy
 from kvstore_kube.apiserver.registry.strategies.services import ServiceStrategy
@@ -100,7 +102,7 @@ _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("resource.k8s.io", "resourceslices"): SliceStrategy(),
     ("storage.k8s.io", "csidrivers"): DriverStrategy(),
     ("scheduling.k8s.io", "priorityclasses"): PriorityClassStrategy(),
-    ("networking.k8s.io", "networkpolicies"): EmptinessStrategy(),
+    ("networking.k8s.io", "networkpolicies"): NetworkPolicyStrategy(),
     ("admissionregistration.k8s.io", "mutatingwebhookconfigurations"): EmptinessStrategy(),
     ("admissionregistration.k8s.io", "validatingwebhookconfigurations"): EmptinessStrategy(),
 }

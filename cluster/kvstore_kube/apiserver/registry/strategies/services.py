@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies import cluster_ips, node_ports
 from kvstore_kube.apiserver.registry.strategies.ip_families import set_families
+from kvstore_kube.apiserver.registry.strategies.node_support import warn_of_ignored_fields
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.defaults.setting import default
 from kvstore_kube.kube_api.errors import invalid
@@ -42,6 +43,7 @@ class ServiceStrategy(Strategy):
         _prepare_addresses(call, obj, None)
         node_ports.check_requests(call, obj, None)
         _drop_internal_policy(obj)
+        warn_of_ignored_fields(call, obj, None)
 
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Keep the addresses and ports that the update leaves out, unless the type changes."""
@@ -59,6 +61,7 @@ class ServiceStrategy(Strategy):
         node_ports.check_requests(call, new, old)
         _drop_internal_policy(new)
         _drop_fields_of_other_types(new, old)
+        warn_of_ignored_fields(call, new, old)
 
     async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Give a dry run its placeholders."""
