@@ -11,7 +11,7 @@ from kvstore.auth import AuthStore
 from kvstore.auth.passwords import decode_hash
 from kvstore.auth.simple_tokens import digest_of
 from kvstore.backend.backend import WriteTxn
-from kvstore.wire.pb import raft_pb2, rpc_pb2
+from kvstore.wire.pb import raft_pb2, rate_limits_pb2, rpc_pb2
 
 
 class AuthOperations:
@@ -39,6 +39,7 @@ class AuthOperations:
             OperationKind.AUTH_ROLE_DELETE: self._delete_role,
             OperationKind.AUTH_ROLE_GRANT_PERMISSION: self._grant_permission,
             OperationKind.AUTH_ROLE_REVOKE_PERMISSION: self._revoke_permission,
+            OperationKind.AUTH_RATE_LIMIT: self._set_rate_limit,
         }
 
     def _done(self) -> Reply:
@@ -113,4 +114,8 @@ class AuthOperations:
     def _revoke_permission(self, payload: bytes) -> Reply:
         request = rpc_pb2.AuthRoleRevokePermissionRequest.FromString(payload)
         self._store.revoke_permission(self._txn, request.role, request.key, request.range_end)
+        return self._done()
+
+    def _set_rate_limit(self, payload: bytes) -> Reply:
+        self._store.set_rate_limit(self._txn, rate_limits_pb2.RateLimit.FromString(payload))
         return self._done()

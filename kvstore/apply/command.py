@@ -82,6 +82,8 @@ class OperationKind(IntEnum):
     AUTH_ROLE_DELETE = 29
     AUTH_ROLE_GRANT_PERMISSION = 30
     AUTH_ROLE_REVOKE_PERMISSION = 31
+    AUTH_RATE_LIMIT = 32
+    """kvstorepb.RateLimit. From cluster version 4 on."""
     CLUSTER_VERSION = 40
     """The version (u32) to which the cluster version rises. Only in a `version_entry`."""
     REVISION_TIMES = 41

@@ -34,6 +34,7 @@ _ROOT_ONLY = frozenset(
         OperationKind.AUTH_ROLE_DELETE,
         OperationKind.AUTH_ROLE_GRANT_PERMISSION,
         OperationKind.AUTH_ROLE_REVOKE_PERMISSION,
+        OperationKind.AUTH_RATE_LIMIT,
     }
 )
 

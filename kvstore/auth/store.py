@@ -2,6 +2,7 @@
 
     "u" name      -> authpb.User       "U" SHA-256(name) if the name is too long for a tree key
     "r" name      -> authpb.Role       "R" SHA-256(name)
+    "l" user      -> kvstorepb.RateLimit, from cluster version 4 on     "L" SHA-256(user)
     "=enabled"    -> one byte, 1 if authentication is on
     "=revision"   -> the auth revision (u64, big endian)
 
@@ -31,6 +32,7 @@ from kvstore.base.errors import (
     RoleNameEmpty,
     RoleNotFound,
     RoleNotGranted,
+    RootNotLimited,
     RootRoleMissing,
     RootUserMissing,
     UserExists,
@@ -38,10 +40,11 @@ from kvstore.base.errors import (
     UserNotFound,
 )
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange
-from kvstore.wire.pb import auth_pb2
+from kvstore.wire.pb import auth_pb2, rate_limits_pb2
 
 _USER, _LONG_USER = b"u", b"U"
 _ROLE, _LONG_ROLE = b"r", b"R"
+_LIMIT, _LONG_LIMIT = b"l", b"L"
 _ENABLED = b"=enabled"
 _REVISION = b"=revision"
 _REVISION_STRUCT = Struct(">Q")
@@ -61,6 +64,8 @@ class AuthStore:
         """Whether authentication is on."""
         self.revision = 1
         self.tokens = SimpleTokens()
+        self.rate_limits: dict[str, rate_limits_pb2.RateLimit] = {}
+        """By user. Each has at least one rate."""
         self._users: dict[str, auth_pb2.User] = {}
         self._roles: dict[str, auth_pb2.Role] = {}
         self._permissions: dict[str, UserPermissions | None] = {}
@@ -80,6 +85,9 @@ class AuthStore:
             elif address[:1] in (_USER, _LONG_USER):
                 user = auth_pb2.User.FromString(value)
                 store._users[user.name.decode()] = user
+            elif address[:1] in (_LIMIT, _LONG_LIMIT):
+                limit = rate_limits_pb2.RateLimit.FromString(value)
+                store.rate_limits[limit.user] = limit
             else:
                 role = auth_pb2.Role.FromString(value)
                 store._roles[role.name.decode()] = role
@@ -185,6 +193,13 @@ class AuthStore:
             stamp = self._stamps[user] = stamp_of(self._users[user].password)
         return stamp
 
+    def rate_limit_in_force(self, user: str) -> rate_limits_pb2.RateLimit | None:
+        """Return a user's limit, unless authentication is off or the user has the root role."""
+        limit = self.rate_limits.get(user)
+        if limit is None or not self.is_enabled or self.has_role(user, ROOT_ROLE):
+            return None
+        return limit
+
     def records(self) -> tuple[list[auth_pb2.User], list[auth_pb2.Role]]:
         """Return the users and the roles as `adopt` takes them, sorted by name."""
         users = [self._users[name] for name in self.users()]
@@ -271,7 +286,7 @@ class AuthStore:
         self._changed(txn)
 
     def delete_user(self, txn: WriteTxn, name: str) -> None:
-        """Delete a user, and invalidate the user's tokens.
+        """Delete a user with its rate limit, and invalidate the user's tokens.
 
         Raises:
             InvalidAuthManagement, UserNotFound: in this order.
@@ -281,6 +296,7 @@ class AuthStore:
         self._user(name)
         del self._users[name]
         txn.delete(Tree.AUTH, _address(_USER, _LONG_USER, name))
+        self._remove_rate_limit(txn, name)
         self.tokens.invalidate(name)
         self._changed(txn)
 
@@ -385,7 +401,30 @@ class AuthStore:
         self._put_role(txn, role, rest)
         self._changed(txn)
 
+    def set_rate_limit(self, txn: WriteTxn, limit: rate_limits_pb2.RateLimit) -> None:
+        """Replace a user's limit, or remove it if `limit` has no rates.
+
+        The auth revision stays, because a new one would make every holder of a JWT log in again.
+
+        Raises:
+            UserNotFound, RootNotLimited: in this order.
+        """
+        self._user(limit.user)
+        if not limit.requests_per_second and not limit.bytes_per_second:
+            self._remove_rate_limit(txn, limit.user)
+            return
+        if self.has_role(limit.user, ROOT_ROLE):
+            raise RootNotLimited
+        limit.DiscardUnknownFields()
+        self.rate_limits[limit.user] = limit
+        address = _address(_LIMIT, _LONG_LIMIT, limit.user)
+        txn.put(Tree.AUTH, address, limit.SerializeToString(deterministic=True))
+
     # --- internals
+
+    def _remove_rate_limit(self, txn: WriteTxn, user: str) -> None:
+        if self.rate_limits.pop(user, None) is not None:
+            txn.delete(Tree.AUTH, _address(_LIMIT, _LONG_LIMIT, user))
 
     def _user(self, name: str) -> auth_pb2.User:
         user = self._users.get(name)

@@ -18,5 +18,7 @@ READ_REPLICAS: Final = 4
 """A membership may have read replicas."""
 CLIENT_LOAD: Final = READ_REPLICAS
 """A member that supports it tells peers the load of its clients, at any cluster version."""
+RATE_LIMITS: Final = READ_REPLICAS
+"""Users may have rate limits, which have an operation and records of their own."""
 
 NEWEST_VERSION: Final = READ_REPLICAS

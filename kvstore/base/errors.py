@@ -433,6 +433,15 @@ class ClusterVersionTooLow(RequestRefused):
     )
 
 
+class RateLimitsUnavailable(ClusterVersionTooLow):
+    message = ClusterVersionTooLow.message.replace("read replicas", "rate limits")
+
+
+class RootNotLimited(RequestRefused):
+    code = Code.FAILED_PRECONDITION
+    message = "kvstore: a user with the role root is never limited: give it a narrower role first"
+
+
 class BadLeaderTransferee(RequestRefused):
     code = Code.FAILED_PRECONDITION
     message = "etcdserver: bad leader transferee"

@@ -64,6 +64,7 @@ from kvstore.base.errors import (
     RoleExists,
     RoleNotFound,
     RoleNotGranted,
+    RootNotLimited,
     RootRoleMissing,
     RootUserMissing,
     RpcError,
@@ -88,7 +89,15 @@ from kvstore.client.errors import (
 from kvstore.client.keys import EVERYTHING, Keys, Text, between, from_key, prefix
 
 if TYPE_CHECKING:
-    from kvstore.client.admin_values import Access, AuthStatus, Membership, Permission, Role, User
+    from kvstore.client.admin_values import (
+        Access,
+        AuthStatus,
+        Membership,
+        Permission,
+        RateLimit,
+        Role,
+        User,
+    )
     from kvstore.client.async_client import AsyncClient
     from kvstore.client.async_lease import AsyncLease
     from kvstore.client.async_scan import AsyncScan
@@ -240,6 +249,7 @@ __all__ = [
     "Put",
     "PutResult",
     "RangeResult",
+    "RateLimit",
     "ReadWriteLock",
     "RecipeConflict",
     "RequestRefused",
@@ -247,6 +257,7 @@ __all__ = [
     "RoleExists",
     "RoleNotFound",
     "RoleNotGranted",
+    "RootNotLimited",
     "RootRoleMissing",
     "RootUserMissing",
     "RpcError",
@@ -285,8 +296,16 @@ __all__ = [
 ]
 
 _LAZY_NAMES = {
-    "admin_values": ("Access", "AuthStatus", "Membership", "Permission", "Role", "User"),
     "client_load": ("ClientLoad", "Load", "TopClients"),
+    "admin_values": (
+        "Access",
+        "AuthStatus",
+        "Membership",
+        "Permission",
+        "RateLimit",
+        "Role",
+        "User",
+    ),
     "async_client": ("AsyncClient",),
     "async_lease": ("AsyncLease",),
     "async_scan": ("AsyncScan",),

@@ -7,12 +7,20 @@ from google.protobuf.message import Message
 
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange
 from kvstore.client import decoding
-from kvstore.client.admin_values import Access, AuthStatus, Membership, Permission, Role, User
+from kvstore.client.admin_values import (
+    Access,
+    AuthStatus,
+    Membership,
+    Permission,
+    RateLimit,
+    Role,
+    User,
+)
 from kvstore.client.calls import Call, Effect
 from kvstore.client.endpoints import split_endpoints
 from kvstore.client.keys import Keys, encoded
 from kvstore.client.values import Header
-from kvstore.wire.pb import auth_pb2, replicas_pb2, rpc_pb2, versions_pb2
+from kvstore.wire.pb import auth_pb2, rate_limits_pb2, replicas_pb2, rpc_pb2, versions_pb2
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -210,6 +218,31 @@ def user_list() -> Call[rpc_pb2.AuthUserListResponse, tuple[str, ...]]:
     request = rpc_pb2.AuthUserListRequest()
     return _read(
         "Auth/UserList", request, rpc_pb2.AuthUserListResponse, lambda reply: tuple(reply.users)
+    )
+
+
+# --- rate limits ---
+
+
+def rate_limit_set(limit: RateLimit) -> Call[rate_limits_pb2.RateLimitSetResponse, Header]:
+    request = rate_limits_pb2.RateLimit(
+        user=limit.user,
+        requests_per_second=limit.requests_per_s,
+        bytes_per_second=limit.bytes_per_s,
+    )
+    path = "/kvstorepb.RateLimits/Set"
+    return Call(path, request, rate_limits_pb2.RateLimitSetResponse, _header, Effect.ONCE)
+
+
+def rate_limit_list() -> Call[rate_limits_pb2.RateLimitListResponse, tuple[RateLimit, ...]]:
+    return Call(
+        "/kvstorepb.RateLimits/List",
+        rate_limits_pb2.RateLimitListRequest(),
+        rate_limits_pb2.RateLimitListResponse,
+        lambda reply: tuple(
+            RateLimit(limit.user, limit.requests_per_second, limit.bytes_per_second)
+            for limit in reply.limits
+        ),
     )
 
 

@@ -49,3 +49,12 @@ class User:
 
     name: str
     roles: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RateLimit:
+    """What a user may use of each member. A rate of 0 is unlimited."""
+
+    user: str
+    requests_per_s: int
+    bytes_per_s: int

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from kvstore.base.errors import NoLeader, NotLeader
 from kvstore.client import admin_calls, async_history, calls, values
-from kvstore.client.admin_values import Access, AuthStatus, Membership, Role, User
+from kvstore.client.admin_values import Access, AuthStatus, Membership, RateLimit, Role, User
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.client_load import TopClients, top_clients
 from kvstore.client.keys import Keys
@@ -291,6 +291,41 @@ class AsyncAdmin(AsyncKeyspace):
             InvalidAuthManagement: both are `root`, and authentication is enabled.
         """
         return await self._run(admin_calls.user_revoke_role(name, role))
+
+    # --- rate limits, which etcd does not have ---
+
+    async def rate_limit_set(
+        self, user: str, *, requests_per_s: int = 0, bytes_per_s: int = 0
+    ) -> values.Header:
+        """Replace a user's limit. Each member enforces it separately, while authentication is on.
+
+        Requests above the limit wait for up to 3 seconds, and then fail with `TooManyRequests`.
+
+        Args:
+            user: the name of the user.
+            requests_per_s: 0 for any number.
+            bytes_per_s: of requests, responses and watch events together; 0 for any number.
+
+        Raises:
+            UserNotFound, RootNotLimited: there is no such user, or it has the role `root`.
+            ClusterVersionTooLow: the cluster version has no rate limits yet.
+        """
+        if min(requests_per_s, bytes_per_s) < 0 or not (requests_per_s or bytes_per_s):
+            raise ValueError("a limit needs a positive requests_per_s, bytes_per_s or both")
+        limit = RateLimit(user, requests_per_s, bytes_per_s)
+        return await self._run(admin_calls.rate_limit_set(limit))
+
+    async def rate_limit_remove(self, user: str) -> values.Header:
+        """Remove a user's limit, if it has one.
+
+        Raises:
+            UserNotFound, ClusterVersionTooLow: as for `rate_limit_set`.
+        """
+        return await self._run(admin_calls.rate_limit_set(RateLimit(user, 0, 0)))
+
+    async def rate_limit_list(self) -> tuple[RateLimit, ...]:
+        """Return all limits, sorted by user."""
+        return await self._run(admin_calls.rate_limit_list())
 
     # --- roles ---
 

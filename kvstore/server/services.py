@@ -30,6 +30,7 @@ from kvstore.rpc.services.lock import LockService
 from kvstore.rpc.services.maintenance import MaintenanceService
 from kvstore.rpc.services.member_leases import MemberLeases
 from kvstore.rpc.services.range_stream import RangeStreamService
+from kvstore.rpc.services.rate_limits import RateLimitsService
 from kvstore.rpc.services.recipes import Recipes
 from kvstore.rpc.services.reflection import ReflectionService
 from kvstore.rpc.services.revisions import RevisionsService
@@ -102,6 +103,7 @@ class Services:
             **ClusterVersionService(member, node.versions, headers, pipeline).methods(),
             **MaintenanceService(member, headers, pipeline, access, node.defragmentation).methods(),
             **RangeStreamService(member, headers, pipeline, access, kv.queue).methods(),
+            **RateLimitsService(member, node.versions, headers, pipeline, access).methods(),
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
             **SnapshotService(member, pipeline).methods(),
             **UsageService(member, headers, pipeline).methods(),

@@ -57,6 +57,7 @@ _SECTIONS = {
         "auth": "users:auth",
         "user": "users:user",
         "role": "roles:role",
+        "limit": "rate_limits:limit",
     },
     "Other commands": {
         "make-mirror": "mirrors:make_mirror",
@@ -69,7 +70,14 @@ _SECTIONS = {
 _SUMMARY = 100
 """The maximum length of a command's summary in the command list."""
 _COMMANDS = {name: place for section in _SECTIONS.values() for name, place in section.items()}
-_EXTENSIONS = {*_SECTIONS["History, files and contexts"], "backup", "cluster-version", "du", "top"}
+_EXTENSIONS = {
+    *_SECTIONS["History, files and contexts"],
+    "backup",
+    "cluster-version",
+    "du",
+    "limit",
+    "top",
+}
 """The commands that etcdctl does not have."""
 
 

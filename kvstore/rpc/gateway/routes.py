@@ -8,6 +8,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.wire.pb import (
     client_load_pb2,
+    rate_limits_pb2,
     replicas_pb2,
     revisions_pb2,
     rpc_pb2,
@@ -74,6 +75,7 @@ _PATHS = {
         "Status": "kvstore/version/status",
         "Raise": "kvstore/version/raise",
     },
+    "kvstorepb.RateLimits": {"Set": "kvstore/limit/set", "List": "kvstore/limit/list"},
     "kvstorepb.ReadReplicas": {"Add": "kvstore/replica/add", "Demote": "kvstore/replica/demote"},
     "kvstorepb.Revisions": {"Times": "kvstore/times"},
     "kvstorepb.Usage": {"Largest": "kvstore/usage"},
@@ -110,6 +112,7 @@ def _routes() -> dict[str, GatewayRoute]:
         for module in (
             rpc_pb2,
             client_load_pb2,
+            rate_limits_pb2,
             replicas_pb2,
             revisions_pb2,
             usage_pb2,
