@@ -53,7 +53,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -161,6 +161,10 @@ bench-shapes: bench-needs-go $(READY) ## Benchmark each request shape, then conc
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench shapes $(ARGS)
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench run put-new txn-create-or-put
 	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench production no-users
+
+bench-floods: $(READY) ## Measure a polite client under another's floods, beside etcd 3.7 (ARGS=...)
+	@$(COMPILE)
+	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench floods $(ARGS)
 
 bench-embedding: $(READY) ## Measure an embedded node's start and memory, and three nodes beside pysyncobj's (ARGS=...)
 	@$(COMPILE)

@@ -1,7 +1,7 @@
 """Writes a run into the documents.
 
 The production load has the first table of the performance page, and six rows in README.md. The
-shapes and the workloads have their own tables on that page.
+shapes, the floods and the workloads have their own tables on that page.
 """
 
 from collections import Counter
@@ -9,6 +9,9 @@ from itertools import product
 from pathlib import Path
 
 from kvstore_bench.cli import OBJECTS
+from kvstore_bench.floods.catalog import FLOODS, NO_FLOOD
+from kvstore_bench.floods.command import MEMBERS, SECONDS
+from kvstore_bench.floods.table import Table, read_rows
 from kvstore_bench.production.rounds import MIX, SECONDS_MIN
 from kvstore_bench.production.rows import ROWS
 from kvstore_bench.report import markdown
@@ -22,9 +25,11 @@ from kvstore_bench.workload import Driver, load_workloads
 PRODUCTION = ("<!-- benchmark -->", "<!-- /benchmark -->")
 WORKLOADS = ("<!-- workloads -->", "<!-- /workloads -->")
 SHAPE_TABLES = ("<!-- shapes -->", "<!-- /shapes -->")
+FLOOD_TABLE = ("<!-- floods -->", "<!-- /floods -->")
 README = Path("README.md")
 PERFORMANCE = Path("docs", "reference", "performance.md")
 README_ROWS = ("no-users", "throughput", "cpu-1000", "p99.9", "memory", "disk")
+_COMPARED = "Compared with {reference} on {cpus} x {cpu}, {file_system}, Python {python}.\n\n"
 _COLUMNS = ["measurement", "etcd", "kvstore", "kvstore / etcd", "spread"]
 _LEVELS = {
     "in_flight": "{:,} in flight",
@@ -65,8 +70,7 @@ def publish_shapes(file: Path, root: Path) -> Path:
     if why := shapes_flaw(file):
         raise ValueError(why)
     costs, context = read_costs(file)
-    machine = "{cpus} x {cpu}, {file_system}, Python {python}".format_map(context)
-    text = f"Compared with {context['reference']} on {machine}.\n\n{Tables(costs).text()}"
+    text = _COMPARED.format_map(context) + Tables(costs).text()
     document = root / PERFORMANCE
     document.write_text(_with_table(document, text, SHAPE_TABLES))
     return document
@@ -80,6 +84,31 @@ def shapes_flaw(file: Path) -> str:
     if set(counts) != set(product(SHAPES, datasets, (REFERENCE, OURS))):
         return "it lacks shapes, datasets or one of the two stores"
     return "its last round is incomplete" if len(set(counts.values())) > 1 else ""
+
+
+def publish_floods(file: Path, root: Path) -> Path:
+    """Replace the table of the floods, and return the path of its document.
+
+    Raises:
+        ValueError: the run has a `floods_flaw`, or the document lacks the markers.
+    """
+    if why := floods_flaw(file):
+        raise ValueError(why)
+    rows, context = read_rows(file)
+    text = _COMPARED.format_map(context) + Table(rows).text()
+    document = root / PERFORMANCE
+    document.write_text(_with_table(document, text, FLOOD_TABLE))
+    return document
+
+
+def floods_flaw(file: Path) -> str:
+    """Say how a run of the floods falls short of the default one; empty if it does not."""
+    rows, context = read_rows(file)
+    wanted = product([NO_FLOOD, *FLOODS], [(REFERENCE, False), (OURS, False), (OURS, True)])
+    if {(row.flood, (row.server, row.is_limited)) for row in rows} != set(wanted):
+        return "it lacks floods or one of the two stores"
+    is_default = context["seconds"] >= SECONDS and context["members"] == MEMBERS
+    return "" if is_default else f"it needs {MEMBERS} members and {SECONDS:g} s"
 
 
 def flaw(results: Results) -> str:

@@ -20,6 +20,7 @@ from kvstore_bench.commands import (
     found_reference,
     out_option,
 )
+from kvstore_bench.floods.command import floods
 from kvstore_bench.shapes.command import shapes
 
 if TYPE_CHECKING:
@@ -73,6 +74,7 @@ def bench() -> None:
             signal.signal(ending, lambda number, _: sys.exit(128 + number))
 
 
+bench.add_command(floods)
 bench.add_command(shapes)
 
 

@@ -146,9 +146,9 @@ class Members:
         user = "root" if self._has_auth else None
         return Client(endpoint, user=user, password=self.password, timing=Timing(timeout_s=600))
 
-    def token(self, endpoint: str) -> str:
+    def token(self, endpoint: str, user: str = USER) -> str:
         """Return a fresh auth token of a non-root user, whose permissions the server must check."""
-        request = rpc_pb2.AuthenticateRequest(name=USER, password=self.password)
+        request = rpc_pb2.AuthenticateRequest(name=user, password=self.password)
         with grpc.insecure_channel(endpoint) as channel:
             auth = rpc_pb2_grpc.AuthStub(channel)
             return auth.Authenticate(request, timeout=START_TIMEOUT_S).token

@@ -1,0 +1,45 @@
+"""The table, the goal and the publication of the flood benchmark."""
+
+import pytest
+
+from bench import publishing
+from kvstore_bench.floods.catalog import FLOODS, NO_FLOOD, POLITE
+from kvstore_bench.floods.command import MEMBERS, SECONDS
+from kvstore_bench.floods.table import FloodLoad, Latency, Row, Table, json_line
+
+CONTEXT = {"reference": "etcd 3.7.4", "cpus": 2, "cpu": "a CPU", "file_system": "ext4"}
+CONTEXT |= {"python": "3.11", "seconds": SECONDS, "members": MEMBERS}
+
+
+def rows(server, median_ms, *, is_limited=False, failures=0):
+    calm = dict.fromkeys(POLITE, Latency(1.0, 2.0, 100, 0))
+    flooded = dict.fromkeys(POLITE, Latency(median_ms, 50.0, 100, failures))
+    return [
+        Row(server, is_limited, NO_FLOOD, calm, None),
+        *(Row(server, is_limited, name, flooded, FloodLoad(5e6, 0, 0.1)) for name in FLOODS),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fair_ms", "limited_ms", "failures", "is_missed"),
+    [(3.0, 9.0, 0, False), (9.0, 3.0, 0, False), (3.1, 3.1, 0, True), (9.0, 1.0, 1, True)],
+)
+def test_the_goal_is_met_without_a_limit_or_with_one(fair_ms, limited_ms, failures, is_missed):
+    limited = rows("kvstore", limited_ms, is_limited=True, failures=failures)
+    table = Table([*rows("etcd", 1.0), *rows("kvstore", fair_ms), *limited])
+    assert len(table.missed_goals()) == is_missed * len(FLOODS) * len(POLITE)
+
+
+def test_only_a_complete_run_is_published(tmp_path):
+    page, file = tmp_path / publishing.PERFORMANCE, tmp_path / "run.jsonl"
+    page.parent.mkdir(parents=True)
+    page.write_text("\n".join(publishing.FLOOD_TABLE))
+    run = [*rows("etcd", 8.0), *rows("kvstore", 4.0), *rows("kvstore", 2.0, is_limited=True)]
+
+    file.write_text("".join(json_line(row, CONTEXT) for row in run[:-1]))
+    with pytest.raises(ValueError, match="lacks floods"):
+        publishing.publish_floods(file, tmp_path)
+    file.write_text("".join(json_line(row, CONTEXT) for row in run))
+    publishing.publish_floods(file, tmp_path)
+
+    assert "| 10 MB lists | kvstore, limit | 2.00 / 50.0 (2.0x) |" in page.read_text()
