@@ -30,7 +30,7 @@ MODULES = {
     "auth": "permissions store",
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
     " kernel_tree lmdb_backend lmdb_page lmdb_txn replaced_pages slices",
-    "base": "histogram key_range",
+    "base": "fair_queue histogram key_range",
     "lease": "expiry_queue lease_keys lessor",
     "member": "cluster failures keyspace lease_keeper member node",
     "member/loop": "admission applier commit_announcer forwarding proposals"
@@ -39,8 +39,10 @@ MODULES = {
     " read_view handoff revision scan selection selection_model store usage write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
-    "rpc": "access clients header kv_checks list_reply pipeline quota step_queue streams"
+    "rpc": "access clients header kv_checks large_writes list_reply pipeline"
+    " quota reader_slots step_queue streams"
     " txn_overlaps",
+    "rpc/throttle": "budget methods streams",
     "rpc/fast": "gathered kv requests",
     "rpc/load": "accounting costs ledger prefixes report request_keys",
     "rpc/services": "kv lease member_leases watch",

@@ -296,7 +296,6 @@ __all__ = [
 ]
 
 _LAZY_NAMES = {
-    "client_load": ("ClientLoad", "Load", "TopClients"),
     "admin_values": (
         "Access",
         "AuthStatus",
@@ -306,6 +305,7 @@ _LAZY_NAMES = {
         "Role",
         "User",
     ),
+    "client_load": ("ClientLoad", "Load", "TopClients"),
     "async_client": ("AsyncClient",),
     "async_lease": ("AsyncLease",),
     "async_scan": ("AsyncScan",),

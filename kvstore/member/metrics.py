@@ -72,6 +72,9 @@ class MemberMetrics:
     backup: Histogram = field(default_factory=lambda: Histogram(LONG_BOUNDS_S))
     lease_ttl: Histogram = field(default_factory=lambda: Histogram(TTL_BOUNDS_S))
     leases_renewed: int = 0
+    slowed_requests: int = 0
+    refused_requests: int = 0
+    """Both because of rate limits."""
     unconfirmed_reads: int = 0
     """Backups and hashes taken without a quorum, which may lack acknowledged writes."""
     dropped_messages: Counter[MemberId] = field(default_factory=Counter)

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+from kvstore.base.fair_queue import NO_CLIENT, Requester
+from kvstore.member.fair_worker import FairWorker
 from kvstore.member.interfaces import Worker
 from kvstore.mvcc import Handoff
 
@@ -10,9 +12,11 @@ class ScanWorker:
     """Each scan has at most one call here, and holds a reader slot, which bounds the queue."""
 
     def __init__(self, worker: Worker) -> None:
-        self._worker = worker
+        self._worker = FairWorker(worker)
 
-    def then(self, handoff: Handoff, resume: Callable[[], None]) -> None:
+    def then(
+        self, handoff: Handoff, resume: Callable[[], None], requester: Requester = NO_CLIENT
+    ) -> None:
         """Call `resume` on the loop once the scan can continue: now, unless it offers a call."""
         call = handoff.call
         if call is None:
@@ -23,4 +27,4 @@ class ScanWorker:
             handoff.finish(outcome)
             resume()
 
-        self._worker.submit(call, done)
+        self._worker.submit(requester, call, done)

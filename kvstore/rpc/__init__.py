@@ -27,6 +27,8 @@ until all members have been upgraded.
   logins.
 - `kv_checks`, `txn_overlaps`, `quota`: request validation. `tokens`: auth token providers.
 - `steps`, `step_queue`, `list_reply`, `slow_clients`, `view_job`: long requests, served in slices.
+- `reader_slots`, `large_writes`: a client's share of readers and of the log. `throttle/`: the rate
+  limits of users. `metered_calls`: how both learn of a response.
 - `declining`, `held_requests`: what `readiness` does with the calls of plain gRPC clients.
 - `standby`: who may write during a migration.
 - `streams`: the registry of open streams, and their shared lifecycle.

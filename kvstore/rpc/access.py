@@ -13,6 +13,7 @@ from kvstore.apply.command import OperationKind, as_user
 from kvstore.apply.permits import Permits
 from kvstore.auth import ANONYMOUS, Access, AuthStore, Identity
 from kvstore.base.errors import InvalidAuthToken, RequestTooLarge, RpcError, UserNameEmpty
+from kvstore.base.fair_queue import Requester
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.member import Member
@@ -77,6 +78,10 @@ class AccessControl:
         if self._trusts_certificates and caller.client_name:
             return Identity(caller.client_name, store.revision)
         return ANONYMOUS
+
+    def requester(self, caller: Caller) -> Requester:
+        """Return in whose turns the caller's long work is done."""
+        return Requester(self.clients.of(caller), caller.origin)
 
     def must_wait(self, metadata: Mapping[str, str]) -> bool:
         """Whether the caller's token depends on an entry that this member has not applied.

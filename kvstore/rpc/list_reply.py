@@ -13,9 +13,11 @@ from kvstore.apply import Reply
 from kvstore.apply.deferred import MESSAGE_BYTES_MAX, MeasuredBody
 from kvstore.apply.slicing import Sliced
 from kvstore.base.errors import Code, OutcomeUnknown, RpcError, TooManyRequests
+from kvstore.base.fair_queue import Requester
 from kvstore.base.limits import KIB, MIB
 from kvstore.member import Member
 from kvstore.mvcc import Handoff, ReadView
+from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.slow_clients import STALL_CHECK_INTERVAL_S, ClientStalled, StallDetector
@@ -32,16 +34,14 @@ FEW_SLICES: Final = 4
 KEPT_BYTES_MAX: Final = 4 * MIB
 """This much of a response is buffered, and so read only once."""
 _KEEPING_READERS_MAX: Final = 16
-"""`KEPT_BYTES_MAX` applies only while at most this many readers are open."""
+"""`KEPT_BYTES_MAX` applies only while at most this many readers are open.
+
+To the only reader of a connection it applies up to twice as many, so that a flood leaves room.
+"""
 _KEPT_BYTES_MIN: Final = 32 * KIB
 """The buffering limit when more readers are open."""
 EMPTY_SLICES_MAX: Final = 8
 """The most slices without matching keys that are read in one step: about a millisecond."""
-WRITE_READERS_MAX: Final = 3900
-"""A write's response cannot wait for a reader slot, so it may use those that reads leave free.
-
-LMDB is configured with 4096.
-"""
 
 Read = Callable[[ReadView], Sliced[Reply]]
 """Computes the parts of a response from a view; may be called again with another view."""
@@ -65,26 +65,29 @@ class ResponseTooLarge(OutcomeUnknown):
 class _PinnedView:
     """A reference-counted read view; write responses of one loop iteration can share it."""
 
-    def __init__(self, member: Member, queue: StepQueue, *, is_for_read: bool) -> None:
-        self.view = member.keyspace.open_view(is_for_client=is_for_read)
+    def __init__(self, queue: StepQueue, requester: Requester, *, is_for_read: bool) -> None:
+        self.view = queue.readers.open(requester, is_for_read=is_for_read)
         self.iteration = queue.iteration
         self.users = 1
         self.is_for_read = is_for_read
-        self._keyspace = member.keyspace
+        self._opener = requester
         self._queue = queue
 
     def release(self) -> None:
         """Close the view if this was its last user."""
         self.users -= 1
         if self.users == 0:
-            self._keyspace.close(self.view)
+            self._queue.readers.close(self._opener, self.view)
             self._queue.reader_freed()
 
 
 class ListReplies:
     """Sends the potentially long responses of one service."""
 
-    def __init__(self, member: Member, headers: ResponseHeaders, queue: StepQueue) -> None:
+    def __init__(
+        self, member: Member, headers: ResponseHeaders, queue: StepQueue, access: AccessControl
+    ) -> None:
+        self._access = access
         self._member = member
         self._keyspace = member.keyspace
         self._headers = headers
@@ -102,8 +105,9 @@ class ListReplies:
         Raises:
             TooManyRequests: too many reads are already queued.
         """
-        step = partial(self._begin_read, call, authorize, read, short_slices)
-        self._queue.start(step, partial(fail_call, call))
+        requester = self._access.requester(call)
+        step = partial(self._begin_read, call, requester, authorize, read, short_slices)
+        self._queue.start(requester, step, partial(fail_call, call))
 
     def finish_write(self, call: UnaryCall, reply: Reply) -> None:
         """Respond to a write that has deferred reads.
@@ -113,29 +117,36 @@ class ListReplies:
         """
         if not call.is_open:
             return
-        read = partial(known_reply, reply)
-        if self._queue.has_time and self._reply_short(call, read, SHORT_SLICES):
-            return
-        self._reply_long(call, read, self._pin_for_write())
+        read, requester = partial(known_reply, reply), self._access.requester(call)
+        has_time = self._queue.has_time_for(requester)
+        if not (has_time and self._reply_short(call, requester, read, SHORT_SLICES)):
+            self._reply_long(call, requester, read, self._pin_for_write(requester))
 
     def _begin_read(
-        self, call: UnaryCall, authorize: Callable[[], None], read: Read, short_slices: int
+        self,
+        call: UnaryCall,
+        requester: Requester,
+        authorize: Callable[[], None],
+        read: Read,
+        short_slices: int,
     ) -> None:
         if not call.is_open:
             self._queue.reader_freed()  # pass on the slot that it may have been woken for
             return
         authorize()
-        if self._reply_short(call, read, short_slices):
+        if self._reply_short(call, requester, read, short_slices):
             return
         try:
-            pinned = _PinnedView(self._member, self._queue, is_for_read=True)
+            pinned = _PinnedView(self._queue, requester, is_for_read=True)
         except TooManyRequests:
-            step = partial(self._begin_read, call, authorize, read, 0)
-            self._queue.when_reader_is_free(step, partial(fail_call, call))
+            step = partial(self._begin_read, call, requester, authorize, read, 0)
+            self._queue.when_reader_is_free(requester, step, partial(fail_call, call))
             return
-        self._reply_long(call, read, pinned)
+        self._reply_long(call, requester, read, pinned)
 
-    def _reply_short(self, call: UnaryCall, read: Read, slices_max: int) -> bool:
+    def _reply_short(
+        self, call: UnaryCall, requester: Requester, read: Read, slices_max: int
+    ) -> bool:
         """Try to respond in this step; return False if the response is too long."""
         member = self._member
         started = member.clock.monotonic()
@@ -150,9 +161,10 @@ class ListReplies:
                 if not body.is_whole:
                     return False
                 member.metrics.ranges.observe(member.clock.monotonic() - started)
+                self._queue.sent(requester, body.size_bytes)
                 call.reply(self._headers.field(end.value, member.consensus.term) + body.whole())
                 return True
-            self._queue.spend()
+            self._queue.spend(requester)
             if body.size_bytes > SHORT_BYTES_MAX or (
                 taken >= FEW_SLICES and member.clock.monotonic() >= deadline
             ):
@@ -160,10 +172,14 @@ class ListReplies:
         slices.close()
         return False
 
-    def _reply_long(self, call: UnaryCall, read: Read, pinned: _PinnedView) -> None:
-        _LongReply(self._member, self._headers, self._queue, call, pinned).begin(read)
+    def _reply_long(
+        self, call: UnaryCall, requester: Requester, read: Read, pinned: _PinnedView
+    ) -> None:
+        _LongReply(
+            self._member, self._headers, self._queue, call, pinned, requester=requester
+        ).begin(read)
 
-    def _pin_for_write(self) -> _PinnedView:
+    def _pin_for_write(self, requester: Requester) -> _PinnedView:
         last, current = self._last_write_view, self._keyspace.view()
         if (
             last is not None
@@ -173,9 +189,11 @@ class ListReplies:
         ):
             last.users += 1
             return last
-        if self._keyspace.readers >= WRITE_READERS_MAX:
-            raise ResponseDropped
-        self._last_write_view = pinned = _PinnedView(self._member, self._queue, is_for_read=False)
+        try:
+            pinned = _PinnedView(self._queue, requester, is_for_read=False)
+        except TooManyRequests as cause:
+            raise ResponseDropped from cause
+        self._last_write_view = pinned
         return pinned
 
 
@@ -200,21 +218,25 @@ def fail_call(call: UnaryCall, error: RpcError) -> None:
 class _LongReply:
     """Streams one response from a pinned view, and releases the view afterwards."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # the call and injected dependencies
         self,
         member: Member,
         headers: ResponseHeaders,
         queue: StepQueue,
         call: UnaryCall,
         pinned: _PinnedView,
+        *,
+        requester: Requester,
     ) -> None:
+        self._requester = requester
         self._member = member
         self._headers = headers
         self._queue = queue
         self._call = call
         self._pinned: _PinnedView | None = pinned
         self._started = member.clock.monotonic()
-        is_quiet = member.keyspace.readers <= _KEEPING_READERS_MAX and pinned.users == 1
+        readers_max = _KEEPING_READERS_MAX * (2 if queue.readers.held_by(requester) == 1 else 1)
+        is_quiet = member.keyspace.readers <= readers_max and pinned.users == 1
         kept_bytes_max = KEPT_BYTES_MAX if is_quiet else _KEPT_BYTES_MIN
         self._handoff = Handoff()
         self._measured = MeasuredBody(pinned.view, kept_bytes_max, self._handoff)
@@ -231,7 +253,7 @@ class _LongReply:
         """Queue the first step; each step schedules the next."""
         assert self._pinned is not None
         self._measuring = _measure(read, self._pinned.view, self._measured)
-        self._queue.soon(self._measure, self._fail)
+        self._queue.soon(self._requester, self._measure, self._fail)
 
     def _measure(self) -> None:
         """Measure one slice, or several empty ones; start sending after the last."""
@@ -245,14 +267,15 @@ class _LongReply:
                 has_grown = self._measured.size_bytes > before
                 if has_grown or self._handoff.call is not None or not self._queue.has_time:
                     break
-                self._queue.spend()
+                self._queue.spend(self._requester)
         except StopIteration as end:
             self._begin_sending(end.value)
             return
         self._continue(self._measure)
 
     def _continue(self, step: Callable[[], None]) -> None:
-        self._member.scans.then(self._handoff, partial(self._queue.soon, step, self._fail))
+        resume = partial(self._queue.soon, self._requester, step, self._fail)
+        self._member.scans.then(self._handoff, resume, self._requester)
 
     def _begin_sending(self, revision: int) -> None:
         self._member.metrics.ranges.observe(self._member.clock.monotonic() - self._started)
@@ -272,6 +295,7 @@ class _LongReply:
             # Already buffered, so do not keep the view open for a slow client.
             for piece in pieces:
                 body.write(piece)
+            self._queue.sent(self._requester, size)
         run_step(self._send, self._fail)
 
     def _send(self) -> None:
@@ -287,6 +311,7 @@ class _LongReply:
             return
         if piece:
             body.write(piece)
+            self._queue.sent(self._requester, len(piece))
         if body.unsent_bytes > self._unsent_bytes_max:
             self._is_waiting = True
             self._schedule_stall_check()

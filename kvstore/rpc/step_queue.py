@@ -1,20 +1,28 @@
-"""Shares the event loop fairly among any number of multi-step requests.
+"""Shares the event loop among the clients of multi-step requests (docs/internals/fairness.md).
 
-Each loop iteration runs a bounded number of steps, round-robin. So thousands of large ranges slow
-each other down, but do not delay heartbeats, writes or single-key reads.
+A loop iteration runs about one turn of steps for each connection that has some, up to a bound for
+all. So a client's large ranges slow each other down, but delay other clients' ranges, heartbeats,
+writes and single-key reads no more than one range would.
 """
 
-from collections import deque
 from typing import Final
 
 from kvstore.base.errors import TooManyRequests
+from kvstore.base.fair_queue import FairQueue, Requester
+from kvstore.base.limits import MIB
 from kvstore.member import Member
+from kvstore.rpc.reader_slots import ReaderSlots
 from kvstore.rpc.steps import Failed, Step, run_step
 
 SLICES_PER_ITERATION: Final = 64
 QUEUED_MAX: Final = 100_000
-"""New requests are rejected while this many are queued."""
+"""While this many steps are queued, a connection that has one of them gets no more."""
 _READER_RETRY_S: Final = 0.05
+_TURN_S: Final = 0.001
+_SLICES_PER_TURN: Final = 16
+"""A step costs its time, but at least this much for each slice: virtual time stands still."""
+_BYTES_PER_TURN: Final = MIB
+"""Responses cost extra, because they are framed and written after their step."""
 
 
 class StepQueue:
@@ -23,13 +31,21 @@ class StepQueue:
     def __init__(self, member: Member) -> None:
         self.iteration = 0
         """Incremented after each loop iteration in which a step ran or was queued."""
+        self.readers = ReaderSlots(member.keyspace)
         self._scheduler = member.scheduler
         self._monotonic = member.clock.monotonic
         self._slice_s = member.config.limits.slice_s
-        self._ready: deque[tuple[Step, Failed]] = deque()
-        self._without_reader: deque[tuple[Step, Failed]] = deque()
+        self._ready: FairQueue[tuple[Step, Failed]] = FairQueue()
+        self._without_reader: FairQueue[tuple[Step, Failed]] = FairQueue()
         self._slices = 0
         self._deadline = 0.0
+        self._spent: dict[Requester, float] = {}
+        """The turns that each connection has used in this iteration."""
+        self._spent_by_all = 0.0
+        self._allowance = 1.0
+        """The turns that each may use in this iteration."""
+        self._waiting_since: float | None = None
+        """When the last iteration left steps in the queue, if it did."""
         self._is_scheduled = False
         self._is_retry_scheduled = False
 
@@ -40,46 +56,56 @@ class StepQueue:
             self._slices < SLICES_PER_ITERATION and self._monotonic() < self._deadline
         )
 
-    def spend(self, slices: int = 1) -> None:
-        """Charge slices of work to this iteration's budget."""
+    def has_time_for(self, requester: Requester) -> bool:
+        """Whether this loop iteration has budget left, and `requester` has not used its part."""
+        return self._spent.get(requester, 0.0) < self._allowance and self.has_time
+
+    def spend(self, requester: Requester) -> None:
+        """Charge a slice of work to this iteration's budget, and to `requester`."""
         if self._slices == 0:
             self._deadline = self._monotonic() + self._slice_s
-            self._schedule()
-        self._slices += slices
+        self._slices += 1
+        self._charge(requester, 1 / _SLICES_PER_TURN)
 
-    def start(self, step: Step, failed: Failed) -> None:
+    def sent(self, requester: Requester, size_bytes: int) -> None:
+        """Charge a part of a response to `requester`."""
+        self._charge(requester, size_bytes / _BYTES_PER_TURN)
+
+    def start(self, requester: Requester, step: Step, failed: Failed) -> None:
         """Run the first step of a request: immediately if there is budget, otherwise later.
 
         Raises:
             TooManyRequests: the queue is full.
         """
-        if self.has_time:
-            self.spend()
-            run_step(step, failed)
-        elif len(self._ready) + len(self._without_reader) >= QUEUED_MAX:
+        ready, without_reader = self._ready, self._without_reader
+        if self.has_time_for(requester):
+            self._run_charged(requester, step, failed)
+        elif len(ready) + len(without_reader) >= QUEUED_MAX and (
+            ready.has(requester) or without_reader.has(requester)
+        ):
             raise TooManyRequests
         else:
-            self.soon(step, failed)
+            self.soon(requester, step, failed)
 
-    def soon(self, step: Step, failed: Failed) -> None:
-        """Queue a step for a later iteration, behind those already queued."""
-        self._ready.append((step, failed))
+    def soon(self, requester: Requester, step: Step, failed: Failed) -> None:
+        """Queue a step behind the others of `requester`."""
+        self._ready.add(requester, (step, failed))
         self._schedule()
 
-    def when_reader_is_free(self, step: Step, failed: Failed) -> None:
-        """Queue a step for a retry because all reader slots were in use."""
-        self._without_reader.append((step, failed))
+    def when_reader_is_free(self, requester: Requester, step: Step, failed: Failed) -> None:
+        """Queue a step for a retry because it got no reader slot."""
+        self._without_reader.add(requester, (step, failed))
         self._schedule_retry()
 
     def reader_freed(self) -> None:
-        """Retry the step that has waited longest for a reader slot."""
-        if self._without_reader:
-            step, failed = self._without_reader.popleft()
-            self.soon(step, failed)
+        """Retry the next step that waits for a reader slot."""
+        if len(self._without_reader):
+            requester, (step, failed) = self._without_reader.pop()
+            self.soon(requester, step, failed)
 
     def _schedule_retry(self) -> None:
         # Poll, because backups and hashes also hold readers and do not call `reader_freed`.
-        if self._without_reader and not self._is_retry_scheduled:
+        if len(self._without_reader) and not self._is_retry_scheduled:
             self._is_retry_scheduled = True
             self._scheduler.later(_READER_RETRY_S, self._retry)
 
@@ -94,13 +120,39 @@ class StepQueue:
             self._is_scheduled = True
             self._scheduler.soon(self._run)
 
+    def _charge(self, requester: Requester, turns: float) -> None:
+        self._spent[requester] = self._spent.get(requester, 0.0) + turns
+        self._spent_by_all += turns
+        self._ready.charge(requester, turns)
+        self._schedule()
+
+    def _run_charged(self, requester: Requester, step: Step, failed: Failed) -> None:
+        started, slices_before = self._monotonic(), self._slices
+        self.spend(requester)
+        run_step(step, failed)
+        charged = (self._slices - slices_before) / _SLICES_PER_TURN
+        uncharged = (self._monotonic() - started) / _TURN_S - charged
+        if uncharged > 0:
+            self._charge(requester, uncharged)
+
     def _run(self) -> None:
+        self._begin_iteration()
+        ready = self._ready
+        turns = self._allowance * ready.requesters
+        for _ in range(len(ready)):
+            if self._spent_by_all >= turns or not self.has_time:
+                break
+            requester, (step, failed) = ready.pop(0.0)
+            self._run_charged(requester, step, failed)
+        self._waiting_since = self._monotonic() if len(ready) else None
+
+    def _begin_iteration(self) -> None:
         self._is_scheduled = False
-        self._slices = 0
         self.iteration += 1
-        for _ in range(len(self._ready)):
-            if not self.has_time:
-                return
-            step, failed = self._ready.popleft()
-            self.spend()
-            run_step(step, failed)
+        self._slices = 0
+        self._spent.clear()
+        self._spent_by_all = 0.0
+        # Short requests that saturate the loop make iterations long. Steps still get a third.
+        since = self._waiting_since
+        elsewhere_s = 0.0 if since is None else self._monotonic() - since
+        self._allowance = max(1.0, elsewhere_s / 2 / _TURN_S)

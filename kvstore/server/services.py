@@ -5,6 +5,7 @@ from functools import partial
 
 from kvstore.base import fast_paths
 from kvstore.base.entropy import Entropy
+from kvstore.base.errors import Stopped
 from kvstore.lease import minimum_ttl_s
 from kvstore.member.interfaces import Worker
 from kvstore.member.node import Node
@@ -12,6 +13,7 @@ from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method
 from kvstore.rpc.fast.kv import FastKvService
 from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.large_writes import LargeWrites
 from kvstore.rpc.load.accounting import Accounting
 from kvstore.rpc.load.request_log import RequestLog
 from kvstore.rpc.local_calls import LocalCalls
@@ -40,6 +42,7 @@ from kvstore.rpc.services.versions import ClusterVersionService
 from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.standby import guarded_on_standby
 from kvstore.rpc.streams import StreamRegistry
+from kvstore.rpc.throttle.methods import Throttle
 from kvstore.server.config.auth import AuthSettings, token_provider
 
 
@@ -120,6 +123,12 @@ class Services:
             **ElectionService(self._recipes, pipeline, self.gate).methods(),
         }
         routes |= ReflectionService(routes, partial(self.gate, on_learner=True)).methods()
+        self._large_writes = LargeWrites(member)
+        self._throttle = Throttle(member, pipeline, access)
+        routes = {
+            path: self._throttle.guarded(path, self._large_writes.guarded(path, method))
+            for path, method in routes.items()
+        }
         if traced is not None:
             routes = {path: traced(path, method) for path, method in routes.items()}
         self.recovery_gate = RecoveryGate(member, node.recovery)
@@ -140,6 +149,8 @@ class Services:
         self._accounting.tick()
         for limit in self._log_limits:
             limit.tick()
+        self._throttle.tick()
+        self._large_writes.tick()
         self._tokens.tick(self._member.keyspace.tables.auth)
 
     def stop(self) -> None:
@@ -148,3 +159,5 @@ class Services:
         self.readiness.stop()
         for limit in self._log_limits:
             limit.summarize()
+        self._throttle.fail_held(Stopped())
+        self._large_writes.fail_held(Stopped())

@@ -10,24 +10,31 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import NamedTuple
 
+from kvstore.base.fair_queue import FairQueue
 from kvstore.base.key_range import KeyRange
+from kvstore.base.limits import KIB
 from kvstore.watch.encoding import WITH_PREVIOUS, EncodedEvent, event_fields, response_end, wanted
 from kvstore.watch.interfaces import History, Wanted
 from kvstore.watch.range_index import RangeIndex
-from kvstore.watch.stream import Watcher
+from kvstore.watch.stream import Watcher, WatchStream
 
 _BATCH_MAX = 512
+_BYTES_PER_TURN = 256 * KIB
+"""Reading a slice costs one turn, and its responses cost extra."""
 
 
 class Backlog:
-    """A FIFO queue of the watchers that are behind and whose streams are not full.
+    """The watchers that are behind and whose streams are not full.
 
-    The first watcher determines which slice of history is read. Any of the next 511 that need the
-    same slice share it.
+    Clients take turns. The first watcher of the stream whose turn it is determines which slice of
+    history is read. Up to 511 others that need the same slice share it.
     """
 
     def __init__(self, slice_revisions: int) -> None:
         self._queue: dict[Watcher, None] = {}
+        self._by_stream: dict[WatchStream, dict[Watcher, None]] = {}
+        """Has exactly the streams in `_turns`. One without watchers leaves at its next turn."""
+        self._turns: FairQueue[WatchStream] = FairQueue()
         self._slice_revisions = slice_revisions
 
     def __len__(self) -> int:
@@ -37,17 +44,42 @@ class Backlog:
         """Append a watcher that is not already queued."""
         assert watcher not in self._queue
         self._queue[watcher] = None
+        stream = watcher.stream
+        if stream not in self._by_stream:
+            self._by_stream[stream] = {}
+            self._turns.add(stream.requester, stream)
+        self._by_stream[stream][watcher] = None
 
     def discard(self, watcher: Watcher) -> None:
         """Remove a watcher if it is queued."""
-        self._queue.pop(watcher, None)
+        if watcher not in self._queue:
+            return
+        del self._queue[watcher]
+        del self._by_stream[watcher.stream][watcher]
+        if not self._queue:
+            self._by_stream, self._turns = {}, FairQueue()
 
     def batch(self) -> list[Watcher]:
         """Return the watchers that share the next slice, without removing them."""
-        front = list(islice(self._queue, _BATCH_MAX))
-        since = front[0].next_revision
+        front = dict.fromkeys(islice(self._by_stream[self._next_stream()], _BATCH_MAX))
+        front.update(dict.fromkeys(islice(self._queue, _BATCH_MAX - len(front))))
+        since = next(iter(front)).next_revision
         before = since + self._slice_revisions
         return [watcher for watcher in front if since <= watcher.next_revision < before]
+
+    def charge(self, watcher: Watcher, response: "Response") -> None:
+        """Charge a response to the watcher's client."""
+        size_bytes = sum(map(len, response.fields))
+        self._turns.charge(watcher.stream.requester, size_bytes / _BYTES_PER_TURN)
+
+    def _next_stream(self) -> WatchStream:
+        while True:
+            requester, stream = self._turns.pop(0.0)
+            if self._by_stream[stream]:
+                self._turns.charge(requester, 1.0)
+                self._turns.add(requester, stream)
+                return stream
+            del self._by_stream[stream]
 
 
 class Response(NamedTuple):

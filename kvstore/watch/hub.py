@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, assert_never
 
 from kvstore.base.entropy import Entropy
+from kvstore.base.fair_queue import NO_CLIENT, Requester
 from kvstore.base.limits import Limits
 from kvstore.watch.catch_up import Backlog, Replay
 from kvstore.watch.encoding import EncodedEvent, event_fields, fragments, response_end, wanted
@@ -112,9 +113,14 @@ class WatchHub:
         """Return the header field of a response."""
         return self._header(revision)
 
-    def open(self, sink: Sink, failed: Callable[[Exception], None] = lambda _: None) -> WatchStream:
+    def open(
+        self,
+        sink: Sink,
+        failed: Callable[[Exception], None] = lambda _: None,
+        requester: Requester = NO_CLIENT,
+    ) -> WatchStream:
         """Return a new stream without watchers; `failed` is called if `fail` closes it."""
-        stream = WatchStream(self, sink, self._limits, failed)
+        stream = WatchStream(self, sink, self._limits, failed, requester)
         self._streams[stream] = None
         return stream
 
@@ -251,6 +257,7 @@ class WatchHub:
         sent_bytes = 0
         for watcher in batch:
             response = replay.response(watcher)
+            self._backlog.charge(watcher, response)
             self._backlog.discard(watcher)
             if response.fields and self._deliver((watcher,), head, response.fields):
                 self._fall_behind(watcher, watcher.next_revision)

@@ -6,6 +6,7 @@ from enum import Enum
 from typing import Final, Protocol
 
 from kvstore.base.errors import Compacted, TooManyRequests
+from kvstore.base.fair_queue import NO_CLIENT, Requester
 from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB, Limits
@@ -146,11 +147,13 @@ class WatchStream:
         sink: Sink,
         limits: Limits,
         failed: Callable[[Exception], None] = _nothing,
+        requester: Requester = NO_CLIENT,
     ) -> None:
         """`failed` is called at most once, with the cause, if the hub abandons the stream."""
         self._hub = hub
         self._failed = failed
         self.sink = sink
+        self.requester = requester
         self._unsent_bytes_max = limits.watch_unsent_bytes_max
         self._watchers_max = limits.watchers_per_stream_max
         self._watchers: dict[WatchId, Watcher] = {}

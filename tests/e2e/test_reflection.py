@@ -27,8 +27,10 @@ SERVICES = {path.split("/")[1] for path in METHODS} | {
     "grpc.reflection.v1alpha.ServerReflection",
     "kvstorepb.ClientLoad",
     "kvstorepb.ClusterVersion",
+    "kvstorepb.RateLimits",
     "kvstorepb.ReadReplicas",
     "kvstorepb.Revisions",
+    "kvstorepb.Usage",
 }
 LIST = reflection_pb2.ServerReflectionRequest(list_services="")
 

@@ -263,7 +263,7 @@ class HotPath:
         )
         self.member = self.node.member
         self.peers.receive = self.member.receive
-        services = Services(
+        self.services = services = Services(
             self.node,
             headers,
             entropy,

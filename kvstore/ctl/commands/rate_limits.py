@@ -37,7 +37,7 @@ def limit() -> None: ...
     help="Replace a user's limit, which each member enforces separately",
     epilog="limit set crawler --requests 100 --bytes 10MB",
 )
-@click.argument("user")
+@click.argument("name", metavar="USER")
 @click.option("--requests", type=click.IntRange(1, _RATE_MAX), help="Requests per second")
 @click.option(
     "--bytes",
@@ -47,26 +47,26 @@ def limit() -> None: ...
     help="Bytes per second of requests, responses and watch events together",
 )
 @click.pass_context
-def set_(context: click.Context, user: str, requests: int | None, bytes_per_s: int) -> None:
+def set_(context: click.Context, name: str, requests: int | None, bytes_per_s: int) -> None:
     if not requests and not bytes_per_s:
         raise Stop(Exit.BAD_ARGS, "limit set needs --requests, --bytes or both")
     session = get_session(context)
     with _explained(), session.admin() as client:
         is_enforced = client.auth_status().is_enabled
-        client.rate_limit_set(user, requests_per_s=requests or 0, bytes_per_s=bytes_per_s)
+        client.rate_limit_set(name, requests_per_s=requests or 0, bytes_per_s=bytes_per_s)
     if not is_enforced:
         click.echo("Warning: limits have no effect until `kvstorectl auth enable`", err=True)
-    session.show_lines(client.response, [_line(user, requests or 0, bytes_per_s)])
+    session.show_lines(client.response, [_line(name, requests or 0, bytes_per_s)])
 
 
 @limit.command(help="Remove a user's limit", epilog="limit remove crawler")
-@click.argument("user")
+@click.argument("name", metavar="USER")
 @click.pass_context
-def remove(context: click.Context, user: str) -> None:
+def remove(context: click.Context, name: str) -> None:
     session = get_session(context)
     with _explained(), session.admin() as client:
-        client.rate_limit_remove(user)
-    session.show_lines(client.response, [f"{_shown(user)}: no limit"])
+        client.rate_limit_remove(name)
+    session.show_lines(client.response, [f"{_shown(name)}: no limit"])
 
 
 @limit.command("list", help="List the limits", epilog="limit list")

@@ -30,6 +30,7 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.member import Member
+from kvstore.member.fair_worker import FairWorker
 from kvstore.member.interfaces import Worker
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, UnaryCall
@@ -41,7 +42,7 @@ from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import bytes_field
 
 PASSWORDS_PENDING_MAX = 100
-"""How many passwords may be queued for the hashing thread: a few seconds of work."""
+"""How many passwords one connection may queue for the hashing thread: a few seconds of work."""
 _TOKEN_FIELD = 2
 
 _Result = TypeVar("_Result")
@@ -86,9 +87,8 @@ class AuthService:
         self._pipeline = pipeline
         self._access = access
         self._tokens = tokens
-        self._worker = worker
+        self._worker = FairWorker(worker)
         self._bcrypt_cost = bcrypt_cost
-        self._passwords_pending = 0
         self._proven = VerifiedPasswords()
 
     def methods(self) -> dict[str, Method]:
@@ -276,15 +276,16 @@ class AuthService:
         Raises:
             TooManyRequests: the thread's queue is full.
         """
-        if self._passwords_pending >= PASSWORDS_PENDING_MAX:
+        worker, requester = self._worker, self._access.requester(call)
+        # The second half of the queue is for those who have nothing in it.
+        queued_max = PASSWORDS_PENDING_MAX * (1 if worker.has_waiting(requester) else 2)
+        if worker.pending >= queued_max:
             raise TooManyRequests
 
         def finished(result: _Result | BaseException) -> None:
-            self._passwords_pending -= 1
             run_step(partial(done, result), partial(_fail, call))
 
-        self._passwords_pending += 1
-        self._worker.submit(work, finished)
+        worker.submit(requester, work, finished)
 
     # --- reads
 

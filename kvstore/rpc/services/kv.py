@@ -62,7 +62,7 @@ class KvService:
         self._monotonic = member.clock.monotonic
         self.queue = StepQueue(member)
         """Shared by all KV requests that take several steps."""
-        self._lists = ListReplies(member, headers, self.queue)
+        self._lists = ListReplies(member, headers, self.queue, access)
         self._checking_bytes = 0
         """The total size of the large transactions that are being validated."""
 
@@ -141,6 +141,7 @@ class KvService:
 
     def _continue_txn(self, call: UnaryCall, steps: Sliced[None], size_bytes: int) -> None:
         self.queue.soon(
+            self._access.requester(call),
             partial(self._step_txn, call, steps, size_bytes),
             partial(self._fail_txn, call, size_bytes),
         )

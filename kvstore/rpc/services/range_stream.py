@@ -90,6 +90,7 @@ class _RangeStream:
         self._headers = headers
         self._pipeline = pipeline
         self._access = access
+        self._requester = access.requester(call)
         self._query: RangeQuery | None = None
         self._view: ReadView | None = None
         self._slices: RangeSlices | None = None
@@ -137,7 +138,7 @@ class _RangeStream:
         try:
             if error is not None:
                 raise error
-            self._queue.start(self._open, self._fail)
+            self._queue.start(self._requester, self._open, self._fail)
         except RpcError as refusal:
             self._fail(refusal)
 
@@ -147,15 +148,15 @@ class _RangeStream:
         assert self._query is not None
         self._access.check_range(self._call, self._query.keys)
         try:
-            self._view = self._member.keyspace.open_view()
+            self._view = self._queue.readers.open(self._requester)
         except TooManyRequests:
-            self._queue.when_reader_is_free(self._open, self._fail)
+            self._queue.when_reader_is_free(self._requester, self._open, self._fail)
             return
         self._slices = self._view.range_slices(self._query)
         self._step()
 
     def _resume(self) -> None:
-        self._queue.soon(self._step, self._fail)
+        self._queue.soon(self._requester, self._step, self._fail)
 
     def _step(self) -> None:
         """Read and send for one time slice, then yield to other requests."""
@@ -171,7 +172,7 @@ class _RangeStream:
             step_later(member.scheduler, _DRAIN_POLL_S, self._resume, self._fail)
             return
         assert self._slices is not None
-        deadline = member.clock.monotonic() + member.config.limits.slice_s / 2
+        deadline = member.clock.monotonic() + member.config.limits.slice_s / 10
         while True:  # read at least one slice, even if the deadline has already passed
             try:
                 found = next(self._slices)
@@ -202,6 +203,7 @@ class _RangeStream:
 
     def _send(self, body: bytes) -> None:
         self._has_sent = True
+        self._queue.sent(self._requester, len(body))
         self._call.send(message_field(1, body))
 
     def _fail(self, refusal: RpcError) -> None:
@@ -216,5 +218,5 @@ class _RangeStream:
         if self._slices is not None:
             self._slices.close()
         if self._view is not None:
-            self._member.keyspace.close(self._view)
+            self._queue.readers.close(self._requester, self._view)
             self._queue.reader_freed()

@@ -6,6 +6,7 @@ from typing import Final, Protocol
 from google.protobuf.message import DecodeError
 
 from kvstore.base.errors import Code, InvalidMessage, RpcError
+from kvstore.base.fair_queue import Requester
 from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
@@ -92,7 +93,7 @@ class _WatchHandler:
         self._call = call
         self._open_streams = open_streams
         self._access = access
-        self._stream = hub.open(call, self._fail)
+        self._stream = hub.open(call, self._fail, Requester(client, call.origin))
         open_streams[self._stream] = (client, call.origin.address)
         self._lifecycle = StreamLifecycle(call, register, self._release)
 

@@ -288,6 +288,16 @@ class WorkCollector(Collector):
                 "Number of leases that expired.",
                 counts.leases_expired,
             ),
+            (
+                "kvstore_rate_limit_slowed_total",
+                "Number of requests that waited, and pauses of streams, because of a rate limit.",
+                metrics.slowed_requests,
+            ),
+            (
+                "kvstore_rate_limit_refused_total",
+                "Number of requests that were refused because of a rate limit.",
+                metrics.refused_requests,
+            ),
         ):
             yield counter(name, help_text, value)
         yield histogram(

@@ -56,7 +56,7 @@ class Root:
             send(rng.choice(listening))
 
     def call(self, host: Host, rpc: str, request: Message) -> "asyncio.Future[CallResult]":
-        """Send a request such as "KV/Put"."""
+        """Send a request such as "KV/Put", or one with its full path."""
         result = self._site.loop.create_future()
         self._send(host, rpc, request, result.set_result)
         return result
@@ -117,7 +117,8 @@ class Root:
         return revision
 
     def _send(self, host: Host, rpc: str, request: Message, done) -> None:
-        path, message = f"/etcdserverpb.{rpc}", request.SerializeToString()
+        path = rpc if rpc.startswith("/") else f"/etcdserverpb.{rpc}"
+        message = request.SerializeToString()
         UnaryRequest(self._site.wire, host, path, message, done, timeout_s=TIMEOUT_S)
 
     def _observe(self, host: Host, rpc: str, request: Message, *, is_linearizable: bool):

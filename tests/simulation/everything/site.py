@@ -11,6 +11,7 @@ from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.key_range import prefix_end
 from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import auth_pb2, rpc_pb2
+from tests.simulation.everything import rate_limits
 from tests.simulation.everything.clients import CONFIDENTIAL, Root
 from tests.simulation.everything.histories import History
 from tests.simulation.everything.hosts import Host
@@ -93,6 +94,7 @@ class Site:
         # A cluster that is restored from an earlier snapshot could not detect damage.
         await self.expect(self._has_checksums, "the keyspaces get no checksums")
         await self.add_users()
+        await rate_limits.set_limit(self)
         self.root.begin()
         measure_now_and_then(self)
         self._strangers.begin()
@@ -157,6 +159,7 @@ class Site:
         await self.calm()
         await self.expect(self._is_whole, f"{self.members} do not all become voters")
         await self.expect_service(self.members)
+        await rate_limits.expect_limit(self)
         await self.expect_backup()
 
     async def expect_backup(self) -> None:

@@ -18,7 +18,7 @@ from kvstore.base.errors import (
     UserNotFound,
 )
 from kvstore.base.key_range import KeyRange
-from kvstore.wire.pb import auth_pb2
+from kvstore.wire.pb import auth_pb2, rate_limits_pb2
 
 K = KeyRange.single(b"k")
 
@@ -214,3 +214,20 @@ def test_disabling_authentication_invalidates_every_token(world: World) -> None:
 
     assert not world.loaded().is_enabled
     assert len(world.store.tokens) == 0
+
+
+@pytest.mark.parametrize("name", ["noisy", "n" * 1000])
+def test_a_rate_limit_is_stored_beside_its_user_and_not_exported(name: str) -> None:
+    world = World()
+    world.user(name)
+    exported = world.loaded().records()
+    limit = rate_limits_pb2.RateLimit(user=name, bytes_per_second=5)
+
+    world.store.set_rate_limit(world.txn, limit)
+    assert (world.loaded().rate_limits, world.loaded().records()) == ({name: limit}, exported)
+    assert world.store.rate_limit_in_force(name) is None
+    world.enabled()
+    assert world.store.rate_limit_in_force(name) == limit
+
+    world.store.delete_user(world.txn, name)
+    assert world.store.rate_limits == world.loaded().rate_limits == {}

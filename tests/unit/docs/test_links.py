@@ -19,6 +19,7 @@ _PATH = re.compile(r"`((?:kvstore|cluster|proto|tests|tools|docs|bench)/[\w./-]*
 _GATEWAY_ROUTES = {
     "cluster/member/",
     "kvstore/clients",
+    "kvstore/limit/",
     "kvstore/replica/",
     "kvstore/times",
     "kvstore/version/",

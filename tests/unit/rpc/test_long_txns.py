@@ -9,7 +9,7 @@ import pytest
 from kvstore.apply import deferred
 from kvstore.base.errors import Code
 from kvstore.base.limits import KIB, MIB, Limits
-from kvstore.rpc import list_reply
+from kvstore.rpc import list_reply, reader_slots
 from kvstore.wire.pb.rpc_pb2 import (
     CompactionRequest,
     Compare,
@@ -126,7 +126,7 @@ def test_ranges_see_earlier_writes_even_if_the_same_batch_compacts(tmp_path: Pat
 def test_the_responses_of_one_batch_share_a_reader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(list_reply, "WRITE_READERS_MAX", 1)
+    monkeypatch.setattr(reader_slots, "WRITE_READERS_MAX", 1)
     few = RangeRequest(key=b"k00001", range_end=b"k00003")
     request = TxnRequest(success=[put(b"a"), get(few)])
 
@@ -141,7 +141,7 @@ def test_the_responses_of_one_batch_share_a_reader(
 def test_without_a_free_reader_the_error_says_that_the_write_was_applied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(list_reply, "WRITE_READERS_MAX", 0)
+    monkeypatch.setattr(reader_slots, "WRITE_READERS_MAX", 0)
     delete = DeleteRangeRequest(key=b"k", range_end=b"l", prev_kv=True)
 
     async def test(member: MeteredMember) -> None:

@@ -2,10 +2,12 @@
 
 import pytest
 
+from kvstore.base.fair_queue import Requester
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.watch import WatchSpec
 from tests.support.watch_world import (
+    SlowSink,
     Write,
     catch_up_fully,
     revisions,
@@ -199,3 +201,22 @@ def test_publish_asserts_that_no_revision_is_skipped(world: World) -> None:
     world.history.put(b"k")
     with pytest.raises(AssertionError, match="skipped"):
         world.hub.publish([world.history.put(b"k")])
+
+
+# --- turns ----------------------------------------------------------------------------------------
+
+
+def test_a_watcher_does_not_wait_for_each_watcher_of_another_client() -> None:
+    world = World(Limits(catch_up_revisions_max=2))
+    for _ in range(200):
+        last = world.put(b"k")
+    for start in range(2, 100, 2):
+        world.watch(start_revision=start)
+    sink = SlowSink()
+    polite = world.hub.open(sink, requester=Requester("polite", 1))
+    polite.create(WatchSpec(keys=K, start_revision=last - 9))
+
+    for _ in range(2 * 5 + 1):
+        world.hub.catch_up()
+
+    assert revisions(sink.take_new()) == list(range(last - 9, last + 1))

@@ -1,0 +1,158 @@
+"""Lets a connection propose only one window of large writes at a time, while others are active.
+
+The log is one queue, so whatever is proposed delays all later writes and reads. The rest of a
+connection's writes wait here instead, in order. A connection that is alone is not held back.
+"""
+
+from collections import deque
+from functools import partial
+from typing import Final, NamedTuple
+
+from kvstore.base.errors import RpcError, TooManyRequests
+from kvstore.base.limits import KIB
+from kvstore.member import Member
+from kvstore.rpc.call import Method, UnaryCall, UnaryCalls, UnaryMethod
+from kvstore.rpc.list_reply import fail_call
+from kvstore.rpc.metered_calls import MeteredCall
+from kvstore.rpc.pipeline import Handler
+from kvstore.rpc.steps import run_step
+from kvstore.wire.origin import Origin
+
+LARGE_BYTES: Final = 32 * KIB
+WINDOW_BYTES: Final = 256 * KIB
+HELD_S_MAX: Final = 1.0
+"""Without a quorum, each window would otherwise wait for the timeout of the one before."""
+_CONTENDED_S: Final = 1.0
+"""How long after another connection's request the window still applies."""
+_HELD_OVERHEAD_BYTES: Final = KIB
+_RANGE: Final = "/etcdserverpb.KV/Range"
+_WRITES: Final = ("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn", "/etcdserverpb.KV/DeleteRange")
+
+
+class _Write(NamedTuple):
+    handle: Handler
+    call: UnaryCall
+    raw: bytes
+    deadline: float
+
+
+class _Window:
+    """The large writes of one connection that have no response yet, and the writes behind them."""
+
+    def __init__(self) -> None:
+        self.in_flight: dict[UnaryCall, int] = {}
+        self.in_flight_bytes = 0
+        self.held: deque[_Write] = deque()
+
+    def remove(self, call: UnaryCall) -> None:
+        self.in_flight_bytes -= self.in_flight.pop(call, 0)
+
+
+class LargeWrites:
+    """The windows of the connections that have large writes."""
+
+    def __init__(self, member: Member) -> None:
+        self._scheduler = member.scheduler
+        self._monotonic = member.clock.monotonic
+        self._held_bytes_max = member.config.limits.forwarded_bytes_max
+        self._held_bytes = 0
+        self._windows: dict[Origin, _Window] = {}
+        self._last_origin: Origin | None = None
+        self._contended_until = 0.0
+
+    def guarded(self, path: str, method: Method) -> Method:
+        """Wrap a write in the window. A range only counts as activity."""
+        if not isinstance(method, UnaryMethod) or (path != _RANGE and path not in _WRITES):
+            return method
+        windows, handle, handle_each = self._windows, method.handle, method.handle_each
+        is_write = path != _RANGE
+
+        def checked(call: UnaryCall, raw: bytes) -> None:
+            if windows:
+                self._note(call.origin)
+            elif len(raw) < LARGE_BYTES:
+                handle(call, raw)
+                return
+            if is_write and (len(raw) >= LARGE_BYTES or self._is_holding(call.origin)):
+                self._add(handle, call, raw)
+            else:
+                handle(call, raw)
+
+        def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
+            # The requests of a batch are small: each is one frame.
+            assert handle_each is not None
+            if windows:
+                origin = calls.one(0).origin
+                self._note(origin)
+                if is_write and self._is_holding(origin):
+                    for index, raw in enumerate(messages):
+                        checked(calls.one(index), raw)
+                    return
+            handle_each(calls, messages)
+
+        return UnaryMethod(checked, checked_each if handle_each else None, method.only_reads)
+
+    def tick(self) -> None:
+        """Release the writes that have waited long enough, or only for canceled ones."""
+        for origin, window in list(self._windows.items()):
+            for call in [call for call in window.in_flight if not call.is_open]:
+                window.remove(call)
+            self._release(window)
+            if not window.in_flight and not window.held:
+                del self._windows[origin]
+
+    def fail_held(self, error: RpcError) -> None:
+        """Fail the writes that have not been proposed."""
+        for window in self._windows.values():
+            while window.held:
+                fail_call(self._take(window).call, error)
+
+    def _note(self, origin: Origin) -> None:
+        if origin is not self._last_origin:
+            self._last_origin = origin
+            self._contended_until = self._monotonic() + _CONTENDED_S
+
+    def _is_holding(self, origin: Origin) -> bool:
+        window = self._windows.get(origin)
+        return window is not None and len(window.held) > 0
+
+    def _add(self, handle: Handler, call: UnaryCall, raw: bytes) -> None:
+        window = self._windows.get(call.origin)
+        if window is None:
+            window = self._windows[call.origin] = _Window()
+            self._last_origin = call.origin
+        window.held.append(_Write(handle, call, raw, self._monotonic() + HELD_S_MAX))
+        self._held_bytes += len(raw) + _HELD_OVERHEAD_BYTES
+        self._release(window)
+        if window.held and self._held_bytes > self._held_bytes_max:
+            window.held.pop()
+            self._held_bytes -= len(raw) + _HELD_OVERHEAD_BYTES
+            fail_call(call, TooManyRequests())
+
+    def _release(self, window: _Window) -> None:
+        now = self._monotonic()
+        while window.held:
+            first = window.held[0]
+            is_large = len(first.raw) >= LARGE_BYTES
+            is_full = window.in_flight_bytes >= WINDOW_BYTES
+            if is_large and is_full and now < min(self._contended_until, first.deadline):
+                return
+            handle, call, raw, _ = self._take(window)
+            if not call.is_open:
+                continue
+            if is_large:
+                window.in_flight[call] = len(raw)
+                window.in_flight_bytes += len(raw)
+                call = MeteredCall(call, partial(self._responded, window, call))
+            run_step(partial(handle, call, raw), partial(fail_call, call))
+
+    def _take(self, window: _Window) -> _Write:
+        write = window.held.popleft()
+        self._held_bytes -= len(write.raw) + _HELD_OVERHEAD_BYTES
+        return write
+
+    def _responded(self, window: _Window, call: UnaryCall, _size_bytes: int) -> None:
+        window.remove(call)
+        if window.held:
+            # Not from here: the member is in the middle of applying an entry.
+            self._scheduler.soon(partial(self._release, window))

@@ -1,0 +1,61 @@
+"""A unary call that reports the size of its response."""
+
+from collections.abc import Callable, Mapping
+
+from kvstore.rpc.call import UnaryCall
+from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.origin import Origin
+
+
+class MeteredCall:
+    """Passes everything on to a `UnaryCall`."""
+
+    def __init__(self, call: UnaryCall, responded: Callable[[int], None]) -> None:
+        """`responded` gets the size, or 0 for an error. If the client left, it may get nothing."""
+        self._call = call
+        self._responded: Callable[[int], None] | None = responded
+
+    @property
+    def metadata(self) -> Mapping[str, str]:
+        """Request metadata."""
+        return self._call.metadata
+
+    @property
+    def client_name(self) -> str:
+        """The common name of the client's verified certificate."""
+        return self._call.client_name
+
+    @property
+    def origin(self) -> Origin:
+        """The connection on which the call arrived."""
+        return self._call.origin
+
+    @property
+    def timeout_s(self) -> float | None:
+        """The client's `grpc-timeout` in seconds."""
+        return self._call.timeout_s
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a response can still reach the client."""
+        return self._call.is_open
+
+    def reply(self, message: bytes) -> None:
+        """Complete the call with status OK and `message`."""
+        self._report(len(message))
+        self._call.reply(message)
+
+    def begin(self, message_bytes: int, events: BodyEvents) -> Body:
+        """Start an OK response whose message is written in chunks."""
+        self._report(message_bytes)
+        return self._call.begin(message_bytes, events)
+
+    def fail(self, code: int, text: str) -> None:
+        """Complete the call with an error status."""
+        self._report(0)
+        self._call.fail(code, text)
+
+    def _report(self, size_bytes: int) -> None:
+        responded, self._responded = self._responded, None
+        if responded is not None:
+            responded(size_bytes)

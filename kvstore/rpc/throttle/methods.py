@@ -1,0 +1,169 @@
+"""Puts the budgets of limited users in front of the RPC methods."""
+
+from functools import partial
+from typing import Final
+
+from kvstore.base.errors import RpcError, TooManyRequests
+from kvstore.member import Member
+from kvstore.rpc.access import AccessControl
+from kvstore.rpc.call import (
+    Method,
+    StreamCall,
+    StreamHandler,
+    StreamMethod,
+    UnaryCall,
+    UnaryCalls,
+    UnaryMethod,
+)
+from kvstore.rpc.clients import Caller
+from kvstore.rpc.list_reply import fail_call
+from kvstore.rpc.metered_calls import MeteredCall
+from kvstore.rpc.pipeline import Handler, Pipeline
+from kvstore.rpc.recovery_gate import PROBE_SERVICES
+from kvstore.rpc.steps import run_step
+from kvstore.rpc.throttle.budget import Budget, Waiter
+from kvstore.rpc.throttle.streams import ThrottledStream
+
+_NEVER_LIMITED: Final = (
+    *PROBE_SERVICES,
+    "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Cluster/MemberList",
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/etcdserverpb.Auth/Authenticate",
+    "/etcdserverpb.Maintenance/Snapshot",
+)
+"""Probes, lease renewals with the login that they may need, and root's one stream."""
+_MAY_READ_RANGES: Final = (
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.KV/Txn",
+    "/etcdserverpb.KV/DeleteRange",
+)
+_WATCH: Final = "/etcdserverpb.Watch/Watch"
+"""Its messages wait for any length of time, because an error would end all its watchers."""
+
+
+class Throttle:
+    """The budgets of a member. Without any, a call or a batch costs one check."""
+
+    def __init__(self, member: Member, pipeline: Pipeline, access: AccessControl) -> None:
+        self._member = member
+        self._pipeline = pipeline
+        self._access = access
+        self._budgets: dict[str, Budget] = {}
+        """By user. One outlives its limit until nothing waits, so that no request overtakes."""
+        self.tick()
+
+    def tick(self) -> None:
+        """Take over the changes of the replicated limits."""
+        store, budgets = self._access.store, self._budgets
+        for user in store.rate_limits:
+            if user not in budgets and store.rate_limit_in_force(user) is not None:
+                budgets[user] = Budget(self._member.clock, self._member.scheduler)
+        for user, budget in list(budgets.items()):
+            limit = store.rate_limit_in_force(user)
+            if limit is not None:
+                budget.set_rates(limit.requests_per_second, limit.bytes_per_second)
+            elif budget.has_waiters:
+                budget.set_rates(0, 0)
+            else:
+                del budgets[user]
+
+    def fail_held(self, error: RpcError) -> None:
+        """Fail everything that waits for a budget."""
+        for budget in self._budgets.values():
+            budget.fail_waiters(error)
+
+    def guarded(self, path: str, method: Method) -> Method:
+        """Wrap `method` in the limit of its caller."""
+        if path.startswith(_NEVER_LIMITED):
+            return method
+        if isinstance(method, StreamMethod):
+            return self._pipeline.stream(partial(self._open, path, method))
+        budgets, handle, handle_each = self._budgets, method.handle, method.handle_each
+
+        def checked(call: UnaryCall, raw: bytes) -> None:
+            if budgets:
+                run_step(partial(self._check, path, handle, call, raw), partial(fail_call, call))
+            else:
+                handle(call, raw)
+
+        def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
+            assert handle_each is not None
+            if budgets and self._may_be_limited(calls.one(0)):
+                for index, raw in enumerate(messages):
+                    checked(calls.one(index), raw)
+            else:
+                handle_each(calls, messages)
+
+        return UnaryMethod(checked, checked_each if handle_each else None, method.only_reads)
+
+    def slowed(self, caller: Caller) -> None:
+        """Count a request that has to wait, or a stream that has to pause."""
+        self._member.metrics.slowed_requests += 1
+
+    def refused(self, caller: Caller) -> None:
+        """Count a request that fails because of a limit."""
+        self._member.metrics.refused_requests += 1
+
+    def _open(self, path: str, method: StreamMethod, call: StreamCall) -> StreamHandler:
+        user = self._access.clients.of(call).user
+        if not user:
+            return method.open(call)
+        stream = ThrottledStream(call, user, self._budgets, self, is_patient=path == _WATCH)
+        stream.open(method.open)
+        return stream
+
+    def _may_be_limited(self, caller: Caller) -> bool:
+        access = self._access
+        return access.clients.of(caller).user in self._budgets or access.must_wait(caller.metadata)
+
+    def _check(self, path: str, handle: Handler, call: UnaryCall, raw: bytes) -> None:
+        if self._access.must_wait(call.metadata):
+            self._access.when_known(partial(self._known, path, handle, call, raw))
+        else:
+            self._admit(path, handle, call, raw)
+
+    def _known(
+        self, path: str, handle: Handler, call: UnaryCall, raw: bytes, error: RpcError | None
+    ) -> None:
+        if error is None:
+            run_step(partial(self._admit, path, handle, call, raw), partial(fail_call, call))
+        else:
+            fail_call(call, error)
+
+    def _admit(self, path: str, handle: Handler, call: UnaryCall, raw: bytes) -> None:
+        budget = self._budgets.get(self._access.clients.of(call).user)
+        if budget is None:
+            handle(call, raw)
+        elif budget.is_available:
+            _serve(budget, path, handle, call, raw)
+        else:
+            self._hold(budget, path, handle, call, raw)
+
+    def _hold(
+        self, budget: Budget, path: str, handle: Handler, call: UnaryCall, raw: bytes
+    ) -> None:
+        def proceed() -> None:
+            budget.drop(len(raw))
+            if call.is_open:
+                run_step(partial(_serve, budget, path, handle, call, raw), partial(fail_call, call))
+
+        def failed(error: RpcError) -> None:
+            budget.drop(len(raw))
+            if call.is_open and isinstance(error, TooManyRequests):
+                self.refused(call)
+            fail_call(call, error)
+
+        try:
+            budget.hold(len(raw))
+        except TooManyRequests:
+            self.refused(call)
+            raise
+        self.slowed(call)
+        budget.wait(Waiter(proceed, failed))
+
+
+def _serve(budget: Budget, path: str, handle: Handler, call: UnaryCall, raw: bytes) -> None:
+    budget.take(1, len(raw))
+    advance = budget.take_advance(path) if path in _MAY_READ_RANGES else 0
+    handle(MeteredCall(call, partial(budget.settle, path, advance)), raw)

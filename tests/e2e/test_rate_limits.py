@@ -1,0 +1,133 @@
+"""Rate limits on real processes: the command, every way in, and what they survive."""
+
+import json
+import shutil
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from kvstore.base.errors import TooManyRequests
+from kvstore.client import EVERYTHING, Client, ClusterVersionTooLow, RateLimit, Timing, Tls
+from kvstore.ctl.commands import run
+from kvstore.wire.pb import rpc_pb2, v3lock_pb2
+from tests.support.any_rpc import AnyRpc
+from tests.support.cluster_process import KVSTORED, READY_LINE, ClusterProcess, wait_until
+from tests.support.commands import ctl
+from tests.support.restored_clusters import QUICK, restored_kvstore
+from tests.support.tls_files import TlsFiles
+
+pytestmark = pytest.mark.slow
+
+ROOT = {"user": "root", "password": "secret", "timing": Timing(timeout_s=60)}
+NOISY = {**ROOT, "user": "noisy"}
+LIMITS = (RateLimit("noisy", 50, 1024),)
+
+
+def as_root(member, *words, code=0):
+    options = (f"--endpoints={member.endpoint}", "--user=root:secret", "--command-timeout=60s")
+    return ctl(*options, *words, code=code)
+
+
+def add_users(client):
+    client.role_add("all")
+    client.role_grant_permission("all", EVERYTHING, "readwrite")
+    for user, role in (("root", "root"), ("noisy", "all")):
+        client.user_add(user, "secret")
+        client.user_grant_role(user, role)
+    client.auth_enable()
+
+
+def go_into_debt(member, tls):
+    """Read a large value over TLS until the member refuses it."""
+    certificate, key = tls.pair("client")
+    secured = Tls.from_files(ca=tls.path("ca"), certificate=certificate, key=key)
+    with Client(member.secured_endpoint, tls=secured, **NOISY) as noisy:
+
+        def is_refused():
+            try:
+                noisy.get("large")
+            except TooManyRequests:
+                return True
+            return False
+
+        wait_until(is_refused, 60, "the limit does not hold")
+
+
+def check_every_way_in(member):
+    with closing(AnyRpc(member.endpoint)) as rpc, ThreadPoolExecutor() as pool:
+        login = rpc_pb2.AuthenticateRequest(name="noisy", password="secret")
+        token = rpc.call("/etcdserverpb.Auth/Authenticate", login).message.token
+        calls = [
+            pool.submit(rpc.call, path, request, (("token", token),))
+            for path, request in (
+                ("/v3lockpb.Lock/Lock", v3lock_pb2.LockRequest(name=b"lock")),
+                ("/etcdserverpb.KV/RangeStream", rpc_pb2.RangeRequest(key=b"large")),
+                ("/etcdserverpb.KV/Put", rpc_pb2.PutRequest(key=b"k")),
+            )
+        ]
+        url = f"http://{member.endpoint}/v3/kv/range"
+        request = urllib.request.Request(url, b'{"key": "aw=="}', {"Authorization": token})
+        with pytest.raises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(request, timeout=60)
+        with refusal.value as response:
+            assert json.load(response)["message"] == TooManyRequests.message
+        assert {call.result().decision for call in calls} == {("UNKNOWN", TooManyRequests.message)}
+    assert member.metric("kvstore_rate_limit_refused_total") == 5
+    assert member.metric("kvstore_rate_limit_slowed_total") == 5
+
+
+def test_the_life_of_a_limit(tmp_path):
+    tls, backup = TlsFiles(tmp_path), tmp_path / "backup"
+    with ClusterProcess(KVSTORED, 1, flags=["--bcrypt-cost=4"], tls=tls) as cluster:
+        voter, replica = cluster.members[0], cluster.outsider("replica")
+        with Client(voter.endpoint) as client:
+            client.member_add(replica.peer_url, read_replica=True)
+            client.put("large", bytes(1_000_000))
+            hashed = client.hash_kv().hash
+            add_users(client)
+        said = as_root(voter, "limit", "set", "noisy", "--requests=50", "--bytes=1KiB")
+        assert said == "noisy: 50 requests/s and 1.0 kB/s on each member\n"
+        cluster.start()
+        voter.kill()
+        replica.kill()
+        voter.start()
+        voter.wait_for_log(READY_LINE)
+        shutil.rmtree(replica.data_dir)
+        replica.start()
+        replica.wait_for_log(READY_LINE)
+
+        assert as_root(replica, "limit", "list") == said
+        go_into_debt(replica, tls)
+        check_every_way_in(replica)
+        with Client(voter.endpoint, **NOISY) as noisy:
+            assert noisy.get("large"), "each member has its own budget"
+        as_root(voter, "snapshot", "save", str(backup))
+
+        assert as_root(voter, "limit", "remove", "noisy") == "noisy: no limit\n"
+        with Client(replica.endpoint, **NOISY) as noisy, Client(replica.endpoint, **ROOT) as root:
+            assert (root.rate_limit_list(), root.hash_kv().hash) == ((), hashed)
+            assert noisy.get("large")
+
+    with restored_kvstore(backup) as restored, Client(restored.endpoints, **ROOT) as root:
+        assert root.rate_limit_list() == LIMITS
+
+
+def test_limits_need_cluster_version_4():
+    flags = [*QUICK, "--cluster-version-max=3"]
+    with ClusterProcess(KVSTORED, 1, flags=flags) as cluster, Client(cluster.endpoints) as client:
+        client.user_add("noisy", "secret")
+        with pytest.raises(ClusterVersionTooLow, match="rate limits need cluster version 4"):
+            client.rate_limit_set("noisy", requests_per_s=1)
+        assert client.rate_limit_list() == ()
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [([], "needs --requests"), (["--bytes=0.1"], "such as 500kB"), (["--requests=0"], "range")],
+)
+def test_a_limit_without_a_rate_is_refused_before_connecting(options, said, capsys):
+    assert run(["limit", "set", "noisy", *options]) != 0
+    assert said in capsys.readouterr().err

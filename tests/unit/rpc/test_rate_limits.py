@@ -1,0 +1,200 @@
+"""Rate limits as a client sees them, in virtual time."""
+
+import asyncio
+
+import pytest
+
+from kvstore.client import (
+    EVERYTHING,
+    PermissionDenied,
+    RateLimit,
+    RootNotLimited,
+    Timing,
+    TooManyRequests,
+    UserNotFound,
+    admin_calls,
+    prefix,
+)
+from kvstore.rpc.throttle import budget
+from tests.support.virtual_store import simulate
+
+pytestmark = pytest.mark.slow
+
+PATIENT = Timing(timeout_s=60)
+
+
+def with_users(scenario):
+    """Turn a scenario into a test. It gets the clients of root, `noisy` and `polite`."""
+
+    async def run(store):
+        anybody = store.client()
+        await anybody.exchange(admin_calls.raise_cluster_version(0))
+        await anybody.role_add("all")
+        await anybody.role_grant_permission("all", EVERYTHING, "readwrite")
+        for user, role in (("root", "root"), ("noisy", "all"), ("polite", "all")):
+            await anybody.user_add(user, "secret")
+            await anybody.user_grant_role(user, role)
+        await anybody.auth_enable()
+        clients = [
+            store.client(user=user, password="secret", timing=PATIENT)
+            for user in ("root", "noisy", "polite")
+        ]
+        for client in clients:
+            await client.get("logs in")
+        await scenario(*clients)
+
+    return lambda: simulate(run)
+
+
+async def limit(root, **rates):
+    await root.rate_limit_set("noisy", **rates)
+    await asyncio.sleep(0.2)  # members take it over at their next tick
+
+
+async def timed(*calls):
+    """Return the seconds that concurrent calls take, and their results."""
+    loop = asyncio.get_running_loop()
+    started = loop.time()
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    return loop.time() - started, results
+
+
+def refusals(results):
+    errors = [result for result in results if isinstance(result, Exception)]
+    assert all(isinstance(error, TooManyRequests) for error in errors), errors
+    return len(errors)
+
+
+@with_users
+async def test_requests_are_slowed_in_their_order_and_then_refused(root, noisy, polite):
+    await limit(root, requests_per_s=10)
+
+    seconds, results = await timed(*(noisy.put("k", str(number)) for number in range(60)))
+
+    assert seconds == pytest.approx(budget.WAIT_S_MAX, abs=0.2)
+    assert refusals(results) == pytest.approx(20, abs=1)
+    revisions = [result.header.revision for result in results[: -refusals(results)]]
+    assert revisions == sorted(revisions)
+    assert (await root.get("k")).version == len(revisions)
+
+
+@with_users
+async def test_others_renewals_and_probes_pass_a_user_in_debt(root, noisy, polite):
+    lease = (await noisy.grant(60)).lease_id
+    await limit(root, bytes_per_s=100)
+    await noisy.put("k", bytes(10_000))
+
+    calls = [noisy.keep_alive_once(lease), noisy.status(), noisy.member_list(linearizable=False)]
+    seconds, results = await timed(*calls, root.get("k"), polite.get("k"), polite.put("k", "v"))
+    assert (refusals(results), seconds < 0.2) == (0, True)
+    _, results = await timed(noisy.get("k"), noisy.grant(5), noisy.delete("k"))
+    assert refusals(results) == 3
+
+
+@with_users
+async def test_responses_count_even_if_their_requests_arrive_together(root, noisy, polite):
+    await root.put("large", bytes(100_000))
+    await limit(root, bytes_per_s=100_000)
+
+    _, results = await timed(*(noisy.range(prefix("large")) for _ in range(16)))
+
+    assert 16 - refusals(results) in (4, 5), "a second's burst, three seconds, and one on credit"
+
+
+@with_users
+async def test_small_reads_stay_concurrent_under_a_limit_of_bytes(root, noisy, polite):
+    await limit(root, bytes_per_s=1_000_000)
+    seconds, results = await timed(*(noisy.get("k") for _ in range(100)))
+    assert (refusals(results), seconds < 0.2) == (0, True)
+
+
+@with_users
+async def test_an_open_watch_falls_behind_and_loses_nothing(root, noisy, polite):
+    async with noisy.watch("k") as watch:
+        events = aiter(watch)
+        await root.put("k", "first")
+        await anext(events)
+        await limit(root, bytes_per_s=10_000)
+        written = [(await root.put("k", bytes(20_000))).header.revision for _ in range(10)]
+
+        async def receive():
+            return [(await anext(events)).kv.mod_revision for _ in written]
+
+        seconds, (received,) = await timed(receive())
+
+    assert received == written
+    assert seconds > 4
+
+
+@with_users
+async def test_new_watches_wait_without_being_refused(root, noisy, polite):
+    revision = (await root.put("k", "v")).header.revision
+    await limit(root, requests_per_s=2)
+
+    async def first_event():
+        async with noisy.watch("k", start_revision=revision) as watch:
+            return (await anext(aiter(watch))).kv.value
+
+    seconds, results = await timed(*(first_event() for _ in range(14)))
+
+    assert results == [b"v"] * 14
+    assert seconds > 5
+
+
+@with_users
+async def test_removing_a_limit_releases_what_waits_in_its_order(root, noisy, polite):
+    await limit(root, requests_per_s=1)
+
+    async def remove():
+        await asyncio.sleep(0.5)
+        await root.rate_limit_remove("noisy")
+
+    seconds, (_, *results) = await timed(remove(), *(noisy.put("k", "v") for _ in range(200)))
+
+    revisions = [result.header.revision for result in results]
+    assert (revisions == sorted(revisions), seconds < 1) == (True, True)
+
+
+@with_users
+async def test_what_does_not_fit_into_memory_is_refused_at_once(root, noisy, polite):
+    await limit(root, bytes_per_s=1000)
+    puts = [asyncio.ensure_future(noisy.put("k", bytes(1 << 20))) for _ in range(20)]
+    done, _ = await asyncio.wait(puts, timeout=budget.WAIT_S_MAX - 1)
+    await timed(*puts)
+
+    assert refusals([put.exception() for put in done]) == 20 - 1 - (budget.HELD_BYTES_MAX >> 20)
+
+
+@with_users
+async def test_a_limit_rests_while_its_user_has_the_root_role(root, noisy, polite):
+    await limit(root, requests_per_s=1)
+    await root.user_grant_role("noisy", "root")
+    await asyncio.sleep(0.2)
+
+    seconds, _ = await timed(*(noisy.get("k") for _ in range(10)))
+
+    assert seconds < 0.5
+    with pytest.raises(RootNotLimited):
+        await root.rate_limit_set("noisy", requests_per_s=2)
+
+
+@with_users
+async def test_only_root_manages_limits_which_go_with_their_users(root, noisy, polite):
+    auth_revision = (await root.auth_status()).revision
+    await root.rate_limit_set("polite", bytes_per_s=5)
+    await root.rate_limit_set("noisy", requests_per_s=7, bytes_per_s=7)
+    await root.rate_limit_set("noisy", requests_per_s=100)
+    assert await root.rate_limit_list() == (RateLimit("noisy", 100, 0), RateLimit("polite", 0, 5))
+    assert (await root.auth_status()).revision == auth_revision
+
+    for denied in (noisy.rate_limit_list(), noisy.rate_limit_remove("noisy")):
+        with pytest.raises(PermissionDenied):
+            await denied
+    with pytest.raises(UserNotFound):
+        await root.rate_limit_set("nobody", requests_per_s=1)
+    with pytest.raises(ValueError, match="positive"):
+        await root.rate_limit_set("noisy")
+
+    await root.user_delete("polite")
+    await root.user_add("polite", "secret")
+    assert await root.rate_limit_list() == (RateLimit("noisy", 100, 0),)
