@@ -297,6 +297,14 @@ def label_selector(spec: Mapping[str, Any] | None) -> LabelSelector:
     return LabelSelector(tuple(sorted(requirements, key=lambda requirement: requirement.key)))
 
 
+def selects(spec: Mapping[str, Any] | None, labels: Mapping[str, Any]) -> bool:
+    """Whether a LabelSelector object matches labels; a malformed one matches none."""
+    try:
+        return label_selector(spec).matches(labels)
+    except SelectorSyntaxError:
+        return False
+
+
 def equality_selector(labels: Mapping[str, Any] | None) -> LabelSelector:
     """Return the selector for a label map, as Services and ReplicationControllers use.
 

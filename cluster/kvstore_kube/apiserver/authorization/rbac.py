@@ -12,7 +12,7 @@ from kvstore_kube.apiserver.request.user import (
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.kube_api.errors import ApiError, forbidden, forbidden_path
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
-from kvstore_kube.kube_api.validation.checks import selects
+from kvstore_kube.kube_api.selectors import selects
 
 _PARTITIONS = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
 

@@ -8,7 +8,7 @@ from kvstore_kube.kube_api.admission.expressions import Evaluation, ExpressionFa
 from kvstore_kube.kube_api.cel.library import authorizer
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
-from kvstore_kube.kube_api.selectors import SelectorSyntaxError, label_selector
+from kvstore_kube.kube_api.selectors import selects
 
 GROUP = "admissionregistration.k8s.io"
 """The API group of webhooks and policies. Its own objects are exempt from webhooks."""
@@ -126,10 +126,7 @@ def _is_about(rule: JsonObject, request: Request, resource: Resource) -> bool:
 
 
 def _selects(selector: Any, labels: Mapping[str, Any]) -> bool:
-    try:
-        return not selector or label_selector(selector).matches(labels)
-    except SelectorSyntaxError:
-        return False
+    return not selector or selects(selector, labels)
 
 
 def is_selected(matcher: JsonObject, request: Request) -> bool:

@@ -16,14 +16,13 @@ depend on cluster state, such as whether a port is free, belong to the API serve
     placement, resources, claims, signers   core types that several kinds embed
     volume_sources, rules                   storage drivers; the helpers of those types
     warnings                                what is valid but deprecated or doubtful
-    fields, formats, ip_addresses, checks   shared helpers
+    fields, formats, ip_addresses           shared helpers
     embedded, admission_expressions         core types and CEL inside other groups' kinds
 
 A module in `_MODULES` exports any of these tables, keyed by group and kind:
 
     WRITE_CHECKS    `(new, old)`: all rules of a create, where `old` is None, and of an update
-    CHECKS          `(obj)`: for a kind without a write check, the rules of any object
-    UPDATE_CHECKS   `(new, old)`: for such a kind, the additional rules of an update
+    CHECKS          `(obj, None)`: for a kind without a write check, the rules of any object
     STATUS_CHECKS   `(new, old)`: all rules of an update through `/status`
 """
 
@@ -91,8 +90,7 @@ def _merged(table: str) -> dict[tuple[str, str], Any]:
     return {key: check for module in _MODULES for key, check in getattr(module, table, {}).items()}
 
 
-_CHECKS: Mapping[tuple[str, str], Check] = _merged("CHECKS")
-_UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("UPDATE_CHECKS")
+_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("CHECKS")
 _WRITE_CHECKS: Mapping[tuple[str, str], WriteCheck] = _merged("WRITE_CHECKS")
 _STATUS_CHECKS: Mapping[tuple[str, str], UpdateCheck] = _merged("STATUS_CHECKS")
 _WARNINGS = {**warnings.WARNINGS, **core_warnings.WARNINGS, **definitions.WARNINGS}
@@ -101,9 +99,8 @@ _WARNINGS = {**warnings.WARNINGS, **core_warnings.WARNINGS, **definitions.WARNIN
 def create_errors(kind: Kind, obj: JsonObject) -> list[FieldError]:
     """Validate a new object, except for its metadata."""
     key = kind.group, kind.kind
-    if key in _WRITE_CHECKS:
-        return _WRITE_CHECKS[key](obj, None)
-    return _CHECKS[key](obj) if key in _CHECKS else []
+    check = _WRITE_CHECKS.get(key) or _CHECKS.get(key)
+    return check(obj, None) if check else []
 
 
 def update_errors(
@@ -124,9 +121,8 @@ def update_errors(
             return []
         stored = defaulted(kind, old)  # a default that is newer than the object is no change
         return _ratcheted(lambda obj: check(obj, stored), new, stored)
-    errors = _UPDATE_CHECKS[key](new, old) if key in _UPDATE_CHECKS else []
-    if errors or _body(new) == _body(old):
-        return errors
+    if _body(new) == _body(old):
+        return []
     return _ratcheted(partial(create_errors, kind), new, old)
 
 

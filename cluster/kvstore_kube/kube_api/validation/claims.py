@@ -4,8 +4,14 @@ from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import forbidden, invalid, not_supported, required
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.quantity import parse_quantity
-from kvstore_kube.kube_api.validation.checks import selector_errors
-from kvstore_kube.kube_api.validation.rules import Errors, among, if_set, listed, needed
+from kvstore_kube.kube_api.validation.rules import (
+    Errors,
+    among,
+    if_set,
+    listed,
+    needed,
+    selector_errors,
+)
 
 VOLUME_MODES = ("Block", "Filesystem")
 NOT_POSITIVE = "must be greater than zero"

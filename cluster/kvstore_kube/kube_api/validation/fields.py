@@ -10,8 +10,9 @@ from kvstore_kube.kube_api.go_syntax import go_list
 from kvstore_kube.kube_api.metadata import IMMUTABLE, label_errors
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, same
 from kvstore_kube.kube_api.quantity import parse_quantity
-from kvstore_kube.kube_api.validation.checks import NEGATIVE, selector_errors
 
+NEGATIVE = "must be greater than or equal to 0"
+_NO_VALUES = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"
 _OWN: Any = object()
 """Stands for the field's own value in an error."""
 
@@ -197,9 +198,28 @@ class Field:
 
     def selector(self) -> bool:
         """Check an optional LabelSelector."""
-        errors = selector_errors(self.value, self.path)
-        self.add(errors)
-        return not errors
+        count = len(self.errors)
+        self["matchLabels"].labels()
+        for requirement in self["matchExpressions"]:
+            requirement.requirement()
+        return len(self.errors) == count
+
+    def requirement(self, *, of_labels: bool = True, knows_operators: bool = True) -> None:
+        """Check a requirement of a label selector, or else of a field selector."""
+        operator, values = self["operator"], self["values"]
+        if not of_labels:
+            self["key"].require("must be specified")
+        if operator.text in ("In", "NotIn"):
+            values.require("must be specified when `operator` is 'In' or 'NotIn'")
+        elif operator.text in ("Exists", "DoesNotExist"):
+            if values:
+                values.forbidden(_NO_VALUES)
+        elif knows_operators:
+            operator.invalid("not a valid selector operator", operator.text)
+        if of_labels:
+            self["key"].follows(names.qualified_name)
+            for value in values:
+                value.follows(names.label_value)
 
 
 def checker(

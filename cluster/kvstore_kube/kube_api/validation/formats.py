@@ -4,8 +4,7 @@ import re
 
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.go_syntax import go_int_or_string, go_number
-from kvstore_kube.kube_api.validation.checks import NEGATIVE
-from kvstore_kube.kube_api.validation.fields import Field, reworded
+from kvstore_kube.kube_api.validation.fields import NEGATIVE, Field, reworded
 
 CONDITION_STATUSES = ("False", "True", "Unknown")
 _HTTP_PATH = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"

@@ -9,7 +9,7 @@ from kvstore_kube.kube_api.cron_schedule import BadSchedule, read_schedule
 from kvstore_kube.kube_api.go_syntax import go_list, go_map, go_selector
 from kvstore_kube.kube_api.metadata import IMMUTABLE
 from kvstore_kube.kube_api.objects import JsonObject, copied, object_at, quoted, same
-from kvstore_kube.kube_api.validation.checks import selects
+from kvstore_kube.kube_api.selectors import selects
 from kvstore_kube.kube_api.validation.embedded import check_pod_template
 from kvstore_kube.kube_api.validation.fields import Field, checker
 from kvstore_kube.kube_api.validation.formats import CONDITION_STATUSES, check_domain_path

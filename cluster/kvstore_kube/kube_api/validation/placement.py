@@ -14,15 +14,16 @@ from kvstore_kube.kube_api.field_errors import (
     required,
 )
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
-from kvstore_kube.kube_api.validation.checks import choice_errors, selector_errors
 from kvstore_kube.kube_api.validation.rules import (
     Errors,
     among,
+    chosen,
     each,
     formatted,
     in_range,
     listed,
     needed,
+    selector_errors,
 )
 
 HARD = "requiredDuringSchedulingIgnoredDuringExecution"
@@ -206,7 +207,8 @@ def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> Errors:
             why = "effect must be 'NoExecute' when `tolerationSeconds` is set"
             yield invalid(f"{where}.effect", string_at(toleration, "effect"), why)
         yield from _tolerated_value(operator, string_at(toleration, "value"), where)
-        yield from choice_errors(toleration, where, "effect", _EFFECTS, is_required=False)
+        if toleration.get("effect"):
+            yield from among(toleration, where, "effect", _EFFECTS)
 
 
 def _tolerated_value(operator: str, value: str, path: str) -> Errors:
@@ -249,7 +251,7 @@ def taint_errors(taints: Iterable[JsonObject], path: str) -> Errors:
         yield from formatted(f"{where}.key", key, names.qualified_name)
         if problems := names.label_value(value):
             yield invalid(f"{where}.value", value, ";".join(problems))
-        yield from choice_errors(taint, where, "effect", _EFFECTS)
+        yield from chosen(taint, where, "effect", _EFFECTS)
         if (key, effect) in seen:
             why = "taints must be unique by key and effect pair"
             yield FieldError(Problem.DUPLICATE, where, taint, why)

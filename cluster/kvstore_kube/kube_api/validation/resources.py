@@ -25,7 +25,7 @@ from kvstore_kube.kube_api.pod_resources import (
     is_pod_level,
 )
 from kvstore_kube.kube_api.quantity import QuantityError, parse_quantity
-from kvstore_kube.kube_api.validation.checks import NEGATIVE
+from kvstore_kube.kube_api.validation.fields import NEGATIVE
 from kvstore_kube.kube_api.validation.rules import Errors, each, formatted, if_set, listed
 
 NameCheck = Callable[[str, str], list[FieldError]]

@@ -4,7 +4,6 @@ from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.go_syntax import go_struct
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kube_api.validation.checks import expression_errors
 from kvstore_kube.kube_api.validation.fields import Field
 
 _EITHER = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
@@ -46,8 +45,5 @@ def _selector(selector: Field, *, of_labels: bool) -> None:
         requirements.require(
             f"when {selector.path} is specified, requirements or rawSelector is required"
         )
-    selector.add(
-        expression_errors(
-            requirements.items, requirements.path, of_labels=of_labels, knows_operators=False
-        )
-    )
+    for requirement in requirements:
+        requirement.requirement(of_labels=of_labels, knows_operators=False)

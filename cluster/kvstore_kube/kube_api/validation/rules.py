@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import wraps
 from typing import Any, ParamSpec
 
-from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.decoding import json_problem, json_type
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
@@ -99,6 +99,11 @@ def among(obj: JsonObject, path: str, name: str, allowed: Sequence[str]) -> list
     return [not_supported(child(path, name), value, allowed)]
 
 
+def chosen(obj: JsonObject, path: str, name: str, allowed: Sequence[str]) -> list[FieldError]:
+    """Check that a field is not empty, and has an allowed value."""
+    return needed(obj, path, name) or among(obj, path, name, allowed)
+
+
 def in_range(path: str, value: int | None, low: int, high: int, why: str = "") -> list[FieldError]:
     """Check that a number is within inclusive bounds, if it is set."""
     if value is None or low <= value <= high:
@@ -129,6 +134,22 @@ def descending(path: str, text: str) -> list[FieldError]:
     """Check that a file path stays below the directory that it is relative to."""
     errors = [invalid(path, text, "must be a relative path")] if text.startswith("/") else []
     return errors + no_backsteps(path, text)
+
+
+def port_errors(port: int | str | None, path: str) -> list[FieldError]:
+    """Check a port, which is a number or a name."""
+    if isinstance(port, str):
+        return formatted(path, port, names.port_name)
+    return [invalid(path, port or 0, problem) for problem in names.port_number(port or 0)]
+
+
+def selector_errors(selector: JsonObject | None, path: str) -> list[FieldError]:
+    """Check a LabelSelector, if it is set."""
+    if not selector:
+        return []
+    field = Field(selector, path)
+    field.selector()
+    return field.errors
 
 
 def legacy_ip_errors(text: str, path: str) -> list[FieldError]:

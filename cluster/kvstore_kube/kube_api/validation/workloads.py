@@ -4,7 +4,7 @@ from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import Printed
 from kvstore_kube.kube_api.go_syntax import go_map, go_selector, go_struct
 from kvstore_kube.kube_api.objects import JsonObject, same
-from kvstore_kube.kube_api.validation.checks import selects
+from kvstore_kube.kube_api.selectors import selects
 from kvstore_kube.kube_api.validation.embedded import (
     check_claim_spec,
     check_pod_metadata,

@@ -4,7 +4,6 @@ from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import Printed
 from kvstore_kube.kube_api.objects import JsonObject, compact
 from kvstore_kube.kube_api.service_types import HEADLESS, is_external, needs_health_check
-from kvstore_kube.kube_api.validation.checks import port_errors
 from kvstore_kube.kube_api.validation.core.endpoints import check_routable
 from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.formats import check_port
@@ -16,7 +15,7 @@ from kvstore_kube.kube_api.validation.ip_addresses import (
     parse_address,
 )
 from kvstore_kube.kube_api.validation.pods import PROTOCOLS
-from kvstore_kube.kube_api.validation.rules import shown
+from kvstore_kube.kube_api.validation.rules import port_errors, shown
 
 TOPOLOGY_HINTS = "service.kubernetes.io/topology-aware-hints"
 TOPOLOGY_MODE = "service.kubernetes.io/topology-mode"

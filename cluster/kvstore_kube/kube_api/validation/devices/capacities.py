@@ -5,9 +5,8 @@ from itertools import pairwise
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.field_errors import not_found
 from kvstore_kube.kube_api.quantity import NANO, parse_quantity
-from kvstore_kube.kube_api.validation.checks import NEGATIVE
 from kvstore_kube.kube_api.validation.devices.parts import items
-from kvstore_kube.kube_api.validation.fields import Field
+from kvstore_kube.kube_api.validation.fields import NEGATIVE, Field
 
 _VALUES_MAX = 10
 _MILLI = NANO // 1000

@@ -15,7 +15,6 @@ from kvstore_kube.kube_api.field_errors import (
 )
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import COMPUTE, is_sidecar
-from kvstore_kube.kube_api.validation.checks import choice_errors, port_errors
 from kvstore_kube.kube_api.validation.pods.environment import environment_errors
 from kvstore_kube.kube_api.validation.pods.mounts import device_errors, mount_errors
 from kvstore_kube.kube_api.validation.pods.probes import PROBES, probe_errors
@@ -25,10 +24,12 @@ from kvstore_kube.kube_api.validation.resources import requirement_errors
 from kvstore_kube.kube_api.validation.rules import (
     Errors,
     among,
+    chosen,
     each,
     formatted,
     named,
     needed,
+    port_errors,
     unique,
     unwanted,
 )
@@ -115,7 +116,7 @@ def _ports(container: JsonObject, path: str) -> Errors:
         for number in ("containerPort", "hostPort"):
             if port.get(number):
                 yield from port_errors(port[number], f"{where}.{number}")
-        yield from choice_errors(port, where, "protocol", PROTOCOLS)
+        yield from chosen(port, where, "protocol", PROTOCOLS)
 
 
 def _host_port_conflicts(containers: Iterable[JsonObject], path: str) -> Errors:

@@ -4,8 +4,8 @@ import re
 
 from kvstore_kube.kube_api.field_errors import forbidden, invalid, required
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
-from kvstore_kube.kube_api.validation.checks import count_errors, port_errors
-from kvstore_kube.kube_api.validation.rules import Errors, among, in_range, needed
+from kvstore_kube.kube_api.validation.fields import NEGATIVE
+from kvstore_kube.kube_api.validation.rules import Errors, among, in_range, needed, port_errors
 
 PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 _HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc", "sleep")
@@ -52,7 +52,9 @@ def probe_errors(container: JsonObject, path: str, spec: JsonObject) -> Errors:
 
 def _probe(probe: JsonObject, path: str, spec: JsonObject, *, is_readiness: bool) -> Errors:
     yield from _handler(probe, path, spec)
-    yield from count_errors(probe, path, *_COUNTS)
+    for name in _COUNTS:
+        if probe.get(name, 0) < 0:
+            yield invalid(f"{path}.{name}", probe[name], NEGATIVE)
     grace, successes = probe.get(_GRACE), probe.get("successThreshold", 1)
     if grace is not None and grace <= 0:
         yield invalid(f"{path}.{_GRACE}", grace, "must be greater than 0")

@@ -12,7 +12,6 @@ from kvstore_kube.kube_api.field_errors import (
 )
 from kvstore_kube.kube_api.metadata import ANNOTATIONS_BYTES_MAX
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
-from kvstore_kube.kube_api.validation.checks import selector_errors
 from kvstore_kube.kube_api.validation.pods.environment import field_reference, resource_reference
 from kvstore_kube.kube_api.validation.rules import (
     Errors,
@@ -22,6 +21,7 @@ from kvstore_kube.kube_api.validation.rules import (
     formatted,
     in_range,
     needed,
+    selector_errors,
     user_ids,
 )
 from kvstore_kube.kube_api.validation.signers import signer_name_errors

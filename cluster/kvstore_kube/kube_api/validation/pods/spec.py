@@ -13,7 +13,6 @@ from kvstore_kube.kube_api.field_errors import (
 )
 from kvstore_kube.kube_api.metadata import annotation_errors, label_errors
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
-from kvstore_kube.kube_api.validation.checks import choice_errors
 from kvstore_kube.kube_api.validation.placement import (
     affinity_errors,
     spread_errors,
@@ -33,6 +32,7 @@ from kvstore_kube.kube_api.validation.rules import (
     NO_PATH,
     Errors,
     among,
+    chosen,
     each,
     formatted,
     if_set,
@@ -260,7 +260,7 @@ def _scheduling(spec: JsonObject, path: str) -> Errors:
     yield from in_range(f"{path}.activeDeadlineSeconds", deadline, 1, INT32_MAX)
     yield from toleration_errors(list_at(spec, "tolerations"), f"{path}.tolerations")
     if "preemptionPolicy" in spec:
-        yield from choice_errors(spec, path, "preemptionPolicy", ("PreemptLowerPriority", "Never"))
+        yield from chosen(spec, path, "preemptionPolicy", ("PreemptLowerPriority", "Never"))
     if "overhead" in spec:
         yield from requirement_errors({"limits": spec["overhead"]}, f"{path}.overhead")
     if (workload := spec.get("workloadRef")) is not None:

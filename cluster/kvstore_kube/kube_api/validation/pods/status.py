@@ -10,9 +10,9 @@ from kvstore_kube.kube_api.field_errors import (
     required,
     too_long,
 )
+from kvstore_kube.kube_api.metadata import IMMUTABLE
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import amounts, containers_of, is_pod_level, is_sidecar
-from kvstore_kube.kube_api.validation.checks import immutable_errors
 from kvstore_kube.kube_api.validation.formats import condition_reason
 from kvstore_kube.kube_api.validation.ip_addresses import is_one_per_family
 from kvstore_kube.kube_api.validation.pods.spec import pod_annotation_errors
@@ -61,7 +61,8 @@ def status_errors(new: JsonObject, old: JsonObject) -> Errors:
             why = "may not be set on pods that are already bound to a node"
             yield forbidden("status.nominatedNodeName", why)
     yield from _generation(status, "status")
-    yield from immutable_errors(status, former, "status", "qosClass")
+    if status.get("qosClass") != former.get("qosClass"):
+        yield invalid("status.qosClass", status.get("qosClass"), IMMUTABLE)
     for name in STATUS_LISTS:
         yield from _revivals(status, former, name, spec)
     yield from _claims(status, spec)

@@ -14,11 +14,11 @@ from kvstore_kube.kube_api.metadata import annotation_errors, label_errors
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kube_api.validation import volume_sources as sources
-from kvstore_kube.kube_api.validation.checks import choice_errors
 from kvstore_kube.kube_api.validation.claims import claim_spec_errors
 from kvstore_kube.kube_api.validation.pods import projections
 from kvstore_kube.kube_api.validation.rules import (
     Errors,
+    chosen,
     descending,
     each,
     formatted,
@@ -136,5 +136,5 @@ _SOURCES: Mapping[str, sources.SourceCheck] = {
     "scaleIO": sources.needs("gateway", "system", "volumeName"),
     "csi": _csi,
     "ephemeral": _ephemeral,
-    "image": lambda source, path: choice_errors(source, path, "pullPolicy", PULL_POLICIES),
+    "image": lambda source, path: chosen(source, path, "pullPolicy", PULL_POLICIES),
 }
