@@ -4,7 +4,7 @@ Every method raises `ApiError` if the server rejects the request, and `Unreachab
 response. After `Unreachable`, a write may or may not have taken effect.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple, Protocol
@@ -18,6 +18,7 @@ __all__ = [
     "Api",
     "ApiError",
     "DeleteOptions",
+    "Ignoring",
     "ObjectList",
     "PatchKind",
     "Ref",
@@ -25,11 +26,13 @@ __all__ = [
     "WatchEvent",
     "WatchEventType",
     "delete_if_there",
+    "get_if_there",
     "is_already_exists",
     "is_conflict",
     "is_expired",
     "is_not_found",
     "ref_to",
+    "update_status",
 ]
 
 
@@ -151,15 +154,38 @@ class Api(Protocol):
         ...
 
 
+class Ignoring:
+    """Like `contextlib.suppress`, for the API errors that one of the predicates accepts."""
+
+    def __init__(self, *predicates: Callable[[ApiError], bool]) -> None:
+        self._predicates = predicates
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        return isinstance(error, ApiError) and any(accepts(error) for accepts in self._predicates)
+
+
+async def get_if_there(api: Api, ref: Ref) -> JsonObject | None:
+    """Return an object, or None if it does not exist."""
+    with Ignoring(is_not_found):
+        return await api.get(ref)
+    return None
+
+
 async def delete_if_there(api: Api, ref: Ref, options: DeleteOptions = ANYHOW) -> bool:
     """Delete an object; return whether it existed."""
-    try:
+    with Ignoring(is_not_found):
         await api.delete(ref, options)
-    except ApiError as error:
-        if is_not_found(error):
-            return False
-        raise
-    return True
+        return True
+    return False
+
+
+async def update_status(api: Api, resource: Resource, obj: JsonObject, status: JsonObject) -> None:
+    """Replace the status of an object that was read, unless it already has that status."""
+    if status != object_at(obj, "status"):
+        await api.update(resource, {**obj, "status": status}, subresource="status")
 
 
 def is_not_found(error: ApiError) -> bool:

@@ -12,7 +12,15 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from kvstore.base.clock import Clock
-from kvstore_kube.informer.api import Api, ApiError, Ref, Unreachable, is_conflict, is_not_found
+from kvstore_kube.informer.api import (
+    Api,
+    ApiError,
+    Ignoring,
+    Ref,
+    Unreachable,
+    is_conflict,
+    is_not_found,
+)
 from kvstore_kube.informer.resources import LEASES
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 from kvstore_kube.kube_api.times import micro_timestamp
@@ -155,11 +163,8 @@ async def _write(candidate: Candidate, election: Election) -> bool:
     api, clock = candidate.api, candidate.clock
     lease, election.written = election.written, None
     if lease is not None:
-        try:
+        with Ignoring(is_conflict, is_not_found):
             return await _update(candidate, election, lease)
-        except ApiError as error:
-            if not is_conflict(error) and not is_not_found(error):
-                raise
     try:
         lease = await api.get(candidate.ref)
     except ApiError as error:
@@ -200,10 +205,7 @@ async def _try_release(candidate: Candidate) -> bool:
     if string_at(lease, "spec", "holderIdentity") != candidate.identity:
         return True
     spec = {**lease["spec"], "holderIdentity": "", "leaseDurationSeconds": 1}
-    try:
+    with Ignoring(is_conflict):
         await candidate.api.update(LEASES, {**lease, "spec": spec})
-    except ApiError as error:
-        if not is_conflict(error):
-            raise
-        return False
-    return True
+        return True
+    return False

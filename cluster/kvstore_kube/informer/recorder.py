@@ -11,7 +11,15 @@ from typing import NamedTuple, Protocol
 
 from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
-from kvstore_kube.informer.api import Api, ApiError, PatchKind, Ref, Unreachable, is_not_found
+from kvstore_kube.informer.api import (
+    Api,
+    ApiError,
+    Ignoring,
+    PatchKind,
+    Ref,
+    Unreachable,
+    is_not_found,
+)
 from kvstore_kube.informer.resources import EVENTS
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.times import timestamp
@@ -93,12 +101,8 @@ class Recorder:
         key = (string_at(event.involved, "uid"), event.type, event.reason, event.message)
         written = self._written.get(key)
         if written is not None:
-            try:
+            with Ignoring(is_not_found):
                 await self._count(namespace, written)
-            except ApiError as error:
-                if not is_not_found(error):
-                    raise
-            else:
                 self._remember(key, _Written(written.name, written.times + 1))
                 return
         name = f"{string_at(event.involved, 'name')}.{self._entropy.bits(64):016x}"

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from kvstore_kube.informer.api import (
     ApiError,
     DeleteOptions,
+    Ignoring,
     PatchKind,
     Ref,
     Unreachable,
@@ -309,12 +310,9 @@ class Scheduler:
         for victim in candidate.victims:
             now = timestamp(self._clock.unix())
             condition = disruption_target("PreemptionByScheduler", why, now)
-            try:
+            with Ignoring(is_not_found):
                 await self._set_condition(victim.pod, condition)
                 await self._api.delete(ref_to(PODS, victim.pod), DeleteOptions(uid=victim.uid))
-            except ApiError as error:
-                if not is_not_found(error):
-                    raise
             text = f"Preempted by pod {info.uid} on node {candidate.node_name}"
             self._recorder.normal(victim.pod, "Preempted", text)
 

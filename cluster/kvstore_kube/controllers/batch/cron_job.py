@@ -17,9 +17,10 @@ from kvstore_kube.informer.api import (
     DeleteOptions,
     Ref,
     delete_if_there,
+    get_if_there,
     is_already_exists,
-    is_not_found,
     ref_to,
+    update_status,
 )
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
@@ -30,7 +31,6 @@ from kvstore_kube.kube_api.objects import (
     JsonObject,
     list_at,
     member,
-    object_at,
     string_at,
 )
 from kvstore_kube.kube_api.times import timestamp
@@ -86,18 +86,12 @@ class CronJobController(Controller):
         for reference in list_at(cron_job, "status", "active"):
             if string_at(reference, "uid") not in known:
                 namespace = string_at(reference, "namespace")
-                live = await self._live(Ref(JOBS, namespace, string_at(reference, "name")))
+                live = await get_if_there(
+                    self._api, Ref(JOBS, namespace, string_at(reference, "name"))
+                )
                 if live is not None and uid_of(live) == string_at(reference, "uid"):
                     jobs = [*jobs, live]
         return jobs
-
-    async def _live(self, ref: Ref) -> JsonObject | None:
-        try:
-            return await self._api.get(ref)
-        except ApiError as error:
-            if is_not_found(error):
-                return None
-            raise
 
     async def _run(
         self,
@@ -146,7 +140,7 @@ class CronJobController(Controller):
             if is_namespace_terminating(error):
                 return None
             if is_already_exists(error):
-                return await self._live(ref_to(JOBS, body))
+                return await get_if_there(self._api, ref_to(JOBS, body))
             self._recorder.warning(cron_job, "FailedCreate", f"Error creating job: {error.message}")
             raise
         self._recorder.normal(cron_job, "SuccessfulCreate", f"Created job {name}")
@@ -162,8 +156,7 @@ class CronJobController(Controller):
         stamp = timestamp(last) if last is not None else ""
         ours = [job for job in jobs if uid_of(cron_job) in controller_uids(job)]
         wanted = cron_plan.status(cron_job, ours, last, stamp)
-        if wanted != object_at(cron_job, "status"):
-            await self._api.update(CRON_JOBS, {**cron_job, "status": wanted}, subresource="status")
+        await update_status(self._api, CRON_JOBS, cron_job, wanted)
 
     def _job_changed(self, change: Change) -> None:
         key = owner_key(change.object, CRON_JOBS.kind)

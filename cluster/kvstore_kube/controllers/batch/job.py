@@ -8,7 +8,7 @@ from kvstore_kube.controllers.batch.job_policy import is_ignored
 from kvstore_kube.controllers.common.ownership import controller_of, owner_key, uid_of
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
 from kvstore_kube.controllers.common.pod_state import is_active, is_deleting
-from kvstore_kube.informer.api import ApiError, PatchKind, is_not_found, ref_to
+from kvstore_kube.informer.api import Ignoring, PatchKind, is_not_found, ref_to
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import JOBS, PODS
 from kvstore_kube.informer.store import Change, split_key
@@ -113,13 +113,10 @@ class JobController(PodOwnerController):
                 "resourceVersion": string_at(pod, "metadata", "resourceVersion"),
                 "finalizers": kept,
             }
-            try:
+            with Ignoring(is_not_found):
                 await self._api.patch(
                     ref_to(PODS, pod), {"metadata": metadata}, kind=PatchKind.MERGE
                 )
-            except ApiError as error:
-                if not is_not_found(error):
-                    raise
 
     def _orphans(self, key: str) -> list[JsonObject]:
         namespace, name = split_key(key)

@@ -4,7 +4,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.pod_state import is_deleting
-from kvstore_kube.informer.api import Api, ApiError, PatchKind, is_not_found, ref_to
+from kvstore_kube.informer.api import (
+    Api,
+    Ignoring,
+    PatchKind,
+    get_if_there,
+    is_not_found,
+    ref_to,
+)
 from kvstore_kube.informer.store import Store
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.resource import Resource
@@ -122,13 +129,8 @@ async def claim(  # noqa: PLR0913  # two resources and their objects
 
 
 async def _is_alive(api: Api, owners: Resource, owner: JsonObject) -> bool:
-    try:
-        live = await api.get(ref_to(owners, owner))
-    except ApiError as error:
-        if is_not_found(error):
-            return False
-        raise
-    return uid_of(live) == uid_of(owner) and not is_deleting(live)
+    live = await get_if_there(api, ref_to(owners, owner))
+    return live is not None and uid_of(live) == uid_of(owner) and not is_deleting(live)
 
 
 def _others(dependent: JsonObject, uid: str) -> list[JsonObject]:
@@ -151,11 +153,8 @@ async def _set_owners(
     }
     if finalizers != list_at(dependent, "metadata", "finalizers"):
         metadata["finalizers"] = finalizers
-    try:
+    with Ignoring(is_not_found):
         return await api.patch(
             ref_to(dependents, dependent), {"metadata": metadata}, kind=PatchKind.MERGE
         )
-    except ApiError as error:
-        if is_not_found(error):
-            return None
-        raise
+    return None

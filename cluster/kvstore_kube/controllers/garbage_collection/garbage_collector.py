@@ -17,10 +17,12 @@ from kvstore_kube.controllers.garbage_collection.ownership_graph import (
 from kvstore_kube.informer.api import (
     ApiError,
     DeleteOptions,
+    Ignoring,
     PatchKind,
     Ref,
     Unreachable,
     delete_if_there,
+    get_if_there,
     is_not_found,
     ref_to,
 )
@@ -210,13 +212,8 @@ class GarbageCollector(Controller):
         return live if uid_of(live) == uid else None
 
     async def _live(self, ref: Ref, uid: str) -> JsonObject | None:
-        try:
-            live = await self._api.get(ref)
-        except ApiError as error:
-            if is_not_found(error):
-                return None
-            raise
-        return live if uid_of(live) == uid else None
+        live = await get_if_there(self._api, ref)
+        return live if live is not None and uid_of(live) == uid else None
 
     # --- objects that are being deleted
 
@@ -341,8 +338,5 @@ class GarbageCollector(Controller):
         await self._patch(ref, {"ownerReferences": kept, "resourceVersion": version})
 
     async def _patch(self, ref: Ref, metadata: JsonObject) -> None:
-        try:
+        with Ignoring(is_not_found):
             await self._api.patch(ref, {"metadata": metadata}, kind=PatchKind.MERGE)
-        except ApiError as error:
-            if not is_not_found(error):
-                raise

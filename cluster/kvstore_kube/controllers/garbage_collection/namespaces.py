@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.pod_state import is_deleting
-from kvstore_kube.informer.api import ApiError, is_not_found
+from kvstore_kube.informer.api import ApiError, Ignoring, is_not_found, update_status
 from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.discovery import IncompleteDiscovery
@@ -111,19 +111,13 @@ class NamespaceController(Controller):
             if finalizer != FINALIZER
         ]
         spec = {**object_at(namespace, "spec"), "finalizers": kept}
-        try:
+        with Ignoring(is_not_found):
             await self._api.update(NAMESPACES, {**namespace, "spec": spec}, subresource="finalize")
-        except ApiError as error:
-            if not is_not_found(error):
-                raise
 
     async def _write_conditions(self, namespace: JsonObject, content: _Content) -> None:
         wanted = _conditions(namespace, content, self.clock.unix())
         status = {**object_at(namespace, "status"), "phase": "Terminating", "conditions": wanted}
-        if status != object_at(namespace, "status"):
-            await self._api.update(
-                NAMESPACES, {**namespace, "status": status}, subresource="status"
-            )
+        await update_status(self._api, NAMESPACES, namespace, status)
 
 
 def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[JsonObject]:

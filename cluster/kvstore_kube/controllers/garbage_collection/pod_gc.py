@@ -2,7 +2,13 @@
 
 from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
-from kvstore_kube.informer.api import ApiError, DeleteOptions, delete_if_there, is_not_found, ref_to
+from kvstore_kube.informer.api import (
+    DeleteOptions,
+    Ignoring,
+    delete_if_there,
+    is_not_found,
+    ref_to,
+)
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PODS
@@ -45,16 +51,13 @@ class PodGcController(Controller):
     async def _fail_and_delete(self, pod: JsonObject) -> None:
         """End a pod. If it has a finalizer, its Job may be waiting for a final phase."""
         ref = ref_to(PODS, pod)
-        try:
+        with Ignoring(is_not_found):
             if not is_finished(pod):
                 # Without the version, the patch could hit a successor of the same name.
                 seen = {"resourceVersion": string_at(pod, "metadata", "resourceVersion")}
                 failed: JsonObject = {"metadata": seen, "status": {"phase": "Failed"}}
                 await self._api.patch(ref, failed, subresource="status")
             await self._api.delete(ref, DeleteOptions(uid=uid_of(pod), grace_s=0))
-        except ApiError as error:
-            if not is_not_found(error):
-                raise
 
     def _pod_changed(self, change: Change) -> None:
         pod = change.new

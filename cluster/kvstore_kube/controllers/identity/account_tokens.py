@@ -5,11 +5,10 @@ import base64
 from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import (
-    ApiError,
     DeleteOptions,
     Ref,
     delete_if_there,
-    is_not_found,
+    get_if_there,
     ref_to,
 )
 from kvstore_kube.informer.controller import Controller
@@ -78,12 +77,7 @@ class AccountTokensController(Controller):
         cached = self._accounts.get(f"{ref.namespace}/{ref.name}")
         if cached is not None or not ref.name:
             return cached
-        try:
-            return await self._api.get(ref)
-        except ApiError as error:
-            if is_not_found(error):
-                return None
-            raise
+        return await get_if_there(self._api, ref)
 
     async def _token(self, account: JsonObject, secret: JsonObject) -> str:
         name = string_at(secret, "metadata", "name")

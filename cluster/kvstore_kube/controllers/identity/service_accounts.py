@@ -2,7 +2,7 @@
 
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
 from kvstore_kube.controllers.common.pod_state import is_deleting
-from kvstore_kube.informer.api import ApiError, Ref, is_already_exists, ref_to
+from kvstore_kube.informer.api import Ignoring, Ref, is_already_exists, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import NAMESPACES, SERVICE_ACCOUNTS
@@ -49,11 +49,8 @@ class PerNamespaceController(Controller):
             "metadata": {"name": self._object_name, "namespace": namespace},
             **wanted,
         }
-        try:
+        with Ignoring(is_already_exists, is_namespace_terminating):
             await self._api.create(self._resource, body)
-        except ApiError as error:
-            if not (is_already_exists(error) or is_namespace_terminating(error)):
-                raise
 
     def _object_changed(self, change: Change) -> None:
         ref: Ref = ref_to(self._resource, change.object)

@@ -4,7 +4,13 @@ from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import condition, is_deleting, is_finished
 from kvstore_kube.controllers.nodes import node_health
 from kvstore_kube.controllers.nodes.node_health import Heartbeat
-from kvstore_kube.informer.api import ApiError, DeleteOptions, PatchKind, is_not_found, ref_to
+from kvstore_kube.informer.api import (
+    DeleteOptions,
+    Ignoring,
+    PatchKind,
+    is_not_found,
+    ref_to,
+)
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import LEASES, NODES, PODS
@@ -73,13 +79,10 @@ class NodeLifecycleController(Controller):
             return
         with_transition_time = {**ready, "status": "False", "lastTransitionTime": timestamp(unix)}
         patch = {"status": {"conditions": [with_transition_time]}}
-        try:
+        with Ignoring(is_not_found):
             await self._api.patch(
                 ref_to(PODS, pod), patch, kind=PatchKind.STRATEGIC, subresource="status"
             )
-        except ApiError as error:
-            if not is_not_found(error):
-                raise
 
     async def _taint(self, node: JsonObject, unix: float) -> JsonObject:
         is_any_healthy = any(map(self._is_healthy, self._nodes.all()))
@@ -148,7 +151,7 @@ class NodeLifecycleController(Controller):
         status: JsonObject = {"conditions": [why]}
         if options.grace_s == 0 and not is_finished(pod):
             status["phase"] = "Failed"
-        try:
+        with Ignoring(is_not_found):
             await self._api.patch(
                 ref_to(PODS, pod),
                 {"status": status},
@@ -156,9 +159,6 @@ class NodeLifecycleController(Controller):
                 subresource="status",
             )
             await self._api.delete(ref_to(PODS, pod), options)
-        except ApiError as error:
-            if not is_not_found(error):
-                raise
 
     def _lease_changed(self, change: Change) -> None:
         ref = ref_to(LEASES, change.object)

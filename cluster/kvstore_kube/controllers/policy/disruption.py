@@ -10,7 +10,7 @@ from kvstore_kube.controllers.common.ownership import controller_of
 from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.controllers.workloads.rollout import share
-from kvstore_kube.informer.api import ApiError, Ref, is_not_found
+from kvstore_kube.informer.api import ApiError, Ref, is_not_found, update_status
 from kvstore_kube.informer.conditions import with_conditions
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.discovery import Kinds, UnknownKind, kind_of
@@ -172,10 +172,7 @@ class DisruptionController(Controller):
             wanted = blocked_status(budget, str(error), now=now)
         else:
             wanted = status(budget, pods, need(budget, len(pods), scale), now=now)
-        if wanted != object_at(budget, "status"):
-            await self._api.update(
-                POD_DISRUPTION_BUDGETS, {**budget, "status": wanted}, subresource="status"
-            )
+        await update_status(self._api, POD_DISRUPTION_BUDGETS, budget, wanted)
         stamps = object_at(wanted, "disruptedPods").values()
         dues = [unix_of(stamp) + _DELETION_TIMEOUT_S for stamp in stamps]
         if dues:

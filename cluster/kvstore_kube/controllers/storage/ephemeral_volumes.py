@@ -2,7 +2,7 @@
 
 from kvstore_kube.controllers.common.ownership import controller_of, controller_ref, uid_of
 from kvstore_kube.controllers.common.pod_state import is_active
-from kvstore_kube.informer.api import ApiError, is_already_exists
+from kvstore_kube.informer.api import Ignoring, is_already_exists
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS
@@ -50,8 +50,5 @@ class EphemeralVolumesController(Controller):
         }
         kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         claim = {**kind, "metadata": metadata, "spec": object_at(template, "spec")}
-        try:
+        with Ignoring(is_already_exists):
             await self._api.create(PERSISTENT_VOLUME_CLAIMS, claim)
-        except ApiError as error:
-            if not is_already_exists(error):
-                raise

@@ -11,9 +11,10 @@ from kvstore_kube.informer.api import (
     DeleteOptions,
     Ref,
     delete_if_there,
+    get_if_there,
     is_already_exists,
-    is_not_found,
     ref_to,
+    update_status,
 )
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
@@ -163,23 +164,21 @@ class VolumeClaimsController(Controller):
         """Bind a claim and a volume to each other, resuming a partial binding if there is one."""
         volume = await self._write(PERSISTENT_VOLUMES, volume, reserved(volume, claim))
         status = {**object_at(volume, "status"), "phase": "Bound"}
-        await self._write_status(PERSISTENT_VOLUMES, volume, status)
+        await update_status(self._api, PERSISTENT_VOLUMES, volume, status)
         claim = await self._write(PERSISTENT_VOLUME_CLAIMS, claim, plan.bound(claim, volume))
-        await self._write_status(PERSISTENT_VOLUME_CLAIMS, claim, plan.bound_status(claim, volume))
+        await update_status(
+            self._api, PERSISTENT_VOLUME_CLAIMS, claim, plan.bound_status(claim, volume)
+        )
 
     async def _lose(self, claim: JsonObject) -> None:
         status = {**object_at(claim, "status"), "phase": "Lost"}
         if status != object_at(claim, "status"):
             text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
             self._recorder.warning(claim, "ClaimLost", text)
-            await self._write_status(PERSISTENT_VOLUME_CLAIMS, claim, status)
+            await update_status(self._api, PERSISTENT_VOLUME_CLAIMS, claim, status)
 
     async def _write(self, resource: Resource, old: JsonObject, new: JsonObject) -> JsonObject:
         return old if new == old else await self._api.update(resource, new)
-
-    async def _write_status(self, resource: Resource, old: JsonObject, status: JsonObject) -> None:
-        if object_at(old, "status") != status:
-            await self._api.update(resource, {**old, "status": status}, subresource="status")
 
     def _volume_changed(self, change: Change) -> None:
         reference = object_at(change.object, "spec", "claimRef")
@@ -241,12 +240,7 @@ class VolumesController(Controller):
     async def _claim_of(self, reference: JsonObject) -> JsonObject | None:
         """Fetch the claim from the API server, because the cache may not have it yet."""
         namespace, name = string_at(reference, "namespace"), string_at(reference, "name")
-        try:
-            claim = await self._api.get(Ref(PERSISTENT_VOLUME_CLAIMS, namespace, name))
-        except ApiError as error:
-            if is_not_found(error):
-                return None
-            raise
+        claim = await get_if_there(self._api, Ref(PERSISTENT_VOLUME_CLAIMS, namespace, name))
         is_same = string_at(claim, "metadata", "uid") == string_at(reference, "uid")
         return claim if is_same else None
 

@@ -5,12 +5,17 @@ from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerControlle
 from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads import daemon_plan
 from kvstore_kube.controllers.workloads.replica_plan import BURST_MAX
-from kvstore_kube.controllers.workloads.revisions import Revisions, digest_of, name_of
-from kvstore_kube.informer.api import PatchKind, ref_to
+from kvstore_kube.controllers.workloads.revisions import (
+    Revisions,
+    digest_of,
+    name_of,
+    record_collision,
+)
+from kvstore_kube.informer.api import update_status
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import DAEMON_SETS, NODES
 from kvstore_kube.informer.store import Change, key_of
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 
 class DaemonSetController(PodOwnerController):
@@ -30,7 +35,7 @@ class DaemonSetController(PodOwnerController):
             return
         history = await self._revisions.sync(owner)
         if history is None:
-            await self._record_collision(owner)
+            await record_collision(self._api, DAEMON_SETS, owner)
             return
         revision = digest_of(history.update)
         pods = await self.claimed(owner)
@@ -44,8 +49,7 @@ class DaemonSetController(PodOwnerController):
             plan = daemon_plan.plan(owner, placements, pods, revision, now=now)
             failure = await self._execute(key, owner, plan, revision)
         wanted = daemon_plan.status(owner, placements, pods, revision, now=now)
-        if wanted != object_at(owner, "status"):
-            await self._api.update(DAEMON_SETS, {**owner, "status": wanted}, subresource="status")
+        await update_status(self._api, DAEMON_SETS, owner, wanted)
         used = {
             name_of(revision)
             for revision in history.revisions
@@ -74,15 +78,6 @@ class DaemonSetController(PodOwnerController):
             pods = [daemon_plan.pod_of(owner, node, revision) for node in wanted]
             return await self.create_pods(key, owner, pods)
         return None
-
-    async def _record_collision(self, owner: JsonObject) -> None:
-        collisions = integer_at(owner, "status", "collisionCount") + 1
-        await self._api.patch(
-            ref_to(DAEMON_SETS, owner),
-            {"status": {"collisionCount": collisions}},
-            kind=PatchKind.MERGE,
-            subresource="status",
-        )
 
     def _node_changed(self, change: Change) -> None:
         """Enqueue all DaemonSets if a node was added or removed, or its labels or spec changed."""

@@ -22,6 +22,7 @@ from kvstore_kube.controllers.workloads.deployment_status import (
     status,
 )
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
+from kvstore_kube.controllers.workloads.revisions import record_collision
 from kvstore_kube.informer.api import (
     ApiError,
     DeleteOptions,
@@ -180,13 +181,7 @@ class DeploymentController(Controller):
         is_ours = controller is not None and string_at(controller, "uid") == uid_of(deployment)
         if is_ours and rollout.same_template(deployment, holder):
             return holder
-        collisions = integer_at(deployment, "status", "collisionCount") + 1
-        await self._api.patch(
-            ref_to(DEPLOYMENTS, deployment),
-            {"status": {"collisionCount": collisions}},
-            kind=PatchKind.MERGE,
-            subresource="status",
-        )
+        await record_collision(self._api, DEPLOYMENTS, deployment)
         return None
 
     async def _annotate(

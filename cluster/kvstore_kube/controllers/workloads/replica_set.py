@@ -6,6 +6,7 @@ from kvstore_kube.controllers.common.ownership import controller_of, controller_
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
 from kvstore_kube.controllers.common.pod_state import condition, from_template, is_deleting
 from kvstore_kube.controllers.workloads import replica_plan
+from kvstore_kube.informer.api import update_status
 from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.store import key_of
@@ -87,10 +88,7 @@ class ReplicaSetController(PodOwnerController):
             is_acted_on=self._expectations.are_met(key_of(owner), self.clock.monotonic()),
             now=now,
         )
-        if wanted != object_at(owner, "status"):
-            await self._api.update(
-                self._resource, {**owner, "status": wanted}, subresource="status"
-            )
+        await update_status(self._api, self._resource, owner, wanted)
 
     def _condition(self, owner: JsonObject, failure: Failure | None) -> JsonObject | None:
         """Return the ReplicaFailure condition, which persists until the next scaling attempt."""

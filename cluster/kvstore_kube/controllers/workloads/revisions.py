@@ -17,8 +17,8 @@ from kvstore_kube.controllers.common.ownership import (
 from kvstore_kube.controllers.workloads.rollout import template_hash, without_nulls
 from kvstore_kube.informer.api import (
     Api,
-    ApiError,
     DeleteOptions,
+    Ignoring,
     PatchKind,
     delete_if_there,
     is_already_exists,
@@ -181,11 +181,14 @@ class Revisions:
             "data": data,
             "revision": number,
         }
-        try:
+        with Ignoring(is_already_exists):
             return await self._api.create(CONTROLLER_REVISIONS, body)
-        except ApiError as error:
-            if not is_already_exists(error):
-                raise
         live = await self._api.get(ref_to(CONTROLLER_REVISIONS, body))
         is_ours = uid_of(owner) in controller_uids(live) and holds(live, data)
         return live if is_ours else None
+
+
+async def record_collision(api: Api, resource: Resource, owner: JsonObject) -> None:
+    """Count a revision whose name was taken, so that the next attempt hashes to another name."""
+    patch = {"status": {"collisionCount": integer_at(owner, "status", "collisionCount") + 1}}
+    await api.patch(ref_to(resource, owner), patch, kind=PatchKind.MERGE, subresource="status")

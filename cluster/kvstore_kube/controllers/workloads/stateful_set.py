@@ -6,20 +6,28 @@ from kvstore_kube.controllers.common.ownership import controller_ref, uid_of
 from kvstore_kube.controllers.common.pod_owner import PodOwnerController, is_namespace_terminating
 from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads import stateful_plan
-from kvstore_kube.controllers.workloads.revisions import History, Revisions, name_of, template_of
+from kvstore_kube.controllers.workloads.revisions import (
+    History,
+    Revisions,
+    name_of,
+    record_collision,
+    template_of,
+)
 from kvstore_kube.controllers.workloads.stateful_plan import NewPod, Versions
 from kvstore_kube.informer.api import (
     ApiError,
     DeleteOptions,
+    Ignoring,
     PatchKind,
     delete_if_there,
     is_already_exists,
     ref_to,
+    update_status,
 )
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from kvstore_kube.informer.store import key_of
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 STALE_CLAIM_POLL_S = 1.0
 """The poll interval while waiting for an earlier pod's PVC to be deleted."""
@@ -43,7 +51,7 @@ class StatefulSetController(PodOwnerController):
             return
         history = await self._revisions.sync(owner)
         if history is None:
-            await self._record_collision(owner)
+            await record_collision(self._api, STATEFUL_SETS, owner)
             return
         pods = [
             pod
@@ -55,7 +63,8 @@ class StatefulSetController(PodOwnerController):
         versions = Versions(current, update)
         now = self.clock.unix()
         plan = stateful_plan.plan(owner, pods, versions, now=now)
-        await self._write_status(owner, pods, versions)
+        status = stateful_plan.status(owner, pods, versions, now=self.clock.unix())
+        await update_status(self._api, STATEFUL_SETS, owner, status)
         await self._assign_claims(owner, pods)
         for new_pod in plan.create:
             await self._create(owner, history, new_pod)
@@ -99,12 +108,8 @@ class StatefulSetController(PodOwnerController):
 
     async def _has_claim(self, body: JsonObject, pod: str) -> bool:
         """Create a claim if it is missing; return whether a new pod can use it."""
-        try:
+        with Ignoring(is_already_exists):
             await self._api.create(PERSISTENT_VOLUME_CLAIMS, body)
-        except ApiError as error:
-            if not is_already_exists(error):
-                raise
-        else:
             return True
         live = await self._api.get(ref_to(PERSISTENT_VOLUME_CLAIMS, body))
         return not stateful_plan.is_stale_claim(live, pod)
@@ -136,19 +141,3 @@ class StatefulSetController(PodOwnerController):
                 }
                 ref = ref_to(PERSISTENT_VOLUME_CLAIMS, claim)
                 await self._api.patch(ref, {"metadata": metadata}, kind=PatchKind.MERGE)
-
-    async def _write_status(
-        self, owner: JsonObject, pods: Sequence[JsonObject], versions: Versions
-    ) -> None:
-        wanted = stateful_plan.status(owner, pods, versions, now=self.clock.unix())
-        if wanted != object_at(owner, "status"):
-            await self._api.update(STATEFUL_SETS, {**owner, "status": wanted}, subresource="status")
-
-    async def _record_collision(self, owner: JsonObject) -> None:
-        collisions = integer_at(owner, "status", "collisionCount") + 1
-        await self._api.patch(
-            ref_to(STATEFUL_SETS, owner),
-            {"status": {"collisionCount": collisions}},
-            kind=PatchKind.MERGE,
-            subresource="status",
-        )
