@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
+from kvstore_kube.controllers.common.pod_state import is_finished, is_ready
 from kvstore_kube.controllers.workloads import daemon_plan
 from kvstore_kube.controllers.workloads.daemon_set import DaemonSetController
 from kvstore_kube.controllers.workloads.stateful_plan import ordinal_of, revision_of
@@ -21,6 +21,7 @@ from kvstore_kube.informer.resources import (
     PODS,
     STATEFUL_SETS,
 )
+from kvstore_kube.kube_api.accessors import is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from tests.support.kube_chaos import chaos, pod_template, settle
 from tests.support.kube_objects import node

@@ -10,9 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvstore_kube.controllers.batch.job_plan import index_of, indexes_of
-from kvstore_kube.controllers.common.pod_state import condition, is_active, is_deleting, is_finished
+from kvstore_kube.controllers.common.pod_state import is_active, is_finished
 from kvstore_kube.informer.resources import JOBS, PODS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import condition, is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from tests.property.test_controllers_jobs import job, make_world, the_job
 from tests.support.kube_chaos import chaos

@@ -10,10 +10,11 @@ from hypothesis import strategies as st
 
 from kvstore_kube.controllers.batch import job_plan
 from kvstore_kube.controllers.batch.job import JobController
-from kvstore_kube.controllers.common.ownership import controller_of, uid_of
-from kvstore_kube.controllers.common.pod_state import is_active, is_deleting, is_finished
+from kvstore_kube.controllers.common.ownership import controller_of
+from kvstore_kube.controllers.common.pod_state import is_active, is_finished
 from kvstore_kube.informer.resources import JOBS, PODS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import has_condition, is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
 from tests.support.kube_chaos import chaos
 from tests.support.kube_world import World, set_pod_status
@@ -108,7 +109,7 @@ def test_a_job_completes_and_counts_every_finished_pod_once(
         chaos(world, node.rng, 200, kills=False, node_step=lambda _, __: node.step())
         world.settle(between=node.step)
         found = the_job(world)
-        assert job_plan.has_condition(found, "Complete")
+        assert has_condition(found, "Complete")
         status = found["status"]
         assert status["succeeded"] == len(node.succeeded) >= completions
         assert integer_at(status, "failed") == len(node.failed)
@@ -130,8 +131,8 @@ def test_a_job_whose_pods_fail_too_often_fails_and_leaves_nothing_running(
         chaos(world, node.rng, 150, kills=False, node_step=lambda _, __: node.step())
         world.settle(between=node.step)
         found = the_job(world)
-        assert job_plan.has_condition(found, "Failed")
-        assert not job_plan.has_condition(found, "Complete")
+        assert has_condition(found, "Failed")
+        assert not has_condition(found, "Complete")
         assert found["status"]["failed"] > limit
         assert not [pod for pod in world.api.objects(PODS) if is_active(pod)]
         assert not any(map(job_plan.is_tracked, world.api.objects(PODS)))
@@ -148,15 +149,15 @@ def test_a_suspended_job_runs_nothing_and_its_stopped_pods_are_not_failures(seed
         live = the_job(world)
         world.api.put(JOBS, {**live, "spec": {**live["spec"], "suspend": True}})
         world.settle(between=node.step)
-        if job_plan.has_condition(the_job(world), "Complete"):
+        if has_condition(the_job(world), "Complete"):
             return
         assert not [pod for pod in world.api.objects(PODS) if is_active(pod)]
-        assert job_plan.has_condition(the_job(world), "Suspended")
+        assert has_condition(the_job(world), "Suspended")
         live = the_job(world)
         world.api.put(JOBS, {**live, "spec": {**live["spec"], "suspend": False}})
         world.settle(between=node.step)
         found = the_job(world)
-        assert job_plan.has_condition(found, "Complete")
+        assert has_condition(found, "Complete")
         assert integer_at(found, "status", "failed") == 0
 
 
@@ -167,7 +168,7 @@ def test_a_job_that_takes_too_long_fails() -> None:
         world.settle(between=lambda: any(map(is_deleting, world.api.objects(PODS))) and node.step())
         found = the_job(world)
         assert string_at(found["status"]["conditions"][-1], "reason") == "DeadlineExceeded"
-        assert job_plan.has_condition(found, "Failed")
+        assert has_condition(found, "Failed")
 
 
 def test_a_job_managed_by_another_controller_is_ignored() -> None:

@@ -6,12 +6,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.common.pod_state import condition, is_deleting, is_ready
+from kvstore_kube.controllers.common.pod_state import is_ready
 from kvstore_kube.controllers.nodes.node_health import GRACE_S
 from kvstore_kube.controllers.nodes.node_lifecycle import NodeLifecycleController
 from kvstore_kube.controllers.workloads.replica_set import ReplicaSetController
 from kvstore_kube.informer.resources import LEASES, NODES, PODS, REPLICATION_CONTROLLERS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import condition, is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.times import timestamp
 from tests.support.kube_chaos import active_pods, pod_template

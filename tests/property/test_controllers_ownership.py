@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.garbage_collection.namespaces import NamespaceController
 from kvstore_kube.controllers.identity.root_ca_publisher import RootCertificateController
 from kvstore_kube.controllers.identity.service_accounts import ServiceAccountsController
@@ -23,6 +22,7 @@ from kvstore_kube.informer.resources import (
     REPLICA_SETS,
     SERVICE_ACCOUNTS,
 )
+from kvstore_kube.kube_api.accessors import uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from tests.support.kube_collector import FollowingCollector

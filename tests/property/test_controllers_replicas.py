@@ -9,13 +9,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.common.ownership import controller_of, uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_ready
+from kvstore_kube.controllers.common.ownership import controller_of
+from kvstore_kube.controllers.common.pod_state import is_ready
 from kvstore_kube.controllers.workloads.deployment import DeploymentController
 from kvstore_kube.controllers.workloads.replica_set import ReplicaSetController
 from kvstore_kube.controllers.workloads.rollout import REVISION, bounds
 from kvstore_kube.informer.resources import DEPLOYMENTS, PODS, REPLICA_SETS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
 from tests.support.kube_chaos import active_pods, chaos, pod_template, settle
 from tests.support.kube_world import World, set_pod_status

@@ -3,10 +3,11 @@
 import random
 from collections.abc import Callable
 
-from kvstore_kube.controllers.common.pod_state import is_active, is_deleting, is_ready
+from kvstore_kube.controllers.common.pod_state import is_active, is_ready
 from kvstore_kube.controllers.workloads import daemon_plan
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from tests.support.kube_world import World, set_pod_status
 

@@ -22,6 +22,7 @@ from kvstore_kube.informer.api import (
     ref_to,
 )
 from kvstore_kube.informer.connection import Connection
+from kvstore_kube.kube_api.accessors import namespace_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -131,7 +132,7 @@ class HttpApi:
 
     async def create(self, resource: Resource, body: JsonObject) -> JsonObject:
         """Create an object in its `metadata.namespace`."""
-        path = path_of(resource, string_at(body, "metadata", "namespace"))
+        path = path_of(resource, namespace_of(body))
         return await self._call("POST", path, self._owned(), body)
 
     async def post(self, ref: Ref, subresource: str, body: JsonObject) -> JsonObject:

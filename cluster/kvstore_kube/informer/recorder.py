@@ -21,6 +21,7 @@ from kvstore_kube.informer.api import (
     is_not_found,
 )
 from kvstore_kube.informer.resources import EVENTS
+from kvstore_kube.kube_api.accessors import name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.times import timestamp
 
@@ -143,9 +144,9 @@ def reference_to(value: JsonObject) -> JsonObject:
     reference = {
         "apiVersion": string_at(value, "apiVersion"),
         "kind": string_at(value, "kind"),
-        "namespace": string_at(value, "metadata", "namespace"),
-        "name": string_at(value, "metadata", "name"),
-        "uid": string_at(value, "metadata", "uid"),
+        "namespace": namespace_of(value),
+        "name": name_of(value),
+        "uid": uid_of(value),
         "resourceVersion": string_at(value, "metadata", "resourceVersion"),
     }
     return {name: text for name, text in reference.items() if text}

@@ -5,6 +5,7 @@ services.
 """
 
 from kvstore_kube.informer.store import Change, Store, key_of
+from kvstore_kube.kube_api.accessors import labels_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, member, string_at
 from kvstore_kube.kube_api.selectors import equality_selector
 
@@ -18,7 +19,7 @@ def has_selector(service: JsonObject) -> bool:
 def selects(service: JsonObject, pod: JsonObject) -> bool:
     """Whether the service's selector matches the pod's labels."""
     selector = equality_selector(member(service, "spec", "selector"))
-    return selector.matches(member(pod, "metadata", "labels") or {})
+    return selector.matches(labels_of(pod))
 
 
 def services_of(change: Change, services: Store) -> set[str]:
@@ -55,10 +56,10 @@ def _wanted_label(service: JsonObject) -> list[str]:
     if not wanted:
         return []
     name, value = max(wanted.items(), key=lambda label: (len(label[1]), label))
-    return [f"{string_at(service, 'metadata', 'namespace')}/{name}={value}"]
+    return [f"{namespace_of(service)}/{name}={value}"]
 
 
 def _labels(pod: JsonObject) -> list[str]:
-    namespace = string_at(pod, "metadata", "namespace")
-    labels = member(pod, "metadata", "labels") or {}
+    namespace = namespace_of(pod)
+    labels = labels_of(pod)
     return [f"{namespace}/{name}={value}" for name, value in labels.items()]

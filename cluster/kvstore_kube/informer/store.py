@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 
 IndexFunction = Callable[[JsonObject], Iterable[str]]
@@ -11,8 +12,8 @@ IndexFunction = Callable[[JsonObject], Iterable[str]]
 
 def key_of(value: JsonObject) -> str:
     """Return `namespace/name`, or just the name if there is no namespace."""
-    namespace = string_at(value, "metadata", "namespace")
-    name = string_at(value, "metadata", "name")
+    namespace = namespace_of(value)
+    name = name_of(value)
     return f"{namespace}/{name}" if namespace else name
 
 
@@ -58,7 +59,7 @@ class Store:
 
     def in_namespace(self, namespace: str) -> list[JsonObject]:
         """Return the objects of one namespace, sorted by name, using an index."""
-        self.add_index("namespace", lambda value: [string_at(value, "metadata", "namespace")])
+        self.add_index("namespace", lambda value: [namespace_of(value)])
         return self.by_index("namespace", namespace)
 
     def add_index(self, name: str, function: IndexFunction) -> None:

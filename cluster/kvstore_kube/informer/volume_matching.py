@@ -6,6 +6,7 @@ The volume binding controller and the scheduler share this code, so that they ag
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from kvstore_kube.kube_api.accessors import is_deleting, labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.node_selection import matches_selector
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.quantity import Quantity, parse_quantity
@@ -20,9 +21,9 @@ def is_for(volume: JsonObject, claim: JsonObject) -> bool:
     reference = object_at(volume, "spec", "claimRef")
     uid = string_at(reference, "uid")
     return (
-        string_at(reference, "namespace") == string_at(claim, "metadata", "namespace")
-        and string_at(reference, "name") == string_at(claim, "metadata", "name")
-        and uid in ("", string_at(claim, "metadata", "uid"))
+        string_at(reference, "namespace") == namespace_of(claim)
+        and string_at(reference, "name") == name_of(claim)
+        and uid in ("", uid_of(claim))
     )
 
 
@@ -41,22 +42,18 @@ def chosen(
     selector = label_selector(member(claim, "spec", "selector"))
     fitting = []
     for volume in volumes:
-        is_going = bool(string_at(volume, "metadata", "deletionTimestamp"))
+        is_going = is_deleting(volume)
         if is_going or not _is_enough(volume, claim):
             continue
         if is_for(volume, claim):
             return volume if is_possible(volume) else None
-        labels = object_at(volume, "metadata", "labels")
+        labels = labels_of(volume)
         is_meant = "selector" not in object_at(claim, "spec") or selector.matches(labels)
         is_free = not object_at(volume, "spec", "claimRef")
         has_class = class_of(volume) == class_of(claim)
         if is_free and is_meant and has_class and is_possible(volume):
             fitting.append(volume)
-    return min(
-        fitting,
-        key=lambda volume: (_size(volume).nano, string_at(volume, "metadata", "name")),
-        default=None,
-    )
+    return min(fitting, key=lambda volume: (_size(volume).nano, name_of(volume)), default=None)
 
 
 def requested(claim: JsonObject) -> Quantity:

@@ -8,6 +8,7 @@ UIDs are arguments.
 inputs, so copy a result before you change it.
 
     objects, errors, field_errors            JSON accessors; Status errors; per-field errors
+    accessors                                the metadata and conditions of any object
     resource, catalogue, schema, go_fields   the built-in resources and their schemas
     release, feature_gates, runtime_config   what is served; `data` has each release's tables
     decoding, empties, protobuf, yaml_text   request bodies

@@ -30,7 +30,7 @@ class Printed(str):
 
 
 _OMITTED = Printed("")
-_ESCAPED_BY_GO = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
+ESCAPED_BY_GO = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
 _WITHOUT_VALUE = {Problem.REQUIRED, Problem.FORBIDDEN, Problem.TOO_LONG, Problem.INTERNAL}
 
 
@@ -67,7 +67,7 @@ def _shown(value: object) -> str:
 
 def as_json(value: object) -> str:
     """Return compact JSON, with the characters escaped that Go escapes."""
-    return compact(value).translate(_ESCAPED_BY_GO)
+    return compact(value).translate(ESCAPED_BY_GO)
 
 
 def printed(before_34: str, value: object) -> object:

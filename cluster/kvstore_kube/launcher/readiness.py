@@ -6,13 +6,13 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from kvstore_kube.controllers.common.pod_state import condition
 from kvstore_kube.controllers.nodes import node_health
 from kvstore_kube.controllers.storage.default_class import ensure_default_class
 from kvstore_kube.informer.api import Api, ApiError, Unreachable
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.resources import LEASES, NODES, PODS
+from kvstore_kube.kube_api.accessors import condition
 from kvstore_kube.kube_api.objects import list_at, object_at, string_at
 from kvstore_kube.kube_api.times import micro_timestamp
 from kvstore_kube.kubelet.node import LEASE_NAMESPACE

@@ -7,6 +7,7 @@ its binding is unconfirmed, or *nominated* if it has preempted pods there.
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from kvstore_kube.kube_api.accessors import name_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
@@ -33,7 +34,7 @@ class Cache:
 
     def set_node(self, node: JsonObject) -> None:
         """Add or update a node."""
-        name = string_at(node, "metadata", "name")
+        name = name_of(node)
         self._nodes[name] = node
         known = self._infos.get(name)
         if known is not None:
@@ -46,7 +47,7 @@ class Cache:
 
     def set_pod(self, pod: JsonObject) -> None:
         """Add or update a pod. An assumed pod stays on its node until the informer reports one."""
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         name = string_at(pod, "spec", "nodeName")
         self._nominated.pop(uid, None)
         if string_at(pod, "status", "phase") in _ENDED:

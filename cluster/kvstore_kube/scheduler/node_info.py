@@ -4,7 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.accessors import labels_of, name_of
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 from kvstore_kube.kube_api.selectors import LabelSelector, Operator
 from kvstore_kube.scheduler.pod_info import (
     CPU,
@@ -28,12 +29,12 @@ class NodeInfo:
     @cached_property
     def name(self) -> str:
         """The node's name."""
-        return string_at(self.node, "metadata", "name")
+        return name_of(self.node)
 
     @cached_property
     def labels(self) -> JsonObject:
         """The node's labels."""
-        return object_at(self.node, "metadata", "labels")
+        return labels_of(self.node)
 
     @cached_property
     def taints(self) -> list[JsonObject]:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
+from kvstore_kube.kube_api.accessors import is_deleting, labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -13,6 +14,7 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pod_resources import is_sidecar
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kube_api.selectors import LabelSelector, Operator, Requirement, label_selector
 from kvstore_kube.scheduler.volumes import PodVolumes
@@ -88,10 +90,6 @@ def _container_requests(container: JsonObject, defaults: Amounts) -> dict[str, i
     return {**defaults, **amounts(object_at(container, "resources", "requests"))}
 
 
-def _is_sidecar(init_container: JsonObject) -> bool:
-    return string_at(init_container, "restartPolicy") == "Always"
-
-
 def _requests(pod: JsonObject, defaults: Amounts) -> dict[str, int]:
     """Return a pod's effective requests: the peak over its init phase and normal operation.
 
@@ -104,7 +102,7 @@ def _requests(pod: JsonObject, defaults: Amounts) -> dict[str, int]:
     peak: dict[str, int] = {}
     for container in list_at(pod, "spec", "initContainers"):
         own = _container_requests(container, defaults)
-        if _is_sidecar(container):
+        if is_sidecar(container):
             sidecars = added(sidecars, own)
             peak = _larger(peak, sidecars)
         else:
@@ -126,22 +124,22 @@ class PodInfo:
     @cached_property
     def uid(self) -> str:
         """The pod's UID."""
-        return string_at(self.pod, "metadata", "uid")
+        return uid_of(self.pod)
 
     @cached_property
     def name(self) -> str:
         """The pod's name."""
-        return string_at(self.pod, "metadata", "name")
+        return name_of(self.pod)
 
     @cached_property
     def namespace(self) -> str:
         """The pod's namespace."""
-        return string_at(self.pod, "metadata", "namespace")
+        return namespace_of(self.pod)
 
     @cached_property
     def labels(self) -> JsonObject:
         """The pod's labels."""
-        return object_at(self.pod, "metadata", "labels")
+        return labels_of(self.pod)
 
     @cached_property
     def spec(self) -> JsonObject:
@@ -151,7 +149,7 @@ class PodInfo:
     @cached_property
     def is_terminating(self) -> bool:
         """Whether the pod is being deleted."""
-        return bool(string_at(self.pod, "metadata", "deletionTimestamp"))
+        return is_deleting(self.pod)
 
     @cached_property
     def priority(self) -> int:
@@ -172,9 +170,7 @@ class PodInfo:
     def host_ports(self) -> tuple[HostPort, ...]:
         """The host ports of the pod's containers and sidecars."""
         sidecars = [
-            container
-            for container in list_at(self.spec, "initContainers")
-            if _is_sidecar(container)
+            container for container in list_at(self.spec, "initContainers") if is_sidecar(container)
         ]
         return tuple(_host_ports([*list_at(self.spec, "containers"), *sidecars], self.spec))
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from kvstore_kube.kube_api.accessors import namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, string_at
 from kvstore_kube.kube_api.selectors import label_selector
 from kvstore_kube.kube_api.times import unix_of
@@ -122,7 +123,7 @@ def _by_protection(
 
 
 def _covers(budget: JsonObject, pod: PodInfo) -> bool:
-    if string_at(budget, "metadata", "namespace") != pod.namespace or not pod.labels:
+    if namespace_of(budget) != pod.namespace or not pod.labels:
         return False
     disrupted: Mapping[str, object] = member(budget, "status", "disruptedPods") or {}
     return pod.name not in disrupted and label_selector(member(budget, "spec", "selector")).matches(

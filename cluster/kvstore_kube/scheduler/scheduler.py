@@ -33,6 +33,15 @@ from kvstore_kube.informer.resources import (
 from kvstore_kube.informer.service_selection import services_for
 from kvstore_kube.informer.store import Change, key_of
 from kvstore_kube.informer.volume_matching import is_for, reserved
+from kvstore_kube.kube_api.accessors import (
+    condition,
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    owners_of,
+    uid_of,
+)
 from kvstore_kube.kube_api.disruption import disruption_target
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
@@ -146,7 +155,7 @@ class Scheduler:
 
     async def bind(self, pod: JsonObject, node_name: str) -> None:
         """Send the binding to the API server, and requeue the pod if that fails."""
-        key, uid = key_of(pod), string_at(pod, "metadata", "uid")
+        key, uid = key_of(pod), uid_of(pod)
         binding = {
             "apiVersion": "v1",
             "kind": "Binding",
@@ -221,7 +230,7 @@ class Scheduler:
 
         Return whether it worked.
         """
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         if uid not in self._unknown:
             return True
         try:
@@ -264,18 +273,15 @@ class Scheduler:
         return volumes_of(pod, self._claims.get, self._volumes, self._classes.get)
 
     def _labels_of_namespaces(self) -> Mapping[str, JsonObject]:
-        return {
-            string_at(namespace, "metadata", "name"): object_at(namespace, "metadata", "labels")
-            for namespace in self._namespaces.all()
-        }
+        return {name_of(namespace): labels_of(namespace) for namespace in self._namespaces.all()}
 
     def _kind_of(self, pod: JsonObject) -> LabelSelector | None:
         """Return the combined selector of a pod's Services and controller, if it has any."""
-        namespace = string_at(pod, "metadata", "namespace")
+        namespace = namespace_of(pod)
         requirements: list[Requirement] = []
         for service in services_for(pod, self._services):
             requirements += equality_selector(member(service, "spec", "selector")).requirements
-        for reference in list_at(pod, "metadata", "ownerReferences"):
+        for reference in owners_of(pod):
             store = self._owners.get(string_at(reference, "kind"))
             owner = store.get(f"{namespace}/{string_at(reference, 'name')}") if store else None
             if owner is not None and reference.get("controller") is True:
@@ -309,22 +315,15 @@ class Scheduler:
         why = f"{self._name}: preempting to accommodate a higher priority pod"
         for victim in candidate.victims:
             now = timestamp(self._clock.unix())
-            condition = disruption_target("PreemptionByScheduler", why, now)
+            target = disruption_target("PreemptionByScheduler", why, now)
             with Ignoring(is_not_found):
-                await self._set_condition(victim.pod, condition)
+                await self._set_condition(victim.pod, target)
                 await self._api.delete(ref_to(PODS, victim.pod), DeleteOptions(uid=victim.uid))
             text = f"Preempted by pod {info.uid} on node {candidate.node_name}"
             self._recorder.normal(victim.pod, "Preempted", text)
 
     async def _set_unschedulable(self, pod: JsonObject, message: str, nominated: str) -> None:
-        before: JsonObject = next(
-            (
-                one
-                for one in list_at(pod, "status", "conditions")
-                if string_at(one, "type") == "PodScheduled"
-            ),
-            {},
-        )
+        before = condition(pod, "PodScheduled")
         # A release that does not track generations drops the field.
         generation = pod["metadata"].get("generation")
         is_current = before.get("observedGeneration", generation) == generation
@@ -333,7 +332,7 @@ class Scheduler:
             not nominated or string_at(pod, "status", "nominatedNodeName") == nominated
         ):
             return
-        condition = {
+        unscheduled = {
             "type": "PodScheduled",
             "status": "False",
             "reason": "Unschedulable",
@@ -342,13 +341,13 @@ class Scheduler:
             or timestamp(self._clock.unix()),
         }
         more = {"nominatedNodeName": nominated} if nominated else {}
-        await self._set_condition(pod, condition, more)
+        await self._set_condition(pod, unscheduled, more)
 
     async def _set_condition(
-        self, pod: JsonObject, condition: JsonObject, more: JsonObject | None = None
+        self, pod: JsonObject, new: JsonObject, more: JsonObject | None = None
     ) -> None:
         observed = observed_generation(pod)
-        patch = {"status": {"conditions": [condition | observed], **(more or {})}}
+        patch = {"status": {"conditions": [new | observed], **(more or {})}}
         await self._api.patch(
             ref_to(PODS, pod), patch, kind=PatchKind.STRATEGIC, subresource="status"
         )
@@ -360,19 +359,17 @@ class Scheduler:
         return (
             not string_at(pod, "spec", "nodeName")
             and (string_at(pod, "spec", "schedulerName") or DEFAULT_NAME) == self._name
-            and not string_at(pod, "metadata", "deletionTimestamp")
+            and not is_deleting(pod)
             and not list_at(pod, "spec", "schedulingGates")
-            and not self._cache.is_assumed(string_at(pod, "metadata", "uid"))
+            and not self._cache.is_assumed(uid_of(pod))
         )
 
     def _pod_changed(self, change: Change) -> None:
         now = self._clock.monotonic()
         pod = change.object
-        uid = string_at(pod, "metadata", "uid")
-        if change.old is not None and string_at(change.old, "metadata", "uid") != uid:
-            self._cache.remove_pod(
-                string_at(change.old, "metadata", "uid")
-            )  # it was recreated under the same name
+        uid = uid_of(pod)
+        if change.old is not None and uid_of(change.old) != uid:
+            self._cache.remove_pod(uid_of(change.old))  # it was recreated under the same name
         if change.new is not None:
             self._cache.set_pod(change.new)
         if change.new is None:
@@ -414,7 +411,7 @@ def _named(pod: JsonObject) -> JsonObject:
 
 def _labels_changed(change: Change) -> bool:
     old: JsonObject = change.old or {}
-    return object_at(old, "metadata", "labels") != object_at(change.object, "metadata", "labels")
+    return labels_of(old) != labels_of(change.object)
 
 
 def _spec_changed(change: Change) -> bool:
@@ -425,8 +422,4 @@ def _spec_changed(change: Change) -> bool:
 
 def _scheduling_fields(node: JsonObject) -> Sequence[object]:
     """Return the fields of a node that affect scheduling."""
-    return (
-        object_at(node, "metadata", "labels"),
-        object_at(node, "spec"),
-        object_at(node, "status", "allocatable"),
-    )
+    return (labels_of(node), object_at(node, "spec"), object_at(node, "status", "allocatable"))

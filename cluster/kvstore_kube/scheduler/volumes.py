@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from kvstore_kube.informer.volume_matching import chosen, is_reached, requested
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.volume_claims import (
     SELECTED_NODE,
@@ -68,7 +69,7 @@ class Arrangement:
 
 def volumes_of(pod: JsonObject, claims: Find, volumes: Volumes, classes: Find) -> PodVolumes:
     """Collect the node constraints of a pod's claims."""
-    namespace = string_at(pod, "metadata", "namespace")
+    namespace = namespace_of(pod)
     places: list[JsonObject] = []
     undecided: list[UnboundClaim] = []
     exclusive: set[str] = set()
@@ -77,7 +78,7 @@ def volumes_of(pod: JsonObject, claims: Find, volumes: Volumes, classes: Find) -
         claim = claims(key)
         if claim is None:
             return PodVolumes(f'persistentvolumeclaim "{name}" not found')
-        if string_at(claim, "metadata", "deletionTimestamp"):
+        if is_deleting(claim):
             return PodVolumes(f'persistentvolumeclaim "{name}" is being deleted')
         if ONE_POD in list_at(claim, "spec", "accessModes"):
             exclusive.add(key)
@@ -101,7 +102,7 @@ def arranged(volumes: PodVolumes, labels: Mapping[str, Any], node_name: str) -> 
     taken: set[str] = set()
 
     def is_possible(volume: JsonObject) -> bool:
-        is_taken = string_at(volume, "metadata", "name") in taken
+        is_taken = name_of(volume) in taken
         return not is_taken and is_reached(volume, labels, node_name)
 
     for wanted in volumes.undecided:
@@ -110,7 +111,7 @@ def arranged(volumes: PodVolumes, labels: Mapping[str, Any], node_name: str) -> 
             return None
         volume = None if selected else chosen(volumes.present, wanted.claim, is_possible)
         if volume is not None:
-            taken.add(string_at(volume, "metadata", "name"))
+            taken.add(name_of(volume))
             arrangement.reserve.append((volume, wanted.claim))
         elif _can_provision(wanted.storage_class, labels):
             arrangement.provision.append(wanted.claim)

@@ -6,6 +6,7 @@ from http import HTTPStatus
 import msgspec
 
 from kvstore_kube.apiserver.request.info import RequestInfo
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import JsonValue, list_at, member, string_at
 
 _TEXT_MAX = 100
@@ -17,7 +18,7 @@ def request_text(info: RequestInfo, query: Mapping[str, str], body: bytes) -> st
     if not info.is_resource:
         return f"{info.verb} --raw {info.path}"
     sent = parsed(body)
-    name = info.name or string_at(sent, "metadata", "name")
+    name = info.name or name_of(sent)
     if not name and (base := string_at(sent, "metadata", "generateName")):
         name = f"{base}*"
     version = query.get("resourceVersion") or string_at(sent, "metadata", "resourceVersion")
@@ -42,7 +43,7 @@ def response_text(code: int, body: bytes) -> str:
     if code >= HTTPStatus.BAD_REQUEST:
         return one_line(f"{code} {string_at(obj, 'reason')}: {string_at(obj, 'message')}")
     if code == HTTPStatus.CREATED:
-        return f"created {string_at(obj, 'metadata', 'name')}{_state(obj)}"
+        return f"created {name_of(obj)}{_state(obj)}"
     if member(obj, "items") is not None:
         return f"{len(list_at(obj, 'items'))} found{_state(obj)}"
     return f"ok{_state(obj)}"
@@ -56,7 +57,7 @@ def event_text(resource: str, line: bytes) -> str:
         return f"sees its watch of {resource} fail: {member(obj, 'code')} " + string_at(
             obj, "reason"
         )
-    name = string_at(obj, "metadata", "name")
+    name = name_of(obj)
     return f"sees {kind} {resource}/{name}{_state(obj)}" if name else ""
 
 

@@ -5,8 +5,6 @@ from dataclasses import dataclass
 from kvstore_kube.controllers.autoscaling.behavior import History
 from kvstore_kube.controllers.autoscaling.metrics import Measurement, Meter, Read
 from kvstore_kube.controllers.autoscaling.replicas import TOLERANCE, NoMetric, Workload
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import condition
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable, is_conflict
 from kvstore_kube.informer.conditions import observed_generation, with_conditions
 from kvstore_kube.informer.controller import Controller
@@ -15,6 +13,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import AUTOSCALERS, PODS
 from kvstore_kube.informer.store import Change, key_of
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import condition, labels_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 from kvstore_kube.kube_api.quantity import NANO, parse_quantity
 from kvstore_kube.kube_api.selectors import (
@@ -90,7 +89,7 @@ class _Sync:
     def __init__(self, autoscaler: JsonObject) -> None:
         self.autoscaler = autoscaler
         self.spec = object_at(autoscaler, "spec")
-        self.namespace = string_at(autoscaler, "metadata", "namespace")
+        self.namespace = namespace_of(autoscaler)
         self.fields = dict(object_at(autoscaler, "status"))
         self._conditions: dict[str, JsonObject] = {}
 
@@ -290,7 +289,7 @@ class AutoscalerController(Controller):
 
 
 def _matching(selector: LabelSelector, pods: list[JsonObject]) -> list[JsonObject]:
-    return [pod for pod in pods if selector.matches(object_at(pod, "metadata", "labels"))]
+    return [pod for pod in pods if selector.matches(labels_of(pod))]
 
 
 def _tolerance(spec: JsonObject, direction: str) -> float:

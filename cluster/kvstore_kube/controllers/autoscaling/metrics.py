@@ -9,6 +9,7 @@ from kvstore_kube.controllers.autoscaling import replicas
 from kvstore_kube.controllers.autoscaling.replicas import NoMetric, Proposal, Sample, Workload
 from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.discovery import Kinds, UnknownKind
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.quantity import NANO, Family, Quantity, parse_quantity
 from kvstore_kube.kube_api.selectors import label_selector
@@ -105,7 +106,7 @@ class Meter:
             ]
             if used and None not in used:
                 since = unix_of(string_at(pod, "timestamp")) - duration_s(string_at(pod, "window"))
-                samples[string_at(pod, "metadata", "name")] = Sample(sum(map(_milli, used)), since)
+                samples[name_of(pod)] = Sample(sum(map(_milli, used)), since)
         return samples
 
     async def _path_of(self, reference: JsonObject) -> tuple[str, ...]:

@@ -5,7 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kvstore_kube.controllers.common.pod_state import condition, is_deleting, is_ready, phase
+from kvstore_kube.controllers.common.pod_state import is_ready, phase
+from kvstore_kube.kube_api.accessors import condition, is_deleting, name_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import aggregated, amounts, is_sidecar
 from kvstore_kube.kube_api.quantity import parse_quantity
@@ -73,7 +74,7 @@ def for_utilization(
         NoMetric: no ready pod is measured, or a request is missing.
     """
     groups = _grouped(workload, samples, resource)
-    requests = {_name(pod): _request(pod, resource, container) for pod in workload.pods}
+    requests = {name_of(pod): _request(pod, resource, container) for pod in workload.pods}
     if not any(requests[name] for name in groups.measured):
         raise NoMetric(f"the pods request no {resource}")
 
@@ -146,7 +147,7 @@ def _cautious(
 def _grouped(workload: Workload, samples: Mapping[str, Sample], resource: str) -> _Groups:
     groups = _Groups({}, [], [])
     for pod in _pods(workload):
-        name = _name(pod)
+        name = name_of(pod)
         if is_deleting(pod) or phase(pod) == "Failed":
             continue
         if phase(pod) == "Pending":
@@ -177,15 +178,15 @@ def _request(pod: JsonObject, resource: str, container: str) -> int:
     spec = object_at(pod, "spec")
     if not container and (own := amounts(spec, "requests")):
         if (amount := (aggregated(spec, "requests") | own).get(resource)) is None:
-            raise NoMetric(f"missing pod-level request for {resource} in Pod {_name(pod)}")
+            raise NoMetric(f"missing pod-level request for {resource} in Pod {name_of(pod)}")
         return amount.milli + parse_quantity(string_at(spec, "overhead", resource) or "0").milli
     running = [*list_at(spec, "containers"), *filter(is_sidecar, list_at(spec, "initContainers"))]
     if not (counted := [declared for declared in running if container in ("", declared["name"])]):
-        raise NoMetric(f"container {container} not found in Pod {_name(pod)}")
+        raise NoMetric(f"container {container} not found in Pod {name_of(pod)}")
     total = 0
     for declared in counted:
         if (amount := amounts(declared, "requests").get(resource)) is None:
-            where = f"container {declared['name']} of Pod {_name(pod)}"
+            where = f"container {declared['name']} of Pod {name_of(pod)}"
             raise NoMetric(f"missing request for {resource} in {where}")
         total += amount.milli
     return total
@@ -199,7 +200,3 @@ def _pods(workload: Workload) -> Sequence[JsonObject]:
 
 def _average(values: Mapping[str, int]) -> int:
     return sum(values.values()) // len(values)
-
-
-def _name(pod: JsonObject) -> str:
-    return string_at(pod, "metadata", "name")

@@ -4,14 +4,8 @@ from collections.abc import Sequence
 
 from kvstore_kube.controllers.batch import cron_plan
 from kvstore_kube.controllers.batch.job_plan import is_over
-from kvstore_kube.controllers.common.ownership import (
-    controller_ref,
-    controller_uids,
-    owner_key,
-    uid_of,
-)
+from kvstore_kube.controllers.common.ownership import controller_ref, controller_uids, owner_key
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import (
     ApiError,
     DeleteOptions,
@@ -26,13 +20,9 @@ from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import CRON_JOBS, JOBS
 from kvstore_kube.informer.store import Change
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.cron_schedule import BadSchedule, Schedule
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    list_at,
-    member,
-    string_at,
-)
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.times import timestamp
 
 _TIMER_SLACK_S = 0.1
@@ -112,12 +102,10 @@ class CronJobController(Controller):
         policy = string_at(cron_job, "spec", "concurrencyPolicy")
         if policy in ("Forbid", "Replace"):
             # The cache may lack the latest Job, and these policies forbid concurrent runs.
-            listed = await self._api.list(
-                JOBS, namespace=string_at(cron_job, "metadata", "namespace")
-            )
+            listed = await self._api.list(JOBS, namespace=namespace_of(cron_job))
             jobs = [job for job in listed.items if uid_of(cron_job) in controller_uids(job)]
         name = cron_plan.job_name(cron_job, due.at)
-        if any(string_at(job, "metadata", "name") == name for job in jobs):
+        if any(name_of(job) == name for job in jobs):
             return due.at, jobs
         active = [job for job in jobs if not is_over(job)]
         if active and policy == "Forbid":
@@ -133,7 +121,7 @@ class CronJobController(Controller):
 
     async def _create(self, cron_job: JsonObject, body: JsonObject) -> JsonObject | None:
         metadata = {**body["metadata"], "ownerReferences": [controller_ref(cron_job)]}
-        name = string_at(body, "metadata", "name")
+        name = name_of(body)
         try:
             created = await self._api.create(JOBS, {**body, "metadata": metadata})
         except ApiError as error:

@@ -4,9 +4,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 
-from kvstore_kube.controllers.batch.job_plan import has_condition, is_over
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import condition
+from kvstore_kube.controllers.batch.job_plan import is_over
+from kvstore_kube.kube_api.accessors import (
+    condition,
+    has_condition,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from kvstore_kube.kube_api.cron_schedule import BadSchedule, Schedule, read_schedule
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 from kvstore_kube.kube_api.times import unix_of
@@ -55,7 +61,7 @@ def due(cron_job: JsonObject, schedule: Schedule, *, now: float) -> Due:
 
 def job_name(cron_job: JsonObject, at: float) -> str:
     """Return a Job name derived from the scheduled time, which makes creation idempotent."""
-    return f"{string_at(cron_job, 'metadata', 'name')}-{int(at) // 60}"
+    return f"{name_of(cron_job)}-{int(at) // 60}"
 
 
 def job_of(cron_job: JsonObject, at: float, zone: tzinfo) -> JsonObject:
@@ -67,8 +73,8 @@ def job_of(cron_job: JsonObject, at: float, zone: tzinfo) -> JsonObject:
         "kind": "Job",
         "metadata": {
             "name": job_name(cron_job, at),
-            "namespace": string_at(cron_job, "metadata", "namespace"),
-            "labels": object_at(template, "metadata", "labels"),
+            "namespace": namespace_of(cron_job),
+            "labels": labels_of(template),
             "annotations": {**object_at(template, "metadata", "annotations"), SCHEDULED_AT: stamp},
         },
         "spec": object_at(template, "spec"),
@@ -80,8 +86,8 @@ def reference(job: JsonObject) -> JsonObject:
     return {
         "apiVersion": "batch/v1",
         "kind": "Job",
-        "namespace": string_at(job, "metadata", "namespace"),
-        "name": string_at(job, "metadata", "name"),
+        "namespace": namespace_of(job),
+        "name": name_of(job),
         "uid": uid_of(job),
     }
 
@@ -124,7 +130,7 @@ def surplus(cron_job: JsonObject, jobs: Sequence[JsonObject]) -> list[JsonObject
 
 def _started(job: JsonObject) -> tuple[float, str]:
     began = string_at(job, "status", "startTime") or string_at(job, "metadata", "creationTimestamp")
-    return unix_of(began), string_at(job, "metadata", "name")
+    return unix_of(began), name_of(job)
 
 
 def finished_at(job: JsonObject) -> float | None:

@@ -5,14 +5,21 @@ from collections.abc import Iterable, Sequence
 from kvstore_kube.controllers.batch import job_plan, job_status
 from kvstore_kube.controllers.batch.job_plan import FINALIZER, JobFailure
 from kvstore_kube.controllers.batch.job_policy import is_ignored
-from kvstore_kube.controllers.common.ownership import controller_of, owner_key, uid_of
+from kvstore_kube.controllers.common.ownership import controller_of, owner_key
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
-from kvstore_kube.controllers.common.pod_state import is_active, is_deleting
+from kvstore_kube.controllers.common.pod_state import is_active
 from kvstore_kube.informer.api import Ignoring, PatchKind, is_not_found, ref_to
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import JOBS, PODS
 from kvstore_kube.informer.store import Change, split_key
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.accessors import (
+    finalizers_of,
+    has_condition,
+    is_deleting,
+    namespace_of,
+    uid_of,
+)
+from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 JOB_CONTROLLER = "kubernetes.io/job-controller"
 
@@ -103,11 +110,7 @@ class JobController(PodOwnerController):
         for pod in pods:
             if not job_plan.is_tracked(pod):
                 continue
-            kept = [
-                finalizer
-                for finalizer in list_at(pod, "metadata", "finalizers")
-                if finalizer != FINALIZER
-            ]
+            kept = [finalizer for finalizer in finalizers_of(pod) if finalizer != FINALIZER]
             metadata = {
                 "uid": uid_of(pod),
                 "resourceVersion": string_at(pod, "metadata", "resourceVersion"),
@@ -128,7 +131,7 @@ class JobController(PodOwnerController):
         super()._pod_changed(change)
         pod = change.new
         if pod is not None and controller_of(pod) is None and job_plan.is_tracked(pod):
-            self.enqueue(f"{string_at(pod, 'metadata', 'namespace')}/")
+            self.enqueue(f"{namespace_of(pod)}/")
 
     async def _write_status(
         self, job: JsonObject, pods: Sequence[JsonObject], failing: JobFailure | None
@@ -137,7 +140,7 @@ class JobController(PodOwnerController):
         if wanted == object_at(job, "status"):
             return
         written = await self._api.update(JOBS, {**job, "status": wanted}, subresource="status")
-        if job_plan.has_condition(written, "Complete"):
+        if has_condition(written, "Complete"):
             self._recorder.normal(job, "Completed", "Job completed")
-        elif job_plan.has_condition(written, "Failed") and failing is not None:
+        elif has_condition(written, "Failed") and failing is not None:
             self._recorder.warning(job, failing.reason, failing.message)

@@ -9,15 +9,23 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.batch import job_policy
-from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import (
-    condition,
     is_active,
-    is_deleting,
     is_finished,
     is_ready,
     phase,
     restarts,
+)
+from kvstore_kube.kube_api.accessors import (
+    condition,
+    created_at,
+    finalizers_of,
+    has_condition,
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
 )
 from kvstore_kube.kube_api.objects import (
     JsonObject,
@@ -71,11 +79,6 @@ def is_over(job: JsonObject) -> bool:
     return has_condition(job, "Complete") or has_condition(job, "Failed")
 
 
-def has_condition(job: JsonObject, kind: str) -> bool:
-    """Whether the Job's condition of type `kind` is True."""
-    return string_at(condition(job, kind), "status") == "True"
-
-
 def is_indexed(job: JsonObject) -> bool:
     """Whether the Job's completion mode is Indexed."""
     return string_at(job, "spec", "completionMode") == "Indexed"
@@ -89,7 +92,7 @@ def index_of(pod: JsonObject) -> int | None:
 
 def is_tracked(pod: JsonObject) -> bool:
     """Whether the pod still has the tracking finalizer."""
-    return FINALIZER in list_at(pod, "metadata", "finalizers")
+    return FINALIZER in finalizers_of(pod)
 
 
 def is_ended(job: JsonObject, pod: JsonObject) -> bool:
@@ -309,9 +312,9 @@ def _duplicates(active: Sequence[JsonObject], ended: Counts) -> list[JsonObject]
 
 def _deletion_rank(pod: JsonObject) -> tuple[bool, bool, float, str]:
     """Sort key for deletion: unbound pods first, then unready ones, then the youngest."""
-    created = unix_of(string_at(pod, "metadata", "creationTimestamp"))
+    created = created_at(pod)
     node = bool(string_at(pod, "spec", "nodeName"))
-    return (node, is_ready(pod), -created, string_at(pod, "metadata", "name"))
+    return (node, is_ready(pod), -created, name_of(pod))
 
 
 def _backoff_until(pods: Sequence[JsonObject], ended: Counts) -> float:
@@ -340,12 +343,12 @@ def _ended_at(pod: JsonObject) -> float:
 def pod_of(job: JsonObject, index: int | None, failures: int = 0) -> JsonObject:
     """Build a pod for the Job. `failures` is the failure count of its index."""
     template = object_at(job, "spec", "template")
-    name = string_at(job, "metadata", "name")
+    name = name_of(job)
     metadata: JsonObject = {
-        "namespace": string_at(job, "metadata", "namespace"),
-        "labels": dict(object_at(template, "metadata", "labels")),
+        "namespace": namespace_of(job),
+        "labels": dict(labels_of(template)),
         "annotations": dict(object_at(template, "metadata", "annotations")),
-        "finalizers": [*list_at(template, "metadata", "finalizers"), FINALIZER],
+        "finalizers": [*finalizers_of(template), FINALIZER],
         "generateName": f"{name}-" if index is None else f"{name}-{index}-",
     }
     spec = dict(object_at(template, "spec"))

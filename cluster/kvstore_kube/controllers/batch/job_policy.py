@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from kvstore_kube.controllers.common.pod_state import phase
+from kvstore_kube.kube_api.accessors import conditions_of, name_of, namespace_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -40,7 +41,7 @@ def verdict(job: JsonObject, pod: JsonObject) -> Verdict:
 
 
 def _name(pod: JsonObject) -> str:
-    return f"{string_at(pod, 'metadata', 'namespace')}/{string_at(pod, 'metadata', 'name')}"
+    return f"{namespace_of(pod)}/{name_of(pod)}"
 
 
 def _exit_code(rule: JsonObject, pod: JsonObject) -> str:
@@ -64,7 +65,7 @@ def _condition(rule: JsonObject, pod: JsonObject) -> str:
     """Describe the pod's condition that matches the rule; empty if there is none."""
     present = {
         (string_at(condition, "type"), string_at(condition, "status"))
-        for condition in list_at(pod, "status", "conditions")
+        for condition in conditions_of(pod)
     }
     for wanted in list_at(rule, "onPodConditions"):
         kind = string_at(wanted, "type")

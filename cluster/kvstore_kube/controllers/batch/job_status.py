@@ -16,23 +16,10 @@ from kvstore_kube.controllers.batch.job_plan import (
     text_of,
     uncounted,
 )
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import (
-    condition,
-    is_active,
-    is_deleting,
-    is_finished,
-    is_ready,
-)
+from kvstore_kube.controllers.common.pod_state import is_active, is_finished, is_ready
 from kvstore_kube.informer.conditions import with_conditions
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    integer_at,
-    list_at,
-    member,
-    object_at,
-    string_at,
-)
+from kvstore_kube.kube_api.accessors import condition, conditions_of, is_deleting, uid_of
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp
 
 
@@ -120,7 +107,7 @@ def status(
         if is_settled:
             updates.append(_true_condition("Complete", reason, text))
             result["completionTime"] = timestamp(now)
-    before = list_at(job, "status", "conditions")
+    before = conditions_of(job)
     conditions = with_conditions(before, [_probed(update, now) for update in updates], now)
     if conditions:
         result["conditions"] = _unchanged(conditions, before)

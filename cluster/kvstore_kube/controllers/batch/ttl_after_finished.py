@@ -1,21 +1,12 @@
 """The TTL-after-finished controller."""
 
 from kvstore_kube.controllers.batch import cron_plan
-from kvstore_kube.controllers.common.ownership import (
-    uid_of,
-)
-from kvstore_kube.controllers.common.pod_state import is_deleting
-from kvstore_kube.informer.api import (
-    DeleteOptions,
-    delete_if_there,
-    ref_to,
-)
+from kvstore_kube.informer.api import DeleteOptions, delete_if_there, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import JOBS
-from kvstore_kube.kube_api.objects import (
-    integer_at,
-)
+from kvstore_kube.kube_api.accessors import is_deleting, uid_of
+from kvstore_kube.kube_api.objects import integer_at
 
 
 class TtlAfterFinishedController(Controller):

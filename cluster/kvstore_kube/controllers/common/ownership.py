@@ -3,24 +3,20 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from kvstore_kube.controllers.common.pod_state import is_deleting
-from kvstore_kube.informer.api import (
-    Api,
-    Ignoring,
-    PatchKind,
-    get_if_there,
-    is_not_found,
-    ref_to,
-)
+from kvstore_kube.informer.api import Api, Ignoring, PatchKind, get_if_there, is_not_found, ref_to
 from kvstore_kube.informer.store import Store
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
+from kvstore_kube.kube_api.accessors import (
+    finalizers_of,
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    owners_of,
+    uid_of,
+)
+from kvstore_kube.kube_api.objects import JsonObject, member, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import LabelSelector
-
-
-def uid_of(value: JsonObject) -> str:
-    """Return `metadata.uid`."""
-    return string_at(value, "metadata", "uid")
 
 
 def controller_ref(owner: JsonObject) -> JsonObject:
@@ -28,7 +24,7 @@ def controller_ref(owner: JsonObject) -> JsonObject:
     return {
         "apiVersion": string_at(owner, "apiVersion"),
         "kind": string_at(owner, "kind"),
-        "name": string_at(owner, "metadata", "name"),
+        "name": name_of(owner),
         "uid": uid_of(owner),
         "controller": True,
         "blockOwnerDeletion": True,
@@ -37,7 +33,7 @@ def controller_ref(owner: JsonObject) -> JsonObject:
 
 def controller_of(value: JsonObject) -> JsonObject | None:
     """Return the ownerReference of an object's controller; None if it has none."""
-    for owner in list_at(value, "metadata", "ownerReferences"):
+    for owner in owners_of(value):
         if member(owner, "controller") is True:
             return dict(owner)
     return None
@@ -48,7 +44,7 @@ def owner_key(value: JsonObject, kind: str) -> str | None:
     owner = controller_of(value)
     if owner is None or string_at(owner, "kind") != kind:
         return None
-    return f"{string_at(value, 'metadata', 'namespace')}/{string_at(owner, 'name')}"
+    return f"{namespace_of(value)}/{string_at(owner, 'name')}"
 
 
 def controller_uids(value: JsonObject) -> list[str]:
@@ -62,11 +58,9 @@ def candidates(store: Store, owner: JsonObject) -> list[JsonObject]:
 
     `store` needs the index "controller", by `controller_uids`.
     """
-    namespace = string_at(owner, "metadata", "namespace")
+    namespace = namespace_of(owner)
     return store.by_index("controller", uid_of(owner)) + [
-        orphan
-        for orphan in store.by_index("controller", "")
-        if string_at(orphan, "metadata", "namespace") == namespace
+        orphan for orphan in store.by_index("controller", "") if namespace_of(orphan) == namespace
     ]
 
 
@@ -85,7 +79,7 @@ def claims(owner: JsonObject, selector: LabelSelector, candidates: Iterable[Json
     is_terminating = is_deleting(owner)
     for candidate in candidates:
         controller = controller_of(candidate)
-        is_wanted = selector.matches(member(candidate, "metadata", "labels") or {})
+        is_wanted = selector.matches(labels_of(candidate))
         if controller is None:
             if is_wanted and not is_terminating and not is_deleting(candidate):
                 sorted_out.to_adopt.append(candidate)
@@ -112,14 +106,14 @@ async def claim(  # noqa: PLR0913  # two resources and their objects
     owner that is being deleted, or was recreated under the same name, adopts nothing.
     """
     for dependent in sorted_out.to_release:
-        kept = [name for name in list_at(dependent, "metadata", "finalizers") if name != finalizer]
+        kept = [name for name in finalizers_of(dependent) if name != finalizer]
         await _set_owners(api, dependents, dependent, _others(dependent, uid_of(owner)), kept)
     if not sorted_out.to_adopt or not await _is_alive(api, owners, owner):
         return sorted_out.owned
     adopted: list[JsonObject] = []
     for dependent in sorted_out.to_adopt:
-        wanted = [*list_at(dependent, "metadata", "ownerReferences"), controller_ref(owner)]
-        held = list_at(dependent, "metadata", "finalizers")
+        wanted = [*owners_of(dependent), controller_ref(owner)]
+        held = finalizers_of(dependent)
         if finalizer and finalizer not in held:
             held = [*held, finalizer]
         changed = await _set_owners(api, dependents, dependent, wanted, held)
@@ -134,7 +128,7 @@ async def _is_alive(api: Api, owners: Resource, owner: JsonObject) -> bool:
 
 
 def _others(dependent: JsonObject, uid: str) -> list[JsonObject]:
-    owners = list_at(dependent, "metadata", "ownerReferences")
+    owners = owners_of(dependent)
     return [owner for owner in owners if string_at(owner, "uid") != uid]
 
 
@@ -151,7 +145,7 @@ async def _set_owners(
         "resourceVersion": string_at(dependent, "metadata", "resourceVersion"),
         "ownerReferences": owners,
     }
-    if finalizers != list_at(dependent, "metadata", "finalizers"):
+    if finalizers != finalizers_of(dependent):
         metadata["finalizers"] = finalizers
     with Ignoring(is_not_found):
         return await api.patch(

@@ -14,14 +14,14 @@ from kvstore_kube.controllers.common.ownership import (
     controller_ref,
     controller_uids,
     owner_key,
-    uid_of,
 )
-from kvstore_kube.controllers.common.pod_state import is_active, is_deleting
+from kvstore_kube.controllers.common.pod_state import is_active
 from kvstore_kube.informer.api import ApiError, DeleteOptions, Unreachable, is_not_found, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.accessors import is_deleting, labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, member, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import LabelSelector, label_selector
@@ -92,16 +92,13 @@ class PodOwnerController(Controller):
         if not self._expectations.are_overdue(key, self.clock.monotonic()):
             return
         selector = self.selector(owner)
-        live = await self._api.list(
-            PODS, namespace=string_at(owner, "metadata", "namespace"), labels=str(selector)
-        )
+        live = await self._api.list(PODS, namespace=namespace_of(owner), labels=str(selector))
 
         def states(pods: Iterable[JsonObject]) -> dict[str, bool]:
             return {
                 uid_of(pod): is_deleting(pod)
                 for pod in pods
-                if controller_uids(pod) == [uid]
-                and selector.matches(member(pod, "metadata", "labels") or {})
+                if controller_uids(pod) == [uid] and selector.matches(labels_of(pod))
             }
 
         if states(live.items) == states(self._pods.by_index("controller", uid)):
@@ -134,7 +131,7 @@ class PodOwnerController(Controller):
                 return
             self._recorder.warning(owner, "FailedCreate", f"Error creating: {error.message}")
             raise
-        name = string_at(created, "metadata", "name")
+        name = name_of(created)
         self._recorder.normal(owner, "SuccessfulCreate", f"Created pod: {name}")
 
     async def delete_pods(
@@ -155,7 +152,7 @@ class PodOwnerController(Controller):
         return None
 
     async def _delete_one(self, key: str, owner: JsonObject, pod: JsonObject) -> None:
-        name = string_at(pod, "metadata", "name")
+        name = name_of(pod)
         try:
             await self._api.delete(ref_to(PODS, pod), DeleteOptions(uid=uid_of(pod)))
         except ApiError as error:
@@ -184,8 +181,8 @@ class PodOwnerController(Controller):
 
     def _offer(self, pod: JsonObject) -> None:
         """Reconcile all owners that may adopt an orphan."""
-        labels = member(pod, "metadata", "labels") or {}
-        for owner in self._owners.in_namespace(string_at(pod, "metadata", "namespace")):
+        labels = labels_of(pod)
+        for owner in self._owners.in_namespace(namespace_of(pod)):
             if self.selector(owner).matches(labels):
                 self.enqueue(key_of(owner))
 

@@ -1,8 +1,12 @@
 """Predicates and accessors for the state of pods. Pure."""
 
-from collections.abc import Mapping
-from typing import Any
-
+from kvstore_kube.kube_api.accessors import (
+    condition,
+    has_condition,
+    is_deleting,
+    name_of,
+    namespace_of,
+)
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -14,11 +18,6 @@ from kvstore_kube.kube_api.objects import (
 from kvstore_kube.kube_api.times import unix_of
 
 _FINISHED = ("Succeeded", "Failed")
-
-
-def is_deleting(value: JsonObject) -> bool:
-    """Whether the object is being deleted."""
-    return bool(string_at(value, "metadata", "deletionTimestamp"))
 
 
 def phase(pod: JsonObject) -> str:
@@ -36,17 +35,9 @@ def is_active(pod: JsonObject) -> bool:
     return not is_finished(pod) and not is_deleting(pod)
 
 
-def condition(value: Mapping[str, Any], kind: str) -> JsonObject:
-    """Return the object's status condition of type `kind`, or an empty dict."""
-    for found in list_at(value, "status", "conditions"):
-        if string_at(found, "type") == kind:
-            return dict(found)
-    return {}
-
-
 def is_ready(pod: JsonObject) -> bool:
     """Whether the pod's Ready condition is True."""
-    return string_at(condition(pod, "Ready"), "status") == "True"
+    return has_condition(pod, "Ready")
 
 
 def ready_since(pod: JsonObject) -> float:
@@ -72,8 +63,8 @@ def from_template(owner: JsonObject, template: JsonObject) -> JsonObject:
         for name in ("labels", "annotations", "finalizers")
         if (value := member(template, "metadata", name))
     }
-    metadata["namespace"] = string_at(owner, "metadata", "namespace")
-    metadata["generateName"] = string_at(owner, "metadata", "name") + "-"
+    metadata["namespace"] = namespace_of(owner)
+    metadata["generateName"] = name_of(owner) + "-"
     return {
         "apiVersion": "v1",
         "kind": "Pod",

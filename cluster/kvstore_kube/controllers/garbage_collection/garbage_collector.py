@@ -6,8 +6,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.garbage_collection.ownership_graph import (
     FOREGROUND,
     ORPHAN,
@@ -31,7 +29,14 @@ from kvstore_kube.informer.discovery import IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import Reflector
 from kvstore_kube.informer.store import Change, Store
-from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
+from kvstore_kube.kube_api.accessors import (
+    finalizers_of,
+    is_deleting,
+    namespace_of,
+    owners_of,
+    uid_of,
+)
+from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
 
 logger = logging.getLogger(__name__)
@@ -218,7 +223,7 @@ class GarbageCollector(Controller):
     # --- objects that are being deleted
 
     async def _finish_deletion(self, node: Node, live: JsonObject) -> None:
-        finalizers = list_at(live, "metadata", "finalizers")
+        finalizers = finalizers_of(live)
         if ORPHAN in finalizers:
             for dependent in self._graph.dependents(node.uid):
                 await self._drop_owners(dependent, [node.uid])
@@ -236,9 +241,7 @@ class GarbageCollector(Controller):
 
     async def _drop_finalizer(self, node: Node, live: JsonObject, name: str) -> None:
         assert node.ref is not None, "a virtual object has no finalizers"
-        kept = [
-            finalizer for finalizer in list_at(live, "metadata", "finalizers") if finalizer != name
-        ]
+        kept = [finalizer for finalizer in finalizers_of(live) if finalizer != name]
         await self._patch(
             node.ref,
             {"finalizers": kept, "resourceVersion": string_at(live, "metadata", "resourceVersion")},
@@ -248,7 +251,7 @@ class GarbageCollector(Controller):
 
     async def _attempt_to_delete(self, node: Node, live: JsonObject) -> None:
         assert node.ref is not None, "a virtual object has no owners"
-        owners = list_at(live, "metadata", "ownerReferences")
+        owners = owners_of(live)
         if not owners:
             return
         classified = await self._classify(live, owners)
@@ -259,7 +262,7 @@ class GarbageCollector(Controller):
         has_blockers = any(
             not dependent.is_terminating for dependent in self._graph.dependents(node.uid)
         )
-        finalizers = list_at(live, "metadata", "finalizers")
+        finalizers = finalizers_of(live)
         if classified.waiting and has_blockers:
             policy = "Foreground"
         elif ORPHAN in finalizers:
@@ -274,7 +277,7 @@ class GarbageCollector(Controller):
         await delete_if_there(self._api, node.ref, options)
 
     async def _classify(self, dependent: JsonObject, owners: Sequence[JsonObject]) -> _Owners:
-        namespace = string_at(dependent, "metadata", "namespace")
+        namespace = namespace_of(dependent)
         classified = _Owners()
         for owner in owners:
             uid = string_at(owner, "uid")
@@ -310,7 +313,7 @@ class GarbageCollector(Controller):
 
     def _warn_invalid_namespace(self, dependent: JsonObject, owner: JsonObject) -> None:
         """Emit a warning event for an ownerReference that crosses namespaces."""
-        namespace = string_at(dependent, "metadata", "namespace")
+        namespace = namespace_of(dependent)
         version, kind, name, uid = (
             string_at(owner, part) for part in ("apiVersion", "kind", "name", "uid")
         )
@@ -319,7 +322,7 @@ class GarbageCollector(Controller):
         self._recorder.warning(dependent, "OwnerRefInvalidNamespace", why)
 
     def _waits(self, live: JsonObject) -> bool:
-        return is_deleting(live) and FOREGROUND in list_at(live, "metadata", "finalizers")
+        return is_deleting(live) and FOREGROUND in finalizers_of(live)
 
     async def _drop_owners(self, node: Node, uids: Sequence[str]) -> None:
         """Remove ownerReferences from an object, unless it has been deleted or recreated."""
@@ -328,11 +331,7 @@ class GarbageCollector(Controller):
         live = await self._live(node.ref, node.uid)
         if live is None:
             return
-        kept = [
-            owner
-            for owner in list_at(live, "metadata", "ownerReferences")
-            if string_at(owner, "uid") not in uids
-        ]
+        kept = [owner for owner in owners_of(live) if string_at(owner, "uid") not in uids]
         ref = ref_to(node.ref.resource, live)
         version = string_at(live, "metadata", "resourceVersion")
         await self._patch(ref, {"ownerReferences": kept, "resourceVersion": version})

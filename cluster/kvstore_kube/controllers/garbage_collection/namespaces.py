@@ -3,13 +3,13 @@
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import ApiError, Ignoring, is_not_found, update_status
 from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.discovery import IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import NAMESPACES
+from kvstore_kube.kube_api.accessors import conditions_of, finalizers_of, is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 
@@ -101,7 +101,7 @@ class NamespaceController(Controller):
         group = f".{resource.group}" if resource.group else ""
         content.remaining[f"{resource.plural}{group}"] = len(left)
         for obj in left:
-            for finalizer in list_at(obj, "metadata", "finalizers"):
+            for finalizer in finalizers_of(obj):
                 content.finalizers[finalizer] = content.finalizers.get(finalizer, 0) + 1
 
     async def _finalize(self, namespace: JsonObject) -> None:
@@ -166,10 +166,7 @@ def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[Js
             "All content-preserving finalizers finished",
         ),
     ]
-    before = {
-        string_at(condition, "type"): condition
-        for condition in list_at(namespace, "status", "conditions")
-    }
+    before = {string_at(condition, "type"): condition for condition in conditions_of(namespace)}
     updated = []
     for kind, problem, good, bad, text in conditions:
         state = "True" if problem else "False"

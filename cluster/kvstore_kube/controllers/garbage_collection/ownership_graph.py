@@ -8,10 +8,15 @@ API server can say which.
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import Ref, ref_to
-from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
+from kvstore_kube.kube_api.accessors import (
+    finalizers_of,
+    is_deleting,
+    namespace_of,
+    owners_of,
+    uid_of,
+)
+from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
 
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
@@ -89,11 +94,11 @@ class OwnershipGraph:
         before = {string_at(owner, "uid") for owner in node.owners}
         self._deleted.pop(uid, None)
         node.ref, node.is_deleted = ref_to(resource, value), False
-        node.owners = [dict(owner) for owner in list_at(value, "metadata", "ownerReferences")]
+        node.owners = [dict(owner) for owner in owners_of(value)]
         node.is_terminating = is_deleting(value)
-        node.finalizers = list(list_at(value, "metadata", "finalizers"))
+        node.finalizers = list(finalizers_of(value))
         after = {string_at(owner, "uid") for owner in node.owners}
-        namespace = string_at(value, "metadata", "namespace")
+        namespace = namespace_of(value)
         for owner in node.owners:
             self._own(owner, namespace, uid)
         for gone in before - after:

@@ -1,20 +1,13 @@
 """The pod garbage collector: deletes old terminated pods, and terminating pods without a node."""
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
-from kvstore_kube.informer.api import (
-    DeleteOptions,
-    Ignoring,
-    delete_if_there,
-    is_not_found,
-    ref_to,
-)
+from kvstore_kube.controllers.common.pod_state import is_finished
+from kvstore_kube.informer.api import DeleteOptions, Ignoring, delete_if_there, is_not_found, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import Change
-from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
-from kvstore_kube.kube_api.times import unix_of
+from kvstore_kube.kube_api.accessors import finalizers_of, is_deleting, oldest_first, uid_of
+from kvstore_kube.kube_api.objects import JsonObject, string_at
 
 KEPT_MAX = 12_500
 """The default of kube-controller-manager."""
@@ -44,7 +37,7 @@ class PodGcController(Controller):
         ended = [pod for pod in self._pods.all() if is_finished(pod) and not is_deleting(pod)]
         if len(ended) <= self._kept_max:
             return
-        ended.sort(key=_age)
+        ended.sort(key=oldest_first)
         for pod in ended[: len(ended) - self._kept_max]:
             await delete_if_there(self._api, ref_to(PODS, pod), DeleteOptions(uid=uid_of(pod)))
 
@@ -73,9 +66,4 @@ def _is_stranded(pod: JsonObject) -> bool:
     """
     if not is_deleting(pod) or string_at(pod, "spec", "nodeName"):
         return False
-    return not (is_finished(pod) and list_at(pod, "metadata", "finalizers"))
-
-
-def _age(pod: JsonObject) -> tuple[float, str]:
-    created = string_at(pod, "metadata", "creationTimestamp")
-    return unix_of(created), string_at(pod, "metadata", "name")
+    return not (is_finished(pod) and finalizers_of(pod))

@@ -2,19 +2,12 @@
 
 import base64
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting
-from kvstore_kube.informer.api import (
-    DeleteOptions,
-    Ref,
-    delete_if_there,
-    get_if_there,
-    ref_to,
-)
+from kvstore_kube.informer.api import DeleteOptions, Ref, delete_if_there, get_if_there, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import SECRETS, SERVICE_ACCOUNTS
 from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 TYPE = "kubernetes.io/service-account-token"
@@ -48,7 +41,7 @@ class AccountTokensController(Controller):
         if secret is None or is_deleting(secret) or string_at(secret, "type") != TYPE:
             return
         annotations = object_at(secret, "metadata", "annotations")
-        namespace = string_at(secret, "metadata", "namespace")
+        namespace = namespace_of(secret)
         name = string_at(annotations, ACCOUNT)
         account = await self._account(Ref(SERVICE_ACCOUNTS, namespace, name))
         uid = string_at(annotations, ACCOUNT_UID)
@@ -80,7 +73,7 @@ class AccountTokensController(Controller):
         return await get_if_there(self._api, ref)
 
     async def _token(self, account: JsonObject, secret: JsonObject) -> str:
-        name = string_at(secret, "metadata", "name")
+        name = name_of(secret)
         bound = {"apiVersion": "v1", "kind": "Secret", "name": name, "uid": uid_of(secret)}
         token_request: JsonObject = {
             "apiVersion": "authentication.k8s.io/v1",
@@ -98,8 +91,8 @@ class AccountTokensController(Controller):
         old, new = change.old, change.new
         if old is not None and new is not None and uid_of(old) == uid_of(new):
             return
-        namespace = string_at(change.object, "metadata", "namespace")
-        name = string_at(change.object, "metadata", "name")
+        namespace = namespace_of(change.object)
+        name = name_of(change.object)
         for secret in self._secrets.in_namespace(namespace):
             if object_at(secret, "metadata", "annotations").get(ACCOUNT) == name:
                 self._secret_changed(Change(None, secret))

@@ -4,7 +4,6 @@ import base64
 
 from cryptography import x509
 
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.identity.certificate_authority import (
     CHECKS,
     CertificateAuthority,
@@ -16,6 +15,7 @@ from kvstore_kube.informer.api import DeleteOptions, delete_if_there, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import CERTIFICATE_REQUESTS
+from kvstore_kube.kube_api.accessors import conditions_of, created_at, is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp, unix_of
 
@@ -27,7 +27,7 @@ PENDING_S = 24 * _HOUR_S
 
 
 def _condition(request: JsonObject, *types: str) -> JsonObject:
-    conditions = list_at(request, "status", "conditions")
+    conditions = conditions_of(request)
     return next(
         (condition for condition in conditions if string_at(condition, "type") in types), {}
     )
@@ -99,7 +99,7 @@ class CertificateCleaner(Controller):
         if left_s > 0:
             self.enqueue_after(key, left_s)
             return
-        options = DeleteOptions(uid=string_at(request, "metadata", "uid"))
+        options = DeleteOptions(uid=uid_of(request))
         await delete_if_there(self._api, ref_to(CERTIFICATE_REQUESTS, request), options)
 
 
@@ -109,6 +109,6 @@ def _expiry(request: JsonObject) -> float | None:
     final = _condition(request, "Denied", "Failed", *(["Approved"] if is_signed else []))
     if final:
         return unix_of(string_at(final, "lastUpdateTime")) + DECIDED_S
-    if list_at(request, "status", "conditions"):
+    if conditions_of(request):
         return None
-    return unix_of(string_at(request, "metadata", "creationTimestamp")) + PENDING_S
+    return created_at(request) + PENDING_S

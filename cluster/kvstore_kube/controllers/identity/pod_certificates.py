@@ -6,17 +6,16 @@ from collections.abc import Sequence
 
 from cryptography import x509
 
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import DeleteOptions, delete_if_there, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import OptionalReflector
 from kvstore_kube.informer.resources import CLUSTER_TRUST_BUNDLES, POD_CERTIFICATE_REQUESTS
 from kvstore_kube.informer.store import Change, Store, key_of
+from kvstore_kube.kube_api.accessors import created_at, is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.pem import certificates_text, pem_blocks
 from kvstore_kube.kube_api.resource import Resource
-from kvstore_kube.kube_api.times import unix_of
 
 REQUEST_KEPT_S = 900.0
 SERVING_SIGNER = "kubernetes.io/kube-apiserver-serving"
@@ -47,7 +46,7 @@ class _OfNewKind(Controller):
             self.enqueue(key_of(change.object))
 
     async def _delete(self, value: JsonObject) -> None:
-        options = DeleteOptions(uid=string_at(value, "metadata", "uid"))
+        options = DeleteOptions(uid=uid_of(value))
         await delete_if_there(self._api, ref_to(self.resource, value), options)
 
 
@@ -62,8 +61,7 @@ class PodCertificateCleaner(_OfNewKind):
         request = self._objects.get(key)
         if request is None or is_deleting(request):
             return
-        created_at = unix_of(string_at(request, "metadata", "creationTimestamp"))
-        left_s = created_at + REQUEST_KEPT_S - self.clock.unix()
+        left_s = created_at(request) + REQUEST_KEPT_S - self.clock.unix()
         if left_s > 0:
             self.enqueue_after(key, left_s)
         else:

@@ -1,12 +1,12 @@
 """Maintains the `default` ServiceAccount in every namespace."""
 
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import Ignoring, Ref, is_already_exists, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import NAMESPACES, SERVICE_ACCOUNTS
 from kvstore_kube.informer.store import Change
+from kvstore_kube.kube_api.accessors import is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kube_api.resource import Resource
 

@@ -7,9 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.expectations import Expectations
-from kvstore_kube.controllers.common.ownership import controller_ref, uid_of
+from kvstore_kube.controllers.common.ownership import controller_ref
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.network.service_endpoints import (
     Endpoint,
     Port,
@@ -22,6 +21,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector, pods_of, services_of
 from kvstore_kube.informer.store import Change, Store, split_key
+from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
 
 ENDPOINTS_MAX = 100

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Sequence
 
-from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
 from kvstore_kube.controllers.network.service_endpoints import (
     Endpoint,
@@ -22,6 +21,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINTS, PODS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector, pods_of, services_of
 from kvstore_kube.informer.store import Change, split_key
+from kvstore_kube.kube_api.accessors import uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp
 

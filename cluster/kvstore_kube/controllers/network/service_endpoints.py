@@ -6,9 +6,9 @@ The Endpoints and EndpointSlice controllers share this module.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
+from kvstore_kube.controllers.common.pod_state import is_finished, is_ready
 from kvstore_kube.informer.service_selection import selects
+from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, member, string_at
 
 

@@ -2,9 +2,8 @@
 
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.common.ownership import controller_ref, uid_of
+from kvstore_kube.controllers.common.ownership import controller_ref
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.network.endpoint_slices import MANAGED_BY, SERVICE_NAME, family_of
 from kvstore_kube.controllers.workloads.rollout import template_hash
 from kvstore_kube.informer.api import (
@@ -19,6 +18,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, ENDPOINTS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector
 from kvstore_kube.informer.store import Change
+from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
 
 CONTROLLER = "endpointslicemirroring-controller.k8s.io"

@@ -3,7 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kvstore_kube.controllers.common.pod_state import condition
+from kvstore_kube.kube_api.accessors import condition, conditions_of, created_at, has_condition
+from kvstore_kube.kube_api.node_selection import is_tolerated
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.times import timestamp, unix_of
 
@@ -40,7 +41,7 @@ def sign_of(node: JsonObject, lease: JsonObject | None) -> tuple[str, str]:
 
 def is_silent(node: JsonObject, heartbeat: Heartbeat, *, unix: float, now: float) -> bool:
     """Whether a node's heartbeat is overdue. New nodes have a longer grace period."""
-    created = unix_of(string_at(node, "metadata", "creationTimestamp"))
+    created = created_at(node)
     has_reported = bool(condition(node, "Ready"))
     if not has_reported and unix - created < NEW_NODE_GRACE_S:
         return False
@@ -50,7 +51,7 @@ def is_silent(node: JsonObject, heartbeat: Heartbeat, *, unix: float, now: float
 def is_out_of_service(node: JsonObject) -> bool:
     """Whether the node is not ready and has the out-of-service taint."""
     keys = {string_at(taint, "key") for taint in list_at(node, "spec", "taints")}
-    return OUT_OF_SERVICE in keys and string_at(condition(node, "Ready"), "status") != "True"
+    return OUT_OF_SERVICE in keys and not has_condition(node, "Ready")
 
 
 def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
@@ -79,7 +80,7 @@ def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
         )
     others = [
         present
-        for present in list_at(node, "status", "conditions")
+        for present in conditions_of(node)
         if string_at(present, "type") not in _HEARTBEAT_CONDITIONS
     ]
     return conditions + others
@@ -128,12 +129,7 @@ def _tolerated_s(pod: JsonObject, taint: Mapping[str, object]) -> float | None:
     """Return how many seconds a pod tolerates a taint; None means forever."""
     durations_s: list[float] = []
     for toleration in list_at(pod, "spec", "tolerations"):
-        effect, key = string_at(toleration, "effect"), string_at(toleration, "key")
-        applies = effect in ("", "NoExecute") and key in ("", taint.get("key"))
-        exists = string_at(toleration, "operator") == "Exists"
-        if applies and (
-            exists or (key and toleration.get("value", "") == (taint.get("value") or ""))
-        ):
+        if is_tolerated(taint, [toleration]):
             seconds = toleration.get("tolerationSeconds")
             if seconds is None:
                 return None

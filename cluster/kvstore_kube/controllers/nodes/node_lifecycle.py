@@ -1,20 +1,21 @@
 """The node lifecycle controller: taints unresponsive nodes and evicts their pods."""
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import condition, is_deleting, is_finished
+from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.controllers.nodes import node_health
 from kvstore_kube.controllers.nodes.node_health import Heartbeat
-from kvstore_kube.informer.api import (
-    DeleteOptions,
-    Ignoring,
-    PatchKind,
-    is_not_found,
-    ref_to,
-)
+from kvstore_kube.informer.api import DeleteOptions, Ignoring, PatchKind, is_not_found, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import LEASES, NODES, PODS
 from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.accessors import (
+    condition,
+    conditions_of,
+    has_condition,
+    is_deleting,
+    name_of,
+    uid_of,
+)
 from kvstore_kube.kube_api.disruption import disruption_target
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp
@@ -63,11 +64,11 @@ class NodeLifecycleController(Controller):
 
     async def _mark_unknown(self, node: JsonObject, unix: float) -> JsonObject:
         wanted = node_health.silent_conditions(node, unix)
-        if wanted == list_at(node, "status", "conditions"):
+        if wanted == conditions_of(node):
             return node
         status = {**object_at(node, "status"), "conditions": wanted}
         written = await self._api.update(NODES, {**node, "status": status}, subresource="status")
-        name = string_at(node, "metadata", "name")
+        name = name_of(node)
         self._recorder.normal(node, "NodeNotReady", f"Node {name} status is now: NodeNotReady")
         for pod in self._pods.by_index("node", name):
             await self._mark_pod_not_ready(pod, unix)
@@ -98,16 +99,16 @@ class NodeLifecycleController(Controller):
         When all nodes stop responding together, one exceeds the full grace period slightly before
         the others, which must not count as healthy at that point.
         """
-        heartbeat = self._heartbeats.get(string_at(node, "metadata", "name"))
+        heartbeat = self._heartbeats.get(name_of(node))
         is_recent = (
             heartbeat is None
             or self.clock.monotonic() - heartbeat.seen_at < node_health.GRACE_S / 2
         )
-        return is_recent and string_at(condition(node, "Ready"), "status") == "True"
+        return is_recent and has_condition(node, "Ready")
 
     async def _evict(self, node: JsonObject, unix: float) -> None:
         taints = list_at(node, "spec", "taints")
-        name = string_at(node, "metadata", "name")
+        name = name_of(node)
         is_out_of_service = node_health.is_out_of_service(node)
         for pod in self._pods.by_index("node", name):
             if is_out_of_service and is_deleting(pod):

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from kvstore_kube.controllers.common.ownership import controller_of
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
+from kvstore_kube.controllers.common.pod_state import is_finished, is_ready
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.controllers.workloads.rollout import share
 from kvstore_kube.informer.api import ApiError, Ref, is_not_found, update_status
@@ -24,14 +24,15 @@ from kvstore_kube.informer.resources import (
     STATEFUL_SETS,
 )
 from kvstore_kube.informer.store import Change, key_of
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    integer_at,
-    list_at,
-    member,
-    object_at,
-    string_at,
+from kvstore_kube.kube_api.accessors import (
+    conditions_of,
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
 )
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import label_selector
 from kvstore_kube.kube_api.times import unix_of
@@ -71,7 +72,7 @@ def still_disrupted(
     budget: JsonObject, pods: Sequence[JsonObject], *, now: float
 ) -> dict[str, str]:
     """Return the entries of `disruptedPods` that have neither been observed nor expired."""
-    not_deleted = {string_at(pod, "metadata", "name") for pod in pods if not is_deleting(pod)}
+    not_deleted = {name_of(pod) for pod in pods if not is_deleting(pod)}
     return {
         name: stamp
         for name, stamp in object_at(budget, "status", "disruptedPods").items()
@@ -89,7 +90,7 @@ def blocked_status(budget: JsonObject, why: str, *, now: float) -> JsonObject:
         "message": why,
         "observedGeneration": generation,
     }
-    before = list_at(budget, "status", "conditions")
+    before = conditions_of(budget)
     return {
         "currentHealthy": 0,
         "desiredHealthy": 0,
@@ -107,7 +108,7 @@ def status(
     """Compute the budget's new status."""
     disrupted = still_disrupted(budget, pods, now=now)
     settled = [pod for pod in pods if not is_deleting(pod)]
-    names = [string_at(pod, "metadata", "name") for pod in settled if is_ready(pod)]
+    names = [name_of(pod) for pod in settled if is_ready(pod)]
     healthy = sum(name not in disrupted for name in names)
     allowed = max(healthy - needed.healthy, 0) if needed.expected > 0 else 0
     generation = integer_at(budget, "metadata", "generation")
@@ -124,9 +125,7 @@ def status(
         "desiredHealthy": needed.healthy,
         "expectedPods": needed.expected,
         "observedGeneration": generation,
-        "conditions": with_conditions(
-            list_at(budget, "status", "conditions"), [new_condition], now
-        ),
+        "conditions": with_conditions(conditions_of(budget), [new_condition], now),
     }
     return result | ({"disruptedPods": disrupted} if disrupted else {})
 
@@ -157,7 +156,7 @@ class DisruptionController(Controller):
         budget = self._budgets.get(key)
         if budget is None:
             return
-        namespace = string_at(budget, "metadata", "namespace")
+        namespace = namespace_of(budget)
         pods = [
             pod
             for pod in self._pods.in_namespace(namespace)
@@ -189,7 +188,7 @@ class DisruptionController(Controller):
             reference = controller_of(pod)
             if reference is None or string_at(reference, "uid") in sizes:
                 continue
-            namespace = string_at(pod, "metadata", "namespace")
+            namespace = namespace_of(pod)
             if kind_of(reference) not in self._owners:
                 size = await self._subresource_scale(reference, namespace)
                 if size is not None:
@@ -197,7 +196,7 @@ class DisruptionController(Controller):
                 continue
             owner = self._scaled_owner(pod)
             if owner is not None:
-                sizes[string_at(owner, "metadata", "uid")] = wanted_replicas(owner)
+                sizes[uid_of(owner)] = wanted_replicas(owner)
         return sum(sizes.values())
 
     async def _subresource_scale(self, reference: JsonObject, namespace: str) -> int | None:
@@ -212,7 +211,7 @@ class DisruptionController(Controller):
             kind = f"{resource.plural}.{resource.group}" if resource.group else resource.plural
             text = f'{kind} "{name}" is gone, or has no scale subresource'
             raise UnknownScale(text) from error
-        is_same = string_at(scale, "metadata", "uid") == string_at(reference, "uid")
+        is_same = uid_of(scale) == string_at(reference, "uid")
         return integer_at(scale, "spec", "replicas") if is_same else None
 
     def _scaled_owner(self, value: JsonObject) -> JsonObject | None:
@@ -221,9 +220,9 @@ class DisruptionController(Controller):
         store = None if reference is None else self._owners.get(kind_of(reference))
         if reference is None or store is None:
             return None
-        namespace = string_at(value, "metadata", "namespace")
+        namespace = namespace_of(value)
         owner = store.get(f"{namespace}/{string_at(reference, 'name')}")
-        if owner is None or string_at(owner, "metadata", "uid") != string_at(reference, "uid"):
+        if owner is None or uid_of(owner) != string_at(reference, "uid"):
             return None
         return self._scaled_owner(owner) or owner
 
@@ -231,7 +230,7 @@ class DisruptionController(Controller):
         for pod in (change.old, change.new):
             if pod is None:
                 continue
-            for budget in self._budgets.in_namespace(string_at(pod, "metadata", "namespace")):
+            for budget in self._budgets.in_namespace(namespace_of(pod)):
                 if _selects(budget, pod):
                     self.enqueue(key_of(budget))
 
@@ -239,7 +238,7 @@ class DisruptionController(Controller):
         old, new = change.old, change.new
         if old is not None and new is not None and wanted_replicas(old) == wanted_replicas(new):
             return
-        for budget in self._budgets.in_namespace(string_at(change.object, "metadata", "namespace")):
+        for budget in self._budgets.in_namespace(namespace_of(change.object)):
             self.enqueue(key_of(budget))
 
 
@@ -251,6 +250,4 @@ def _is_relative(budget: JsonObject) -> bool:
 
 def _selects(budget: JsonObject, pod: JsonObject) -> bool:
     """Whether a budget selects a pod; an empty selector selects all, a missing one none."""
-    selector = member(budget, "spec", "selector")
-    labels = member(pod, "metadata", "labels") or {}
-    return selector is not None and label_selector(selector).matches(labels)
+    return label_selector(member(budget, "spec", "selector")).matches(labels_of(pod))

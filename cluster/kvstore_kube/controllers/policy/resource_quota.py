@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
+from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.informer.api import Api
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.discovery import IncompleteDiscovery
@@ -19,8 +19,9 @@ from kvstore_kube.informer.resources import (
     SERVICES,
 )
 from kvstore_kube.informer.store import Change, Store, key_of
+from kvstore_kube.kube_api.accessors import is_deleting, namespace_of, uid_of
 from kvstore_kube.kube_api.admission import quotas
-from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kube_api.resource import Resource
 
 _FOLLOWED = (
@@ -76,7 +77,7 @@ class ResourceQuotaController(Controller):
         quota = self._quotas.get(key)
         if quota is None or is_deleting(quota):
             return
-        namespace = string_at(quota, "metadata", "namespace")
+        namespace = namespace_of(quota)
         others = await self._others(quota, namespace)
         used = quotas.total(quota, [*self._followed(namespace), *others])
         wanted = quotas.with_usage(quota, used, {})
@@ -154,12 +155,12 @@ class ResourceQuotaController(Controller):
         if not is_freed and old is not None:
             is_freed = object_at(old, "spec") != object_at(new or {}, "spec")
         if is_freed:
-            namespace = string_at(change.object, "metadata", "namespace")
+            namespace = namespace_of(change.object)
             for quota in self._quotas.in_namespace(namespace):
                 self.enqueue(key_of(quota))
 
 
 def _terms(quota: JsonObject | None) -> tuple[object, ...]:
     """Return what identifies a quota and its limits. A charge changes none of it."""
-    uid = string_at(quota, "metadata", "uid")
+    uid = uid_of(quota or {})
     return quota is None, uid, object_at(quota, "spec"), object_at(quota, "status", "hard")

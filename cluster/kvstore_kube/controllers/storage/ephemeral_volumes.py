@@ -1,11 +1,12 @@
 """Creates the PVCs of generic ephemeral volumes, which share their pod's lifetime."""
 
-from kvstore_kube.controllers.common.ownership import controller_of, controller_ref, uid_of
+from kvstore_kube.controllers.common.ownership import controller_of, controller_ref
 from kvstore_kube.controllers.common.pod_state import is_active
 from kvstore_kube.informer.api import Ignoring, is_already_exists
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS
+from kvstore_kube.kube_api.accessors import namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.volume_claims import claim_of
 
@@ -33,7 +34,7 @@ class EphemeralVolumesController(Controller):
                 await self._ensure(pod, volume)
 
     async def _ensure(self, pod: JsonObject, volume: JsonObject) -> None:
-        namespace = string_at(pod, "metadata", "namespace")
+        namespace = namespace_of(pod)
         name = claim_of(pod, volume)
         present = self._claims.get(f"{namespace}/{name}")
         if present is not None:

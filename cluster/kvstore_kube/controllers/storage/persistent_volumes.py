@@ -4,7 +4,6 @@ import asyncio
 import shutil
 from pathlib import Path
 
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.storage import volume_plan as plan
 from kvstore_kube.informer.api import (
     ApiError,
@@ -35,6 +34,7 @@ from kvstore_kube.informer.volume_matching import (
     is_reserved,
     reserved,
 )
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.volume_claims import (
@@ -124,8 +124,8 @@ class VolumeClaimsController(Controller):
         """Return the node chosen for a claim, or that of a pod which uses it; empty if none."""
         if selected := object_at(claim, "metadata", "annotations").get(SELECTED_NODE):
             return str(selected)
-        name = string_at(claim, "metadata", "name")
-        pods = self._pods.in_namespace(string_at(claim, "metadata", "namespace"))
+        name = name_of(claim)
+        pods = self._pods.in_namespace(namespace_of(claim))
         nodes = (string_at(pod, "spec", "nodeName") for pod in pods if name in claims_of(pod))
         return next(filter(None, nodes), "")
 
@@ -144,7 +144,7 @@ class VolumeClaimsController(Controller):
             if is_already_exists(error):
                 return  # a watch event will follow
             raise
-        name = string_at(volume, "metadata", "name")
+        name = name_of(volume)
         text = f"Successfully provisioned volume {name} using {provisioner}"
         self._recorder.normal(claim, "ProvisioningSucceeded", text)
 
@@ -195,7 +195,7 @@ class VolumeClaimsController(Controller):
     def _pod_changed(self, change: Change) -> None:
         was = string_at(change.old or {}, "spec", "nodeName")
         if string_at(change.object, "spec", "nodeName") != was:
-            namespace = string_at(change.object, "metadata", "namespace")
+            namespace = namespace_of(change.object)
             for name in claims_of(change.object):
                 self.enqueue(f"{namespace}/{name}")
 
@@ -241,8 +241,7 @@ class VolumesController(Controller):
         """Fetch the claim from the API server, because the cache may not have it yet."""
         namespace, name = string_at(reference, "namespace"), string_at(reference, "name")
         claim = await get_if_there(self._api, Ref(PERSISTENT_VOLUME_CLAIMS, namespace, name))
-        is_same = string_at(claim, "metadata", "uid") == string_at(reference, "uid")
-        return claim if is_same else None
+        return claim if claim and uid_of(claim) == string_at(reference, "uid") else None
 
     async def _set_phase(self, volume: JsonObject, phase: str) -> None:
         status = object_at(volume, "status")
@@ -255,10 +254,10 @@ class VolumesController(Controller):
         annotations = object_at(volume, "metadata", "annotations")
         if annotations.get(plan.PROVISIONED_BY) != plan.PROVISIONER or not self._directory:
             return
-        name = string_at(volume, "metadata", "name")
+        name = name_of(volume)
         # Use the name, which has no slash. The hostPath could point anywhere.
         await asyncio.to_thread(shutil.rmtree, Path(self._directory) / name, ignore_errors=True)
-        options = DeleteOptions(uid=string_at(volume, "metadata", "uid"))
+        options = DeleteOptions(uid=uid_of(volume))
         await delete_if_there(self._api, ref_to(PERSISTENT_VOLUMES, volume), options)
 
     def _claim_changed(self, change: Change) -> None:

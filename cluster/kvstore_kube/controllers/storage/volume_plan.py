@@ -1,6 +1,7 @@
 """Builds provisioned volumes and bound claims. Pure."""
 
 from kvstore_kube.informer.volume_matching import BOUND_BY_US, annotated, reserved
+from kvstore_kube.kube_api.accessors import name_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
@@ -11,7 +12,7 @@ PROVISIONER = "kubernetes.io/host-path"
 
 def bound(claim: JsonObject, volume: JsonObject) -> JsonObject:
     """Return the claim with `spec.volumeName` and the binding annotations set."""
-    spec, name = object_at(claim, "spec"), string_at(volume, "metadata", "name")
+    spec, name = object_at(claim, "spec"), name_of(volume)
     marks = {BIND_COMPLETED: "yes"}
     if string_at(spec, "volumeName") != name:
         marks[BOUND_BY_US] = "yes"
@@ -27,14 +28,14 @@ def bound_status(claim: JsonObject, volume: JsonObject) -> JsonObject:
 
 def provisioned(claim: JsonObject, storage_class: JsonObject, directory: str) -> JsonObject:
     """Build a hostPath volume for a claim, in its own subdirectory of `directory`."""
-    name = f"pvc-{string_at(claim, 'metadata', 'uid')}"
+    name = f"pvc-{uid_of(claim)}"
     requests = object_at(claim, "spec", "resources", "requests")
     spec: JsonObject = {
         "accessModes": list_at(claim, "spec", "accessModes"),
         "capacity": {"storage": requests.get("storage", "0")},
         "hostPath": {"path": f"{directory}/{name}", "type": "DirectoryOrCreate"},
         "persistentVolumeReclaimPolicy": string_at(storage_class, "reclaimPolicy") or "Delete",
-        "storageClassName": string_at(storage_class, "metadata", "name"),
+        "storageClassName": name_of(storage_class),
     }
     volume = {
         "apiVersion": "v1",

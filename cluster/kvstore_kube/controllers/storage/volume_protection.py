@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
+from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import OptionalReflector
@@ -14,7 +14,8 @@ from kvstore_kube.informer.resources import (
     VOLUME_ATTRIBUTES_CLASSES,
 )
 from kvstore_kube.informer.store import Change, Store, key_of
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.accessors import finalizers_of, is_deleting, name_of, namespace_of
+from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.volume_claims import claims_of
 
@@ -51,7 +52,7 @@ class _Protection(Controller):
         value = self._objects.get(key)
         if value is None or not is_deleting(value):
             return
-        finalizers = list_at(value, "metadata", "finalizers")
+        finalizers = finalizers_of(value)
         if self.finalizer in finalizers and not await self._is_used(value):
             left = [finalizer for finalizer in finalizers if finalizer != self.finalizer]
             metadata = {**object_at(value, "metadata"), "finalizers": left}
@@ -80,7 +81,7 @@ class ClaimProtectionController(_Protection):
 
     def _pod_changed(self, change: Change) -> None:
         if change.new is None or is_finished(change.new):
-            namespace = string_at(change.object, "metadata", "namespace")
+            namespace = namespace_of(change.object)
             for name in claims_of(change.object):
                 self.enqueue(f"{namespace}/{name}")
 
@@ -136,9 +137,7 @@ class AttributesClassProtectionController(_Protection):
         """Check the API server: the caches may lack a new user of the class."""
         for users in (PERSISTENT_VOLUMES, PERSISTENT_VOLUME_CLAIMS):
             listed = await self._api.list(users)
-            if any(
-                string_at(value, "metadata", "name") in _classes_of(user) for user in listed.items
-            ):
+            if any(name_of(value) in _classes_of(user) for user in listed.items):
                 return True
         return False
 

@@ -5,16 +5,21 @@ from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.pod_state import (
     is_available,
-    is_deleting,
     is_finished,
     is_ready,
     ready_since,
 )
 from kvstore_kube.controllers.workloads.revisions import REVISION_LABEL
 from kvstore_kube.controllers.workloads.rollout import share
+from kvstore_kube.kube_api.accessors import (
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    oldest_first,
+)
 from kvstore_kube.kube_api.node_selection import is_tolerated, matches_node
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
-from kvstore_kube.kube_api.times import unix_of
 
 _TOLERATED = (
     ("node.kubernetes.io/not-ready", "NoExecute"),
@@ -79,9 +84,9 @@ def tolerations_of(owner: JsonObject) -> list[JsonObject]:
 def place(owner: JsonObject, node: JsonObject) -> Placement:
     """Decide whether a daemon pod should start on a node, and whether it may keep running there."""
     spec = object_at(owner, "spec", "template", "spec")
-    name = string_at(node, "metadata", "name")
+    name = name_of(node)
     wanted = string_at(spec, "nodeName")
-    labels = object_at(node, "metadata", "labels")
+    labels = labels_of(node)
     if (wanted and wanted != name) or not matches_node(spec, labels, name):
         return Placement(node, runs=False, keeps=False)
     tolerations = tolerations_of(owner)
@@ -103,18 +108,13 @@ def by_node(pods: Sequence[JsonObject]) -> dict[str, list[JsonObject]]:
     for pod in pods:
         groups.setdefault(node_name_of(pod), []).append(pod)
     for group in groups.values():
-        group.sort(key=_age)
+        group.sort(key=oldest_first)
     return groups
-
-
-def _age(pod: JsonObject) -> tuple[float, str]:
-    created = unix_of(string_at(pod, "metadata", "creationTimestamp"))
-    return created, string_at(pod, "metadata", "name")
 
 
 def is_of(pod: JsonObject, revision: str) -> bool:
     """Whether a pod's revision label matches a hash. Older pods carry the full revision name."""
-    label = string_at(object_at(pod, "metadata", "labels"), REVISION_LABEL)
+    label = string_at(labels_of(pod), REVISION_LABEL)
     return label == revision or label.endswith(f"-{revision}")
 
 
@@ -192,15 +192,11 @@ def _update(
     `running` holds the pods of each node that should run one.
     """
     allowed = bounds(owner, len(running))
-    ending = {string_at(pod, "metadata", "name") for pod in result.delete}
+    ending = {name_of(pod) for pod in result.delete}
     missing, doubled, old = 0, 0, list[tuple[str, JsonObject]]()
     for name, pods in running.items():
         group = [pod for pod in pods if not is_finished(pod)]
-        settled = [
-            pod
-            for pod in group
-            if not is_deleting(pod) and string_at(pod, "metadata", "name") not in ending
-        ]
+        settled = [pod for pod in group if not is_deleting(pod) and name_of(pod) not in ending]
         missing += not any(_is_available(owner, pod, now=target.now) for pod in settled)
         has_new = any(is_of(pod, target.revision) for pod in settled)
         doubled += has_new and len(group) > 1
@@ -247,9 +243,9 @@ def pod_of(owner: JsonObject, node: str, revision: str) -> JsonObject:
     }
     spec["affinity"] = {**affinity, "nodeAffinity": node_affinity}
     metadata: JsonObject = {
-        "generateName": f"{string_at(owner, 'metadata', 'name')}-",
-        "namespace": string_at(owner, "metadata", "namespace"),
-        "labels": {**object_at(template, "metadata", "labels"), REVISION_LABEL: revision},
+        "generateName": f"{name_of(owner)}-",
+        "namespace": namespace_of(owner),
+        "labels": {**labels_of(template), REVISION_LABEL: revision},
     }
     if annotations := object_at(template, "metadata", "annotations"):
         metadata["annotations"] = annotations

@@ -1,21 +1,15 @@
 """The DaemonSet controller."""
 
-from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads import daemon_plan
 from kvstore_kube.controllers.workloads.replica_plan import BURST_MAX
-from kvstore_kube.controllers.workloads.revisions import (
-    Revisions,
-    digest_of,
-    name_of,
-    record_collision,
-)
+from kvstore_kube.controllers.workloads.revisions import Revisions, digest_of, record_collision
 from kvstore_kube.informer.api import update_status
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import DAEMON_SETS, NODES
 from kvstore_kube.informer.store import Change, key_of
-from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
+from kvstore_kube.kube_api.accessors import is_deleting, labels_of, name_of, uid_of
+from kvstore_kube.kube_api.objects import JsonObject, object_at
 
 
 class DaemonSetController(PodOwnerController):
@@ -39,10 +33,7 @@ class DaemonSetController(PodOwnerController):
             return
         revision = digest_of(history.update)
         pods = await self.claimed(owner)
-        placements = {
-            string_at(node, "metadata", "name"): daemon_plan.place(owner, node)
-            for node in self._nodes.all()
-        }
+        placements = {name_of(node): daemon_plan.place(owner, node) for node in self._nodes.all()}
         now = self.clock.unix()
         failure: Failure | None = None
         if self.expectations_met(key):
@@ -96,4 +87,4 @@ def _made_from(revision: JsonObject, pod: JsonObject) -> bool:
 
 
 def _placement_inputs(node: JsonObject) -> tuple[object, object]:
-    return object_at(node, "metadata", "labels"), object_at(node, "spec")
+    return labels_of(node), object_at(node, "spec")

@@ -10,10 +10,9 @@ from kvstore_kube.controllers.common.ownership import (
     controller_ref,
     controller_uids,
     owner_key,
-    uid_of,
 )
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
-from kvstore_kube.controllers.common.pod_state import condition, is_active, is_deleting
+from kvstore_kube.controllers.common.pod_state import is_active
 from kvstore_kube.controllers.workloads import rollout
 from kvstore_kube.controllers.workloads.deployment_status import (
     Progress,
@@ -35,6 +34,14 @@ from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import DEPLOYMENTS, PODS, REPLICA_SETS
 from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.accessors import (
+    condition,
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
 from kvstore_kube.kube_api.selectors import label_selector
 
@@ -123,7 +130,7 @@ class DeploymentController(Controller):
         """
         listed = await self._api.list(
             REPLICA_SETS,
-            namespace=string_at(deployment, "metadata", "namespace"),
+            namespace=namespace_of(deployment),
             labels=str(label_selector(member(deployment, "spec", "selector"))),
         )
         owned = [
@@ -156,7 +163,7 @@ class DeploymentController(Controller):
             replicas=rollout.initial_replicas(deployment, olds),
         )
         replica_set["metadata"]["ownerReferences"] = [controller_ref(deployment)]
-        name = string_at(replica_set, "metadata", "name")
+        name = name_of(replica_set)
         try:
             created = await self._api.create(REPLICA_SETS, replica_set)
         except ApiError as error:
@@ -235,7 +242,7 @@ class DeploymentController(Controller):
             self._recorder.normal(
                 deployment,
                 "ScalingReplicaSet",
-                f"Scaled {verb} replica set {string_at(replica_set, 'metadata', 'name')}"
+                f"Scaled {verb} replica set {name_of(replica_set)}"
                 f" from {before} to {step.replicas}",
             )
         return scaled
@@ -271,8 +278,8 @@ class DeploymentController(Controller):
             if key is not None:
                 self.enqueue(key)
         if change.new is not None and controller_of(change.new) is None:
-            labels = member(change.new, "metadata", "labels") or {}
-            namespace = string_at(change.new, "metadata", "namespace")
+            labels = labels_of(change.new)
+            namespace = namespace_of(change.new)
             for deployment in self._deployments.in_namespace(namespace):
                 if label_selector(member(deployment, "spec", "selector")).matches(labels):
                     self.enqueue(key_of(deployment))

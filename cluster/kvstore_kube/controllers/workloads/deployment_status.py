@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from kvstore_kube.controllers.common.pod_state import condition
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.controllers.workloads.rollout import available, bounds, total
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
+from kvstore_kube.kube_api.accessors import condition, conditions_of, name_of
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp, unix_of
 
 
@@ -55,10 +55,7 @@ def status(
 ) -> JsonObject:
     """Compute the new status. `progress` is the rollout step just performed, if any."""
     numbers = counts(new, olds)
-    conditions = {
-        string_at(present, "type"): present
-        for present in list_at(deployment, "status", "conditions")
-    }
+    conditions = {string_at(present, "type"): present for present in conditions_of(deployment)}
     _set(conditions, _available(deployment, numbers), now)
     reported = progress or _progress(deployment, new, numbers, now=now)
     if reported is not None:
@@ -94,12 +91,8 @@ def _progress(
 ) -> Progress | None:
     """Derive the Progressing condition from the replica counts; None if it is unchanged."""
     before = object_at(deployment, "status")
-    name = string_at(new, "metadata", "name")
-    what = (
-        f'ReplicaSet "{name}"'
-        if name
-        else f'Deployment "{string_at(deployment, "metadata", "name")}"'
-    )
+    name = name_of(new or {})
+    what = f'ReplicaSet "{name}"' if name else f'Deployment "{name_of(deployment)}"'
     if is_complete(deployment, numbers):
         return Progress("NewReplicaSetAvailable", f"{what} has successfully progressed.")
     if _has_moved(before, numbers):

@@ -12,8 +12,8 @@ from kvstore_kube.controllers.common.pod_state import (
     ready_since,
     restarts,
 )
-from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
-from kvstore_kube.kube_api.times import unix_of
+from kvstore_kube.kube_api.accessors import created_at, labels_of, name_of
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 
 BURST_MAX = 500
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
@@ -65,8 +65,8 @@ def _rank(pod: JsonObject, per_node: dict[str, int], now: float) -> tuple[object
         -per_node.get(node, 0),
         int(log2(ready_for)) if ready_for >= 1 else 0,
         -restarts(pod),
-        -unix_of(string_at(pod, "metadata", "creationTimestamp")),
-        string_at(pod, "metadata", "name"),
+        -created_at(pod),
+        name_of(pod),
     )
 
 
@@ -131,5 +131,5 @@ def next_available_at(owner: JsonObject, pods: Sequence[JsonObject], *, now: flo
 
 
 def _has_labels(pod: JsonObject, labels: JsonObject) -> bool:
-    own = member(pod, "metadata", "labels") or {}
+    own = labels_of(pod)
     return all(own.get(name) == value for name, value in labels.items())

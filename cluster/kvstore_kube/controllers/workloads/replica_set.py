@@ -2,14 +2,15 @@
 
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.common.ownership import controller_of, controller_uids, uid_of
+from kvstore_kube.controllers.common.ownership import controller_of, controller_uids
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
-from kvstore_kube.controllers.common.pod_state import condition, from_template, is_deleting
+from kvstore_kube.controllers.common.pod_state import from_template
 from kvstore_kube.controllers.workloads import replica_plan
 from kvstore_kube.informer.api import update_status
 from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import condition, is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import LabelSelector, equality_selector, label_selector

@@ -12,7 +12,6 @@ from kvstore_kube.controllers.common.ownership import (
     claims,
     controller_ref,
     controller_uids,
-    uid_of,
 )
 from kvstore_kube.controllers.workloads.rollout import template_hash, without_nulls
 from kvstore_kube.informer.api import (
@@ -27,6 +26,7 @@ from kvstore_kube.informer.api import (
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import CONTROLLER_REVISIONS, DAEMON_SETS
 from kvstore_kube.informer.store import Store
+from kvstore_kube.kube_api.accessors import labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -71,14 +71,9 @@ def template_of(revision: JsonObject) -> JsonObject:
     return {name: part for name, part in template.items() if name != "$patch"}
 
 
-def name_of(revision: JsonObject) -> str:
-    """Return a revision's name, which is the label of a StatefulSet's pods."""
-    return string_at(revision, "metadata", "name")
-
-
 def digest_of(revision: JsonObject) -> str:
     """Return a revision's hash. DaemonSet pods use it as their label: the name may be too long."""
-    labels = object_at(revision, "metadata", "labels")
+    labels = labels_of(revision)
     return string_at(labels, REVISION_LABEL) or string_at(labels, _HASH_LABEL)
 
 
@@ -162,9 +157,9 @@ class Revisions:
     async def _create(self, owner: JsonObject, data: JsonObject, number: int) -> JsonObject | None:
         template = object_at(owner, "spec", "template")
         digest = template_hash(template, integer_at(owner, "status", "collisionCount"))
-        labels = object_at(template, "metadata", "labels")
+        labels = labels_of(template)
         kind = REVISION_LABEL if self._resource is DAEMON_SETS else _HASH_LABEL
-        name = string_at(owner, "metadata", "name")[:_OWNER_NAME_MAX]
+        name = name_of(owner)[:_OWNER_NAME_MAX]
         annotations = object_at(
             owner, "metadata", "annotations"
         )  # `kubectl rollout history` reads them
@@ -173,7 +168,7 @@ class Revisions:
             "kind": "ControllerRevision",
             "metadata": {
                 "name": f"{name}-{digest}",
-                "namespace": string_at(owner, "metadata", "namespace"),
+                "namespace": namespace_of(owner),
                 "labels": {**labels, kind: digest},
                 **({"annotations": annotations} if annotations else {}),
                 "ownerReferences": [controller_ref(owner)],

@@ -8,9 +8,15 @@ at most `unavailable`.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from kvstore_kube.controllers.common.ownership import uid_of
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
+from kvstore_kube.kube_api.accessors import (
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    oldest_first,
+    uid_of,
+)
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -21,7 +27,6 @@ from kvstore_kube.kube_api.objects import (
     same,
     string_at,
 )
-from kvstore_kube.kube_api.times import unix_of
 
 HASH_LABEL = "pod-template-hash"
 REVISION = "deployment.kubernetes.io/revision"
@@ -114,13 +119,7 @@ def _without_hash(template: JsonObject) -> JsonObject:
 
 def by_age(replica_sets: Sequence[JsonObject]) -> list[JsonObject]:
     """Sort ReplicaSets, oldest first."""
-    return sorted(
-        replica_sets,
-        key=lambda replica_set: (
-            unix_of(string_at(replica_set, "metadata", "creationTimestamp")),
-            string_at(replica_set, "metadata", "name"),
-        ),
-    )
+    return sorted(replica_sets, key=oldest_first)
 
 
 def find_new(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> JsonObject | None:
@@ -147,7 +146,7 @@ def new_replica_set(
     """Build the ReplicaSet for the current template."""
     template = object_at(deployment, "spec", "template")
     digest = template_hash(template, collisions)
-    labels = {**object_at(template, "metadata", "labels"), HASH_LABEL: digest}
+    labels = {**labels_of(template), HASH_LABEL: digest}
     selector = object_at(deployment, "spec", "selector")
     spec: JsonObject = {
         "replicas": replicas,
@@ -166,8 +165,8 @@ def new_replica_set(
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
-            "name": f"{string_at(deployment, 'metadata', 'name')}-{digest}",
-            "namespace": string_at(deployment, "metadata", "namespace"),
+            "name": f"{name_of(deployment)}-{digest}",
+            "namespace": namespace_of(deployment),
             "labels": labels,
             "annotations": annotations(deployment, {}, revision=revision),
         },
@@ -362,5 +361,5 @@ def surplus_history(deployment: JsonObject, olds: Sequence[JsonObject]) -> list[
         <= integer_at(old, "status", "observedGeneration")
         and not is_deleting(old)
     ]
-    idle.sort(key=lambda old: (revision_of(old), string_at(old, "metadata", "name")))
+    idle.sort(key=lambda old: (revision_of(old), name_of(old)))
     return idle[: max(len(idle) - limit, 0)]

@@ -7,16 +7,23 @@ pod is created only when all lower ordinals are available; under Parallel, there
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from kvstore_kube.controllers.common.ownership import controller_of, controller_ref, uid_of
+from kvstore_kube.controllers.common.ownership import controller_of, controller_ref
 from kvstore_kube.controllers.common.pod_state import (
     is_available,
-    is_deleting,
     is_finished,
     is_ready,
     ready_since,
 )
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.controllers.workloads.revisions import REVISION_LABEL
+from kvstore_kube.kube_api.accessors import (
+    is_deleting,
+    labels_of,
+    name_of,
+    namespace_of,
+    owners_of,
+    uid_of,
+)
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 
 POD_NAME = "statefulset.kubernetes.io/pod-name"
@@ -49,14 +56,14 @@ class Versions:
 
 def ordinal_of(owner: JsonObject, pod: JsonObject) -> int | None:
     """Return a pod's ordinal; None if its name does not belong to the StatefulSet."""
-    name, prefix = string_at(pod, "metadata", "name"), f"{string_at(owner, 'metadata', 'name')}-"
+    name, prefix = name_of(pod), f"{name_of(owner)}-"
     text = name.removeprefix(prefix)
     return int(text) if name.startswith(prefix) and text.isdecimal() else None
 
 
 def revision_of(pod: JsonObject) -> str:
     """Return the name of the revision that a pod was created from."""
-    return string_at(object_at(pod, "metadata", "labels"), REVISION_LABEL)
+    return string_at(labels_of(pod), REVISION_LABEL)
 
 
 def wanted_ordinals(owner: JsonObject) -> range:
@@ -179,24 +186,20 @@ def next_available_at(owner: JsonObject, pods: Sequence[JsonObject], *, now: flo
 
 def pod_of(owner: JsonObject, template: JsonObject, new_pod: NewPod) -> JsonObject:
     """Build a pod from the template, with its stable name, DNS identity and PVCs."""
-    name = f"{string_at(owner, 'metadata', 'name')}-{new_pod.ordinal}"
+    name = f"{name_of(owner)}-{new_pod.ordinal}"
     labels = {
-        **object_at(template, "metadata", "labels"),
+        **labels_of(template),
         REVISION_LABEL: new_pod.revision,
         POD_NAME: name,
         POD_INDEX: str(new_pod.ordinal),
     }
-    metadata: JsonObject = {
-        "name": name,
-        "namespace": string_at(owner, "metadata", "namespace"),
-        "labels": labels,
-    }
+    metadata: JsonObject = {"name": name, "namespace": namespace_of(owner), "labels": labels}
     if annotations := object_at(template, "metadata", "annotations"):
         metadata["annotations"] = annotations
     spec = {**object_at(template, "spec"), "hostname": name}
     if service := string_at(owner, "spec", "serviceName"):
         spec["subdomain"] = service
-    own = {string_at(claim, "metadata", "name") for claim in claim_templates(owner)}
+    own = {name_of(claim) for claim in claim_templates(owner)}
     if own:
         others = [
             volume for volume in list_at(spec, "volumes") if string_at(volume, "name") not in own
@@ -218,7 +221,7 @@ def claim_templates(owner: JsonObject) -> list[JsonObject]:
 
 def claim_name(owner: JsonObject, claim: str, ordinal: int) -> str:
     """Return the name of the PVC for a claim template and an ordinal."""
-    return f"{claim}-{string_at(owner, 'metadata', 'name')}-{ordinal}"
+    return f"{claim}-{name_of(owner)}-{ordinal}"
 
 
 def claims_of(owner: JsonObject, ordinal: int) -> list[JsonObject]:
@@ -230,9 +233,9 @@ def claims_of(owner: JsonObject, ordinal: int) -> list[JsonObject]:
             "kind": "PersistentVolumeClaim",
             "metadata": {
                 **object_at(template, "metadata"),
-                "name": claim_name(owner, string_at(template, "metadata", "name"), ordinal),
-                "namespace": string_at(owner, "metadata", "namespace"),
-                "labels": {**object_at(template, "metadata", "labels"), **labels},
+                "name": claim_name(owner, name_of(template), ordinal),
+                "namespace": namespace_of(owner),
+                "labels": {**labels_of(template), **labels},
             },
             "spec": object_at(template, "spec"),
         }
@@ -258,7 +261,7 @@ def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[
         new = pod
     elif string_at(policy, "whenDeleted") == "Delete":
         new = owner
-    present = list_at(claim, "metadata", "ownerReferences")
+    present = owners_of(claim)
     wanted = [reference for reference in present if string_at(reference, "uid") not in ours]
     if new is not None:
         wanted.append(controller_ref(new))
@@ -267,7 +270,7 @@ def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[
 
 def is_stale_claim(claim: JsonObject, pod: str) -> bool:
     """Whether a PVC is being deleted, or will be because an earlier pod of this name owns it."""
-    owners = list_at(claim, "metadata", "ownerReferences")
+    owners = owners_of(claim)
     is_owned = any(
         (reference.get("kind"), reference.get("name")) == ("Pod", pod) for reference in owners
     )

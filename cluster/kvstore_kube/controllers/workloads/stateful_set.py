@@ -2,14 +2,12 @@
 
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.common.ownership import controller_ref, uid_of
+from kvstore_kube.controllers.common.ownership import controller_ref
 from kvstore_kube.controllers.common.pod_owner import PodOwnerController, is_namespace_terminating
-from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads import stateful_plan
 from kvstore_kube.controllers.workloads.revisions import (
     History,
     Revisions,
-    name_of,
     record_collision,
     template_of,
 )
@@ -27,6 +25,7 @@ from kvstore_kube.informer.api import (
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 STALE_CLAIM_POLL_S = 1.0
@@ -80,12 +79,12 @@ class StatefulSetController(PodOwnerController):
         template = template_of(history.named(new_pod.revision))
         pod = stateful_plan.pod_of(owner, template, new_pod)
         for claim in stateful_plan.claims_of(owner, new_pod.ordinal):
-            if not await self._has_claim(claim, string_at(pod, "metadata", "name")):
+            if not await self._has_claim(claim, name_of(pod)):
                 self.enqueue_after(key_of(owner), STALE_CLAIM_POLL_S)
                 return
         metadata = {**pod["metadata"], "ownerReferences": [controller_ref(owner)]}
-        name = string_at(pod, "metadata", "name")
-        kind = f"StatefulSet {string_at(owner, 'metadata', 'name')}"
+        name = name_of(pod)
+        kind = f"StatefulSet {name_of(owner)}"
         try:
             await self._api.create(PODS, {**pod, "metadata": metadata})
         except ApiError as error:
@@ -115,20 +114,20 @@ class StatefulSetController(PodOwnerController):
         return not stateful_plan.is_stale_claim(live, pod)
 
     async def _delete_pod(self, owner: JsonObject, pod: JsonObject) -> None:
-        name = string_at(pod, "metadata", "name")
+        name = name_of(pod)
         if await delete_if_there(self._api, ref_to(PODS, pod), DeleteOptions(uid=uid_of(pod))):
-            kind = f"StatefulSet {string_at(owner, 'metadata', 'name')}"
+            kind = f"StatefulSet {name_of(owner)}"
             text = f"delete Pod {name} in {kind} successful"
             self._recorder.normal(owner, "SuccessfulDelete", text)
 
     async def _assign_claims(self, owner: JsonObject, pods: Sequence[JsonObject]) -> None:
         """Set the ownerReferences of PVCs according to the retention policy."""
-        namespace = string_at(owner, "metadata", "namespace")
+        namespace = namespace_of(owner)
         for pod in pods:
             ordinal = stateful_plan.ordinal_of(owner, pod)
             assert ordinal is not None, "pods without an ordinal were filtered out"
             for template in stateful_plan.claim_templates(owner):
-                own = string_at(template, "metadata", "name")
+                own = name_of(template)
                 name = stateful_plan.claim_name(owner, own, ordinal)
                 claim = self._claims.get(f"{namespace}/{name}")
                 owners = claim and stateful_plan.claim_owners(owner, pod, claim)

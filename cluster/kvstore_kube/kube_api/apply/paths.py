@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 from kvstore_kube.kube_api.decoding import DEPTH_MAX
+from kvstore_kube.kube_api.field_errors import ESCAPED_BY_GO
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, read_json
 
 Path = tuple[str, ...]
@@ -17,12 +18,11 @@ PathSet = frozenset[Path]
 
 _SELF = "."
 _encode = json.JSONEncoder(separators=(",", ":"), sort_keys=True, ensure_ascii=False).encode
-_ESCAPES = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
 
 
 def go_json(item: JsonValue) -> str:
     """Encode a value as Go does: with sorted keys, and escapes for what is special in HTML."""
-    return _encode(item).translate(_ESCAPES)
+    return _encode(item).translate(ESCAPED_BY_GO)
 
 
 def key(values: Mapping[str, JsonValue]) -> str:

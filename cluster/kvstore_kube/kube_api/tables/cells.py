@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+from kvstore_kube.kube_api.accessors import condition
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, object_at, string_at
 
 NONE, UNKNOWN, UNSET = "<none>", "<unknown>", "<unset>"
@@ -120,11 +121,6 @@ def age(obj: JsonObject, now: datetime) -> str:
     return since(object_at(obj, "metadata").get("creationTimestamp"), now)
 
 
-def name_of(obj: JsonObject) -> str:
-    """Return the name of an object."""
-    return string_at(obj, "metadata", "name")
-
-
 def or_none(text: str) -> str:
     """Return `text`, or `<none>` if it is empty."""
     return text or NONE
@@ -172,15 +168,6 @@ def containers_and_images(template: JsonObject) -> Cells:
         ",".join(string_at(container, "name") for container in containers),
         ",".join(string_at(container, "image") for container in containers),
     ]
-
-
-def condition(obj: JsonObject, kind: str) -> JsonObject:
-    """Return a condition of the status, or an empty object."""
-    for one in list_at(obj, "status", "conditions"):
-        if one.get("type") == kind:
-            found: JsonObject = one
-            return found
-    return {}
 
 
 def is_true(obj: JsonObject, kind: str) -> bool:

@@ -2,8 +2,9 @@
 
 from datetime import datetime
 
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
-from kvstore_kube.kube_api.tables.cells import Cells, Printer, age, columns, name_of, since
+from kvstore_kube.kube_api.tables.cells import Cells, Printer, age, columns, since
 from kvstore_kube.kube_api.tables.policy import NAME_AND_AGE
 
 

@@ -2,11 +2,12 @@
 
 from datetime import datetime
 
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at
 from kvstore_kube.kube_api.pod_resources import COMPUTE, ZERO
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kube_api.resource_metrics import GROUP
-from kvstore_kube.kube_api.tables.cells import Cells, Printer, columns, name_of
+from kvstore_kube.kube_api.tables.cells import Cells, Printer, columns
 
 
 def _cells(obj: JsonObject, _: datetime) -> Cells:

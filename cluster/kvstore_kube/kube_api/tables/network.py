@@ -3,6 +3,7 @@
 from datetime import datetime
 
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.tables.cells import (
     NONE,
@@ -14,7 +15,6 @@ from kvstore_kube.kube_api.tables.cells import (
     first_few,
     joined,
     labels_text,
-    name_of,
     or_none,
     selector_text,
 )

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import condition, name_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -12,16 +13,15 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pod_resources import is_sidecar
 from kvstore_kube.kube_api.tables.cells import (
     NONE,
     Cells,
     Printer,
     age,
     columns,
-    condition,
     instant,
     is_true,
-    name_of,
     or_none,
     since,
 )
@@ -54,7 +54,7 @@ def _row_conditions(pod: JsonObject) -> list[JsonObject]:
 def _cells(pod: JsonObject, now: datetime) -> Cells:
     summary = _summary(pod)
     sidecars = [
-        container for container in list_at(pod, "spec", "initContainers") if _is_sidecar(container)
+        container for container in list_at(pod, "spec", "initContainers") if is_sidecar(container)
     ]
     total = len(list_at(pod, "spec", "containers")) + len(sidecars)
     restarts = str(summary.restarts)
@@ -81,10 +81,6 @@ def _gates(pod: JsonObject) -> str:
     return f"{sum(is_true(pod, gate) for gate in gates)}/{len(gates)}"
 
 
-def _is_sidecar(container: JsonObject) -> bool:
-    return container.get("restartPolicy") == "Always"
-
-
 def _summary(pod: JsonObject) -> _Summary:
     summary = _Summary(string_at(pod, "status", "reason") or string_at(pod, "status", "phase"))
     if condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
@@ -104,17 +100,17 @@ def _summary(pod: JsonObject) -> _Summary:
 def _summarize_init_containers(pod: JsonObject, summary: _Summary) -> tuple[bool, _Summary]:
     """Return whether an init container is unfinished, and the restarts of sidecars."""
     declared = list_at(pod, "spec", "initContainers")
-    stays = {string_at(container, "name"): _is_sidecar(container) for container in declared}
+    stays = {string_at(container, "name"): is_sidecar(container) for container in declared}
     sidecars = _Summary("")
     for index, status in enumerate(list_at(pod, "status", "initContainerStatuses")):
         summary.count_restarts(status)
-        is_sidecar = stays.get(string_at(status, "name"), False)
-        if is_sidecar:
+        keeps_running = stays.get(string_at(status, "name"), False)
+        if keeps_running:
             sidecars.count_restarts(status)
         terminated = member(status, "state", "terminated")
         if terminated is not None and integer_at(terminated, "exitCode") == 0:
             continue
-        if is_sidecar and status.get("started") is True:
+        if keeps_running and status.get("started") is True:
             summary.ready += status.get("ready") is True
             continue
         waiting = string_at(status, "state", "waiting", "reason")

@@ -2,6 +2,7 @@
 
 from datetime import datetime
 
+from kvstore_kube.kube_api.accessors import condition, conditions_of, name_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -19,12 +20,10 @@ from kvstore_kube.kube_api.tables.cells import (
     Printer,
     age,
     columns,
-    condition,
     duration_text,
     is_true,
     joined,
     labels_text,
-    name_of,
     or_none,
     since,
 )
@@ -203,7 +202,7 @@ def _signing_request(obj: JsonObject, now: datetime) -> Cells:
 
 
 def _signing_status(obj: JsonObject) -> str:
-    kinds = [string_at(condition, "type") for condition in list_at(obj, "status", "conditions")]
+    kinds = [string_at(condition, "type") for condition in conditions_of(obj)]
     decision = next((kind for kind in ("Denied", "Approved") if kind in kinds), "Pending")
     failed = ["Failed"] if "Failed" in kinds else []
     issued = ["Issued"] if string_at(obj, "status", "certificate") else []
@@ -216,7 +215,7 @@ def _trust_bundle(obj: JsonObject, _: datetime) -> Cells:
 
 def _pod_certificate_request(obj: JsonObject, _: datetime) -> Cells:
     about = ("podName", "serviceAccountName", "nodeName", "signerName")
-    types = [string_at(condition, "type") for condition in list_at(obj, "status", "conditions")]
+    types = [string_at(condition, "type") for condition in conditions_of(obj)]
     return [
         name_of(obj),
         *(string_at(obj, "spec", name) for name in about),
@@ -229,7 +228,7 @@ def _migration(obj: JsonObject, _: datetime) -> Cells:
     about = (string_at(obj, "spec", "resource", name) for name in ("resource", "group"))
     states = [
         string_at(condition, "type")
-        for condition in list_at(obj, "status", "conditions")
+        for condition in conditions_of(obj)
         if condition.get("status") == "True"
         and condition.get("type") in ("Running", "Failed", "Succeeded")
     ]

@@ -2,8 +2,9 @@
 
 from datetime import datetime
 
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
-from kvstore_kube.kube_api.tables.cells import UNSET, Cells, Printer, age, columns, name_of
+from kvstore_kube.kube_api.tables.cells import UNSET, Cells, Printer, age, columns
 
 _MODES = {
     "ReadWriteOnce": "RWO",

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -21,7 +22,6 @@ from kvstore_kube.kube_api.tables.cells import (
     Printer,
     columns,
     instant,
-    name_of,
     since,
 )
 from kvstore_kube.kube_api.tables.json_path import (

@@ -3,6 +3,7 @@
 from datetime import datetime
 
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import condition, labels_of, name_of, owners_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -18,13 +19,11 @@ from kvstore_kube.kube_api.tables.cells import (
     Printer,
     age,
     columns,
-    condition,
     containers_and_images,
     duration_text,
     instant,
     is_true,
     labels_text,
-    name_of,
     or_none,
     selector_text,
     since,
@@ -156,14 +155,12 @@ def _cron_job(obj: JsonObject, now: datetime) -> Cells:
 
 def _pod_template(obj: JsonObject, _: datetime) -> Cells:
     template = object_at(obj, "template")
-    labels = labels_text(object_at(template, "metadata", "labels"))
+    labels = labels_text(labels_of(template))
     return [name_of(obj), *containers_and_images(template), labels]
 
 
 def _controller_revision(obj: JsonObject, now: datetime) -> Cells:
-    owners = [
-        owner for owner in list_at(obj, "metadata", "ownerReferences") if owner.get("controller")
-    ]
+    owners = [owner for owner in owners_of(obj) if owner.get("controller")]
     owner = owners[0] if owners else {}
     group = string_at(owner, "apiVersion").rpartition("/")[0]
     kind = string_at(owner, "kind").lower() + (f".{group}" if group else "")
@@ -200,7 +197,7 @@ _ROLE = "node-role.kubernetes.io/"
 
 def _node_roles(obj: JsonObject) -> str:
     roles = set()
-    for key, value in object_at(obj, "metadata", "labels").items():
+    for key, value in labels_of(obj).items():
         if key.startswith(_ROLE) and key != _ROLE:
             roles.add(key.removeprefix(_ROLE))
         elif key == "kubernetes.io/role" and value:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.objects import quoted
+from kvstore_kube.kube_api.validation.core.warnings import load_balancer_status
 from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.ingresses import CLASS_ANNOTATION
 from kvstore_kube.kube_api.validation.ip_addresses import address_warnings, network_warnings
@@ -94,11 +95,6 @@ def _ingress(new: Field, old: Field) -> Iterator[str]:
         )
 
 
-def _ingress_status(new: Field, _: Field) -> Iterator[str]:
-    for entry in new["status"]["loadBalancer"]["ingress"]:
-        yield from address_warnings(entry["ip"].at(entry.path))
-
-
 def _network_policy(new: Field, _: Field) -> Iterator[str]:
     for network in policy_networks(new):
         yield from network_warnings(network)
@@ -168,7 +164,7 @@ WARNINGS = {
     ("batch", "Job", ""): _job,
     ("discovery.k8s.io", "EndpointSlice", ""): _endpoint_slice,
     ("networking.k8s.io", "Ingress", ""): _ingress,
-    ("networking.k8s.io", "Ingress", "status"): _ingress_status,
+    ("networking.k8s.io", "Ingress", "status"): load_balancer_status,
     ("networking.k8s.io", "NetworkPolicy", ""): _network_policy,
     ("resource.k8s.io", "ResourceSlice", ""): _resource_slice,
     ("storage.k8s.io", "CSIDriver", ""): _driver,

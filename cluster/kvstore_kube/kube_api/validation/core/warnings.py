@@ -79,7 +79,8 @@ def _service(new: Field, _: Field) -> Iterator[str]:
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 
-def _service_status(new: Field, _: Field) -> Iterator[str]:
+def load_balancer_status(new: Field, _: Field) -> Iterator[str]:
+    """Warn about the addresses in the status of a Service or an Ingress."""
     for entry in new["status"]["loadBalancer"]["ingress"]:
         yield from address_warnings(entry["ip"].at(entry.path))
 
@@ -152,7 +153,7 @@ WARNINGS = {
     ("", "ReplicationController", ""): _replication_controller,
     ("", "ResourceQuota", ""): _quota,
     ("", "Service", ""): _service,
-    ("", "Service", "status"): _service_status,
+    ("", "Service", "status"): load_balancer_status,
     ("", "ServiceAccount", ""): _service_account,
 }
 """By group, kind and subresource."""
