@@ -94,7 +94,9 @@ def warnings(chosen: Release) -> Iterator[str]:
     changed = sorted(chosen.overrides)
     of_fields = " ".join(field_gates(chosen.minor).values()).split() if changed else []
     effective = CONSULTED.union(of_fields)
-    if ignored := [f"{gate}={_word(is_on=on)}" for gate, on in changed if gate not in effective]:
+    if ignored := [
+        f"{gate}={_word(is_on=is_on)}" for gate, is_on in changed if gate not in effective
+    ]:
         yield f"these feature gates have NO EFFECT in kvstore: {','.join(ignored)}"
     if stored := [gate for gate, is_on in changed if is_on and gate in of_fields]:
         yield (

@@ -77,8 +77,8 @@ class FlowSchema:
 
     def flow(self, request: RequestAttributes) -> tuple[str, str]:
         """Return a request's flow identifier. Each flow has its own queue."""
-        by = {"ByUser": request.user, "ByNamespace": request.namespace}
-        return self.name, by.get(self.distinguisher, "")
+        by_method = {"ByUser": request.user, "ByNamespace": request.namespace}
+        return self.name, by_method.get(self.distinguisher, "")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,6 +1,6 @@
 """Helpers for PVCs and StorageClasses, shared by the scheduler, controllers and kubelet. Pure."""
 
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at, without_member
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 """The annotation that names the node for which a claim's volume should be provisioned."""
@@ -36,5 +36,5 @@ def with_both_sources(spec: JsonObject) -> JsonObject:
     if source is not None and reference is None:
         return spec | {"dataSourceRef": dict(source)}
     if reference is not None and source is None and not reference.get("namespace"):
-        return spec | {"dataSource": {k: v for k, v in reference.items() if k != "namespace"}}
+        return spec | {"dataSource": without_member(reference, ["namespace"])}
     return spec

@@ -31,7 +31,7 @@ async def run_component(
         informers, recorder = SharedInformers(api, entropy), Recorder(api, clock, entropy, name)
         environment = Environment(api, informers, recorder, clock, entropy)
         setting = Setting(partial(discover, api), api.raw)
-        made = [CONTROLLERS[each](environment, setting) for each in controllers]
+        made = [CONTROLLERS[name](environment, setting) for name in controllers]
         run = partial(run_controllers, made) if made else Scheduler(environment, name=name).run
         tasks.create_task(api.follow_store())
         tasks.create_task(recorder.run())

@@ -10,7 +10,14 @@ from kvstore_kube.controllers.autoscaling.replicas import NoMetric, Proposal, Sa
 from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.discovery import Kinds, UnknownKind
 from kvstore_kube.kube_api.accessors import name_of
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    list_at,
+    member,
+    object_at,
+    string_at,
+    without_member,
+)
 from kvstore_kube.kube_api.quantity import NANO, Family, Quantity, parse_quantity
 from kvstore_kube.kube_api.selectors import label_selector
 from kvstore_kube.kube_api.times import duration_s, unix_of
@@ -65,7 +72,7 @@ class Meter:
         current: JsonObject = {"value" if aim == "value" else "averageValue": value}
         if proposal.utilization is not None:
             current["averageUtilization"] = min(proposal.utilization, _INT32_MAX)
-        status = {k: v for k, v in source.items() if k != "target"} | {"current": current}
+        status = without_member(source, ["target"]) | {"current": current}
         return Measurement(max(0, proposal.replicas), title, {"type": kind, field: status})
 
     async def _proposal(self, kind: str, name: str, aim: str, source: JsonObject) -> Proposal:

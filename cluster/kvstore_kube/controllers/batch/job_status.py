@@ -50,7 +50,9 @@ def with_uncounted(job: JsonObject, pods: Sequence[JsonObject]) -> JsonObject:
         if not completed:
             del status["completedIndexes"]
     if failed_indexes:
-        status["failedIndexes"] = text_of(i for i in failed_indexes - completed if i < completions)
+        status["failedIndexes"] = text_of(
+            index for index in failed_indexes - completed if index < completions
+        )
     status["uncountedTerminatedPods"] = {kind: uids for kind, uids in listed.items() if uids}
     return status
 

@@ -77,7 +77,8 @@ def _with_integers(value: JsonValue) -> JsonValue:
     """Write 3.0 as 3, which a Go client can read into an integer field."""
     if type(value) is dict:
         return {
-            k: child if type(child) is str else _with_integers(child) for k, child in value.items()
+            name: child if type(child) is str else _with_integers(child)
+            for name, child in value.items()
         }
     if type(value) is list:
         return [_with_integers(element) for element in value]

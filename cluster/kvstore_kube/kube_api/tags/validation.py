@@ -214,7 +214,9 @@ def _paired(
     if field.form is Form.STRUCT:
         yield path, value, before
     elif field.form is Form.MAP:
-        yield from ((f"{path}[{k}]", item, (before or {}).get(k)) for k, item in value.items())
+        yield from (
+            (f"{path}[{key}]", item, (before or {}).get(key)) for key, item in value.items()
+        )
     else:
         former = {_identity(rules, item): item for item in before or ()}
         for where, item in items_of(path, value):

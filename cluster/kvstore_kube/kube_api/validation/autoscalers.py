@@ -22,7 +22,9 @@ def _autoscaler(new: Field, old: Field) -> None:
     _replicas(spec, before)
     target, former = spec["scaleTargetRef"], before["scaleTargetRef"]
     _reference(target)
-    if not old.is_set or any(target[n].text != former[n].text for n in ("apiVersion", "kind")):
+    if not old.is_set or any(
+        target[name].text != former[name].text for name in ("apiVersion", "kind")
+    ):
         _api_version(target, needs_group=target["kind"].text != "ReplicationController")
     metrics = spec["metrics"]
     for metric in metrics:

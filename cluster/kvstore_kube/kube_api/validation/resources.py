@@ -104,7 +104,9 @@ def requirement_errors(
             if name.startswith(HUGE_PAGES) and not _is_whole_pages(name, amount):
                 yield invalid(where, amount, f"{amount} is not positive integer multiple of {name}")
     used = (*limits, *requests)
-    if any(name.startswith(HUGE_PAGES) for name in used) and not any(n in COMPUTE for n in used):
+    if any(name.startswith(HUGE_PAGES) for name in used) and not any(
+        name in COMPUTE for name in used
+    ):
         yield forbidden(path, "HugePages require cpu or memory")
     yield from _claim_uses(resources, path, claims)
 

@@ -225,11 +225,13 @@ INCLUDES = (
     method(
         "includes",
         "dyn, dyn -> bool",
-        lambda some, wanted: (
-            contains(some, wanted) if isinstance(some, list) else equal(some, wanted)
+        lambda receiver, wanted: (
+            contains(receiver, wanted) if isinstance(receiver, list) else equal(receiver, wanted)
         ),
         Cost(
-            lambda some, _: search_estimate(some) if some.type.parameters else Estimate(some.size),
+            lambda receiver, _: (
+                search_estimate(receiver) if receiver.type.parameters else Estimate(receiver.size)
+            ),
             traversal,
         ),
     ),

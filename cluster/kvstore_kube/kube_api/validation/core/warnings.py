@@ -64,7 +64,9 @@ def _service(new: Field, _: Field) -> Iterator[str]:
         "SessionAffinity": spec["sessionAffinity"].text != "None",
     }
     if is_headless and release.since(34):
-        yield from (f"spec.{n} is ignored for headless services" for n in ignored if ignored[n])
+        yield from (
+            f"spec.{name} is ignored for headless services" for name in ignored if ignored[name]
+        )
     for address in (*spec["clusterIPs"], *spec["externalIPs"], spec["loadBalancerIP"]):
         yield from address_warnings(address)
     if spec["externalIPs"] and not is_headless and not is_alias and release.since(36):

@@ -108,7 +108,9 @@ def _files(kind: str, source: JsonObject) -> list[str]:
     if kind == "clusterTrustBundle":
         return [string_at(source, "path")]
     files = [source.get(name) for name in CERTIFICATE_PATHS]
-    return [file for file in (*files, *(i.get("path") for i in list_at(source, "items"))) if file]
+    return [
+        file for file in (*files, *(item.get("path") for item in list_at(source, "items"))) if file
+    ]
 
 
 def _token(source: JsonObject, path: str) -> Errors:
