@@ -34,7 +34,7 @@ class Addresses:
     """Allocates pod IPs from a CIDR, whose first address is reserved for the node."""
 
     def __init__(self, cidr: str) -> None:
-        self._hosts = [str(one) for one in ip_network(cidr).hosts()][1:]
+        self._hosts = [str(host) for host in ip_network(cidr).hosts()][1:]
         self._taken: dict[str, str] = {}
         self._next = 0
 
@@ -138,8 +138,8 @@ class Kubelet:
     async def _keep_static_pods(self) -> None:
         while True:
             self._follow_manifests()
-            workers = [one for one in self._workers.values() if one.is_static]
-            await self._static.mirror({key_of(one.pod): one.pod for one in workers})
+            workers = [worker for worker in self._workers.values() if worker.is_static]
+            await self._static.mirror({key_of(worker.pod): worker.pod for worker in workers})
             await asyncio.sleep(_READ_MANIFESTS_EVERY_S)
 
     def _follow_manifests(self) -> None:
@@ -220,7 +220,7 @@ class Kubelet:
             return
         self._preparation.pod_ips[uid] = address
         is_known = bool(self._runtime.runs(uid))
-        others = [one.pod for one in self._workers.values() if not one.has_ended]
+        others = [other.pod for other in self._workers.values() if not other.has_ended]
         taken = [port for other in others for port in host_ports(other)]
         worker = self._begin(uid, pod, address, is_static=is_static)
         if not is_known and clash(host_ports(pod), taken):

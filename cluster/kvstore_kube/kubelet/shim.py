@@ -316,29 +316,29 @@ class _Pump:
             if self._rest[descriptor]:  # its last line has no newline
                 self._log.write(name, b"P", self._rest[descriptor])
         deadline = time.monotonic() + _DRAIN_TIMEOUT_S
-        while (waiting := [one for one in self._clients if one.unsent]) and (
+        while (waiting := [client for client in self._clients if client.unsent]) and (
             time.monotonic() < deadline
         ):
-            select.select([], [one.connection for one in waiting], [], 0.1)
-            self._clients = [one for one in self._clients if one.flush()]
+            select.select([], [client.connection for client in waiting], [], 0.1)
+            self._clients = [client for client in self._clients if client.flush()]
         return status
 
     def _poll(self, timeout_s: float) -> None:
-        by_socket = {one.connection: one for one in self._clients}
+        by_socket = {client.connection: client for client in self._clients}
         accepts_input = len(self._pending_input) < _UNSENT_BYTES_MAX
-        is_read = all(len(one.unsent) < _UNSENT_BYTES_MAX for one in self._clients)
+        is_read = all(len(client.unsent) < _UNSENT_BYTES_MAX for client in self._clients)
         readable, writable, _ = select.select(
             [
                 self._listener,
                 *(by_socket if accepts_input else ()),
                 *(self._pipes if is_read else ()),
             ],
-            [one.connection for one in self._clients if one.unsent]
+            [client.connection for client in self._clients if client.unsent]
             + ([self._input] if self._pending_input and self._input is not None else []),
             [],
             timeout_s,
         )
-        for descriptor in [one for one in self._pipes if one in readable]:
+        for descriptor in [pipe for pipe in self._pipes if pipe in readable]:
             self._copy_output(descriptor)
         for connection, client in by_socket.items():
             if connection in readable:
@@ -426,9 +426,9 @@ def _end_children() -> None:
                 continue
         except ChildProcessError:
             return
-        for one in os.listdir("/proc"):
-            if one.isdecimal() and _parent(one) == os.getpid():
-                os.kill(int(one), signal.SIGKILL)
+        for pid in os.listdir("/proc"):
+            if pid.isdecimal() and _parent(pid) == os.getpid():
+                os.kill(int(pid), signal.SIGKILL)
         os.waitpid(-1, 0)
 
 

@@ -56,9 +56,9 @@ async def test_a_stale_watch_event_does_not_change_the_pod_status(tmp_path: Path
 @same_sandbox
 async def test_a_terminated_pod_releases_its_ip(machine: Machine) -> None:
     machine.config = replace(machine.config, pod_cidr="127.20.1.0/30")
-    one = placed("first")
-    one["spec"]["restartPolicy"] = "Never"
-    machine.api.put(PODS, one)
+    manifest = placed("first")
+    manifest["spec"]["restartPolicy"] = "Never"
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: machine.status("first").get("phase") == "Running")
         machine.runtime.signal(machine.runtime.started[0], signal.SIGKILL)
@@ -70,10 +70,10 @@ async def test_a_terminated_pod_releases_its_ip(machine: Machine) -> None:
 
 def mortal(name: str, **metadata: object) -> JsonObject:
     """Return a pod that runs once."""
-    one = placed(name)
-    one["metadata"] |= metadata
-    one["spec"]["restartPolicy"] = "Never"
-    return one
+    manifest = placed(name)
+    manifest["metadata"] |= metadata
+    manifest["spec"]["restartPolicy"] = "Never"
+    return manifest
 
 
 @same_sandbox
@@ -123,9 +123,9 @@ async def test_no_hook_failure_prevents_a_container_from_stopping(
             raise ValueError("embedded null byte")
 
     machine.runtime = Spoiled(tmp_path)
-    one = placed("web")
-    one["spec"]["containers"][0]["lifecycle"] = {"preStop": {"exec": {"command": ["a\0"]}}}
-    machine.api.put(PODS, one)
+    manifest = placed("web")
+    manifest["spec"]["containers"][0]["lifecycle"] = {"preStop": {"exec": {"command": ["a\0"]}}}
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: machine.status("web").get("phase") == "Running")
         await machine.api.delete(Ref(PODS, "default", "web"))
@@ -147,10 +147,10 @@ async def test_a_container_gets_the_minimum_grace_period_after_a_slow_hook(
 
     monkeypatch.setattr(machine.runtime, "signal", signalled)
     machine.runtime.is_stubborn = True
-    one = placed("web")
-    one["spec"]["terminationGracePeriodSeconds"] = 1
-    one["spec"]["containers"][0]["lifecycle"] = {"preStop": {"exec": {"command": ["wait"]}}}
-    machine.api.put(PODS, one)
+    manifest = placed("web")
+    manifest["spec"]["terminationGracePeriodSeconds"] = 1
+    manifest["spec"]["containers"][0]["lifecycle"] = {"preStop": {"exec": {"command": ["wait"]}}}
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: machine.status("web").get("phase") == "Running")
         machine.api.put(PODS, deleted(machine.api.objects(PODS)[0], grace_s=1))
@@ -160,10 +160,10 @@ async def test_a_container_gets_the_minimum_grace_period_after_a_slow_hook(
     assert killed_at - asked_at >= 0.25
 
 
-def deleted(one: JsonObject, *, grace_s: int) -> JsonObject:
+def deleted(manifest: JsonObject, *, grace_s: int) -> JsonObject:
     """Return a pod that is marked for deletion."""
     ending = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace_s}
-    return {**one, "metadata": {**one["metadata"], **ending}}
+    return {**manifest, "metadata": {**manifest["metadata"], **ending}}
 
 
 async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(machine: Machine) -> None:
@@ -173,7 +173,7 @@ async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(machine
     machine.api.put(PODS, {**placed("web"), "status": {"conditions": [unready, gate]}})
 
     def conditions() -> dict[str, JsonObject]:
-        return {one["type"]: one for one in machine.status("web")["conditions"]}
+        return {condition["type"]: condition for condition in machine.status("web")["conditions"]}
 
     async with machine.running():
         await machine.until(lambda: conditions()["Ready"]["status"] == "True")
@@ -183,10 +183,10 @@ async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(machine
 
 @same_sandbox
 async def test_an_event_reports_why_a_container_restarts(machine: Machine) -> None:
-    one = placed("web")
+    manifest = placed("web")
     probe = {"exec": {"command": ["is", "well"]}, "failureThreshold": 1}
-    one["spec"]["containers"][0] |= {"name": "c", "livenessProbe": probe}
-    machine.api.put(PODS, one)
+    manifest["spec"]["containers"][0] |= {"name": "c", "livenessProbe": probe}
+    machine.api.put(PODS, manifest)
 
     def messages() -> list[str]:
         return [text for _, reason, text in machine.recorder.events if reason == "Killing"]
@@ -209,9 +209,9 @@ async def test_an_event_reports_why_a_container_restarts(machine: Machine) -> No
 
 async def test_a_waiting_container_reports_its_reason(machine: Machine) -> None:
     """The reason is also reported between start attempts."""
-    one = placed("web")
-    one["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "settings"}}]
-    machine.api.put(PODS, one)
+    manifest = placed("web")
+    manifest["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "settings"}}]
+    machine.api.put(PODS, manifest)
 
     def waiting() -> JsonObject:
         found: list[JsonObject] = machine.status("web").get("containerStatuses", [{"state": {}}])
@@ -235,10 +235,10 @@ async def test_a_pod_with_a_conflicting_host_port_is_rejected(
     machine: Machine,
 ) -> None:
     def wanting(name: str, address: str) -> JsonObject:
-        one = placed(name)
+        manifest = placed(name)
         port = {"containerPort": 80, "hostPort": 8080, "hostIP": address}
-        one["spec"]["containers"][0]["ports"] = [port]
-        return one
+        manifest["spec"]["containers"][0]["ports"] = [port]
+        return manifest
 
     machine.api.put(PODS, wanting("first", "127.0.0.1"))
     async with machine.running():
@@ -257,17 +257,17 @@ async def test_no_container_is_started_twice(machine: Machine) -> None:
     machine.api.put(PODS, placed("web"))
     await machine.until_running("web")
     await machine.until_running("web")
-    assert [one.name for one in machine.runtime.started] == ["c"]
+    assert [run.name for run in machine.runtime.started] == ["c"]
 
 
 @same_sandbox
 async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(
     machine: Machine,
 ) -> None:
-    one = placed("web")
+    manifest = placed("web")
     hook = {"exec": {"command": ["warm", "up"]}}
-    one["spec"]["containers"][0]["lifecycle"] = {"postStart": hook}
-    machine.api.put(PODS, one)
+    manifest["spec"]["containers"][0]["lifecycle"] = {"postStart": hook}
+    machine.api.put(PODS, manifest)
 
     def state() -> JsonObject:
         found: list[JsonObject] = machine.status("web").get("containerStatuses", [{"state": {}}])
@@ -286,24 +286,26 @@ async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(
 
 @same_sandbox
 async def test_a_post_start_hook_holds_back_the_next_container(machine: Machine):
-    one = placed("web")
+    manifest = placed("web")
     hook = {"postStart": {"exec": {"command": ["wait"]}}}
-    one["spec"]["containers"].insert(0, {"name": "proxy", "image": "busybox", "lifecycle": hook})
-    machine.api.put(PODS, one)
+    manifest["spec"]["containers"].insert(
+        0, {"name": "proxy", "image": "busybox", "lifecycle": hook}
+    )
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: "containerStatuses" in machine.status("web"))
         machine.api.put(PODS, placed("other"))  # meanwhile, the first pod is synced again
         await machine.until(lambda: machine.status("other").get("phase") == "Running")
-        assert [one.name for one in machine.runtime.started] == ["proxy", "c"]
+        assert [run.name for run in machine.runtime.started] == ["proxy", "c"]
         machine.runtime.codes.put_nowait(0)
         await machine.until(lambda: machine.status("web")["phase"] == "Running")
     assert len(machine.runtime.started) == 3
 
 
 async def test_a_corrected_image_ends_the_backoff(machine: Machine):
-    one = placed("web")
-    one["spec"]["containers"][0]["image"] = "bussybox"
-    machine.api.put(PODS, one)
+    manifest = placed("web")
+    manifest["spec"]["containers"][0]["image"] = "bussybox"
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: "ImagePullBackOff" in str(machine.status("web")))
         stored = await machine.api.get(Ref(PODS, "default", "web"))
@@ -314,9 +316,11 @@ async def test_a_corrected_image_ends_the_backoff(machine: Machine):
 
 @same_sandbox
 async def test_a_container_starts_with_the_current_config_map(machine: Machine):
-    one = placed("web")
-    one["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "m", "optional": True}}]
-    machine.api.put(PODS, one)
+    manifest = placed("web")
+    manifest["spec"]["containers"][0]["envFrom"] = [
+        {"configMapRef": {"name": "m", "optional": True}}
+    ]
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: bool(machine.runtime.started))
         metadata = {"namespace": "default", "name": "m"}
@@ -332,17 +336,19 @@ async def test_projected_files_of_a_running_pod_are_refreshed(
 ) -> None:
     colour: JsonObject = {"metadata": {"namespace": "default", "name": "colour"}}
     machine.api.put(CONFIG_MAPS, {**colour, "data": {"is": "red"}})
-    one = placed("web")
-    one["spec"]["volumes"] = [{"name": "colour", "configMap": {"name": "colour"}}]
-    one = machine.api.put(PODS, one)
-    file = machine.runtime.directory(one["metadata"]["uid"]) / "volumes" / "colour" / "is"
+    manifest = placed("web")
+    manifest["spec"]["volumes"] = [{"name": "colour", "configMap": {"name": "colour"}}]
+    manifest = machine.api.put(PODS, manifest)
+    file = machine.runtime.directory(manifest["metadata"]["uid"]) / "volumes" / "colour" / "is"
 
     async with machine.running():
         await machine.until(lambda: machine.status("web").get("phase") == "Running")
         assert file.read_text() == "red"
         machine.api.put(CONFIG_MAPS, {**colour, "data": {"is": "blue"}})
         machine.clock.now += 61
-        machine.api.put(PODS, {**one, "metadata": {**one["metadata"], "labels": {"seen": "1"}}})
+        machine.api.put(
+            PODS, {**manifest, "metadata": {**manifest["metadata"], "labels": {"seen": "1"}}}
+        )
         await machine.until(lambda: file.read_text() == "blue")
     assert len(machine.runtime.started) == 1
 
@@ -354,9 +360,9 @@ class Manifest:
         self._path = machine.config.manifests / "web.yaml"
 
     def write(self, *, image: str) -> None:
-        one = pod("web")
-        one["spec"]["containers"][0]["image"] = image
-        self._path.write_text(json.dumps(one))
+        manifest = pod("web")
+        manifest["spec"]["containers"][0]["image"] = image
+        self._path.write_text(json.dumps(manifest))
 
     def spoil(self) -> None:
         self._path.write_text("apiVersion: v1\nkind: Pod\nspec: {containers: 7}")
@@ -399,9 +405,9 @@ async def test_a_static_pod_follows_its_manifest_regardless_of_its_mirror(machin
 
 
 async def test_a_pod_with_an_unsafe_sysctl_is_rejected(machine: Machine) -> None:
-    one = placed("greedy")
-    one["spec"]["securityContext"] = {"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}
-    machine.api.put(PODS, one)
+    manifest = placed("greedy")
+    manifest["spec"]["securityContext"] = {"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: machine.status("greedy").get("phase") == "Failed")
     assert machine.status("greedy")["reason"] == "SysctlForbidden"
@@ -419,10 +425,10 @@ async def test_a_node_that_cannot_mount_rejects_a_volume_at_an_existing_host_pat
         ("elsewhere", {"emptyDir": {}}, tmp_path / "missing"),
         ("same-folder", {"hostPath": {"path": str(work)}}, work),
     ):
-        one = placed(name)
-        one["spec"]["volumes"] = [{"name": "v", **volume}]
-        one["spec"]["containers"][0]["volumeMounts"] = [{"name": "v", "mountPath": str(path)}]
-        machine.api.put(PODS, one)
+        manifest = placed(name)
+        manifest["spec"]["volumes"] = [{"name": "v", **volume}]
+        manifest["spec"]["containers"][0]["volumeMounts"] = [{"name": "v", "mountPath": str(path)}]
+        machine.api.put(PODS, manifest)
 
     def outcome() -> str:
         return json.dumps(machine.status("over-a-folder"))
@@ -450,14 +456,14 @@ async def test_an_idle_node_pretends_to_run_any_pod(
 ) -> None:
     machine.preparation = IdlePreparation
     machine.config = replace(machine.config, runs_probes=False)
-    one, container = mortal("a", **metadata), {"name": "c", "image": "example.org/nothing"}
+    manifest, container = mortal("a", **metadata), {"name": "c", "image": "example.org/nothing"}
     host_path = {"path": str(tmp_path / "volume"), "type": "DirectoryOrCreate"}
-    one["spec"] |= {
+    manifest["spec"] |= {
         "initContainers": [container | {"name": "init"}],
         "containers": [container | {"readinessProbe": {"exec": {"command": ["hangs"]}}}],
         "volumes": [{"name": "v", "hostPath": host_path}],
     }
-    machine.api.put(PODS, one)
+    machine.api.put(PODS, manifest)
     async with machine.running():
         await machine.until(lambda: machine.status("a").get("phase") == phase)
         await machine.until(
@@ -468,10 +474,10 @@ async def test_an_idle_node_pretends_to_run_any_pod(
 
 @same_sandbox
 async def test_a_crash_loop_has_a_warning_event(machine: Machine):
-    one = placed("web")
+    manifest = placed("web")
     probe = {"exec": {"command": ["false"]}, "failureThreshold": 1}
-    one["spec"]["containers"][0]["livenessProbe"] = probe
-    machine.api.put(PODS, one)
+    manifest["spec"]["containers"][0]["livenessProbe"] = probe
+    machine.api.put(PODS, manifest)
     for _ in range(2):
         machine.runtime.codes.put_nowait(1)
     async with machine.running():
@@ -481,9 +487,9 @@ async def test_a_crash_loop_has_a_warning_event(machine: Machine):
 
 @same_sandbox
 async def test_an_event_says_that_a_name_with_a_registry_means_a_process_image(machine: Machine):
-    one = placed("web")
-    one["spec"]["containers"][0]["image"] = "registry.example/team/busybox:1"
-    machine.api.put(PODS, one)
+    manifest = placed("web")
+    manifest["spec"]["containers"][0]["image"] = "registry.example/team/busybox:1"
+    machine.api.put(PODS, manifest)
     await machine.until_running("web")
     (text,) = (text for _, reason, text in machine.recorder.events if reason == "Pulled")
     assert "not isolated" in text

@@ -52,8 +52,8 @@ def ended(name: str, code: int = 0, *, attempt: int = 0, at: float = NOW, ran_s:
     )
 
 
-def seen(one: JsonObject, *runs: Run, **more: Any) -> Observation:
-    return Observation(one, {run.id.name: run for run in runs}, **more)
+def seen(subject: JsonObject, *runs: Run, **more: Any) -> Observation:
+    return Observation(subject, {run.id.name: run for run in runs}, **more)
 
 
 def starts(observation: Observation, now: float = NOW) -> list[Start]:
@@ -66,19 +66,19 @@ def phase(observation: Observation) -> str:
 
 
 def test_init_containers_run_one_after_the_other_before_the_rest() -> None:
-    one = pod(init("a"), init("b"))
-    assert starts(seen(one)) == [Start("a", 0)]
-    assert starts(seen(one, running("a"))) == []
-    assert starts(seen(one, ended("a"))) == [Start("b", 0)]
-    assert starts(seen(one, ended("a"), ended("b"))) == [Start("main", 0)]
+    subject = pod(init("a"), init("b"))
+    assert starts(seen(subject)) == [Start("a", 0)]
+    assert starts(seen(subject, running("a"))) == []
+    assert starts(seen(subject, ended("a"))) == [Start("b", 0)]
+    assert starts(seen(subject, ended("a"), ended("b"))) == [Start("main", 0)]
 
 
 def test_a_sidecar_must_start_first_and_keeps_running() -> None:
-    one = pod(sidecar("s"))
+    subject = pod(sidecar("s"))
     is_starting = {"s": Health(is_started=False)}
-    assert starts(seen(one, running("s"), health=is_starting)) == []
-    assert starts(seen(one, running("s"))) == [Start("main", 0)]
-    after = seen(one, ended("s", 1, at=NOW - 1), running("main"))
+    assert starts(seen(subject, running("s"), health=is_starting)) == []
+    assert starts(seen(subject, running("s"))) == [Start("main", 0)]
+    after = seen(subject, ended("s", 1, at=NOW - 1), running("main"))
     assert starts(after) == [Start("s", 1, failures=1)]
 
 
@@ -102,14 +102,14 @@ def test_the_restart_policy_decides_whether_a_container_runs_again(
 
 @pytest.mark.parametrize("policy", ["Always", "Never"])
 def test_a_container_restarts_when_its_image_changes(policy: str) -> None:
-    one = pod(policy=policy)
+    subject = pod(policy=policy)
     old = replace(running("main"), image="i")
-    assert next_step(seen(one, old), NOW).stop == []
-    one["spec"]["containers"][0]["image"] = "j"
-    assert next_step(seen(one, old), NOW).stop == ["main"]
+    assert next_step(seen(subject, old), NOW).stop == []
+    subject["spec"]["containers"][0]["image"] = "j"
+    assert next_step(seen(subject, old), NOW).stop == ["main"]
     last = replace(ended("main", 143), image="i", failures=4)
-    assert starts(seen(one, last)) == [Start("main", 1)], "without a wait"
-    assert next_step(seen(one, replace(running("main", 1), image="j")), NOW).stop == []
+    assert starts(seen(subject, last)) == [Start("main", 1)], "without a wait"
+    assert next_step(seen(subject, replace(running("main", 1), image="j")), NOW).stop == []
 
 
 def test_the_second_consecutive_crash_causes_crash_loop_backoff() -> None:
@@ -125,16 +125,16 @@ def test_the_second_consecutive_crash_causes_crash_loop_backoff() -> None:
 
 
 def test_an_ephemeral_container_runs_once() -> None:
-    one = pod(ephemeralContainers=[{"name": "look", "image": "i"}])
-    assert starts(seen(one)) == [Start("main", 0)]
-    assert starts(seen(one, running("main"))) == [Start("look", 0)]
-    gone = seen(one, running("main"), ended("look", 1))
+    subject = pod(ephemeralContainers=[{"name": "look", "image": "i"}])
+    assert starts(seen(subject)) == [Start("main", 0)]
+    assert starts(seen(subject, running("main"))) == [Start("look", 0)]
+    gone = seen(subject, running("main"), ended("look", 1))
     assert starts(gone) == []
     assert phase(gone) == "Running"
     result = status(gone, next_step(gone, NOW), Report("1.1.1.1", "2.2.2.2"), NOW)
     (shown,) = result["ephemeralContainerStatuses"]
     assert shown["state"]["terminated"]["exitCode"] == 1
-    assert [one["name"] for one in result["containerStatuses"]] == ["main"]
+    assert [shown["name"] for shown in result["containerStatuses"]] == ["main"]
 
 
 def test_the_backoff_doubles_up_to_five_minutes_and_resets_after_a_long_run() -> None:
@@ -145,8 +145,8 @@ def test_the_backoff_doubles_up_to_five_minutes_and_resets_after_a_long_run() ->
 
 
 def test_a_failed_init_container_fails_a_pod_that_never_restarts() -> None:
-    one = pod(init("a"), policy="Never")
-    observation = seen(one, ended("a", 1))
+    subject = pod(init("a"), policy="Never")
+    observation = seen(subject, ended("a", 1))
     assert next_step(observation, NOW).is_over
     assert phase(observation) == "Failed"
 
@@ -158,12 +158,12 @@ def test_an_unhealthy_container_is_stopped_and_nothing_else() -> None:
 
 
 def test_a_terminating_pod_stops_its_sidecars_last_in_reverse_order() -> None:
-    one = pod(sidecar("s1"), sidecar("s2"))
-    everything = seen(one, running("s1"), running("s2"), running("main"), is_ending=True)
+    subject = pod(sidecar("s1"), sidecar("s2"))
+    everything = seen(subject, running("s1"), running("s2"), running("main"), is_ending=True)
     assert next_step(everything, NOW).stop == ["main"]
-    rest = seen(one, running("s1"), running("s2"), ended("main"), is_ending=True)
+    rest = seen(subject, running("s1"), running("s2"), ended("main"), is_ending=True)
     assert next_step(rest, NOW).stop == ["s2"]
-    last = seen(one, running("s1"), ended("s2"), ended("main"), is_ending=True)
+    last = seen(subject, running("s1"), ended("s2"), ended("main"), is_ending=True)
     assert next_step(last, NOW).stop == ["s1"]
 
 
@@ -199,14 +199,14 @@ def test_a_crashing_container_reports_its_waiting_reason_and_last_state() -> Non
 
 
 def test_ready_follows_the_probe_and_keeps_its_transition_time() -> None:
-    one = pod()
-    one["status"] = {
+    subject = pod()
+    subject["status"] = {
         "conditions": [
             {"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}
         ]
     }
     for is_ready in (True, False):
-        observation = seen(one, running("main"), health={"main": Health(is_ready=is_ready)})
+        observation = seen(subject, running("main"), health={"main": Health(is_ready=is_ready)})
         step = next_step(observation, NOW)
         conditions = status(observation, step, Report("1.1.1.1", "2.2.2.2"), NOW)["conditions"]
         ready = next(found for found in conditions if found["type"] == "Ready")
@@ -217,9 +217,9 @@ def test_ready_follows_the_probe_and_keeps_its_transition_time() -> None:
 
 def test_the_status_omits_conditions_of_other_components() -> None:
     """The kubelet's copy of them may be stale by the time it writes."""
-    one = pod()
-    one["status"] = {"conditions": [{"type": "example.com/gate", "status": "False"}]}
-    observation = seen(one, running("main"))
+    subject = pod()
+    subject["status"] = {"conditions": [{"type": "example.com/gate", "status": "False"}]}
+    observation = seen(subject, running("main"))
     step = next_step(observation, NOW)
     conditions = status(observation, step, Report("1.1.1.1", "2.2.2.2"), NOW)["conditions"]
     assert "example.com/gate" not in [found["type"] for found in conditions]
@@ -234,11 +234,11 @@ def test_the_deletion_grace_period_overrides_the_spec_with_a_two_second_minimum(
 
 
 def test_a_failed_probe_has_its_own_grace_period_until_the_pod_is_deleted() -> None:
-    one, probe = pod(terminationGracePeriodSeconds=30), {"terminationGracePeriodSeconds": 5}
-    assert grace_s(one, probe) == 5
-    assert grace_s(one, {}) == 30
-    one["metadata"]["deletionGracePeriodSeconds"] = 20
-    assert grace_s(one, probe) == 20
+    subject, probe = pod(terminationGracePeriodSeconds=30), {"terminationGracePeriodSeconds": 5}
+    assert grace_s(subject, probe) == 5
+    assert grace_s(subject, {}) == 30
+    subject["metadata"]["deletionGracePeriodSeconds"] = 20
+    assert grace_s(subject, probe) == 20
 
 
 @pytest.mark.parametrize(
@@ -256,9 +256,9 @@ def test_a_failed_probe_has_its_own_grace_period_until_the_pod_is_deleted() -> N
 def test_quality_of_service_follows_requests_and_limits(
     resources: JsonObject, expected: str
 ) -> None:
-    one = pod()
-    one["spec"]["containers"][0]["resources"] = resources
-    assert reported(seen(one))["qosClass"] == expected
+    subject = pod()
+    subject["spec"]["containers"][0]["resources"] = resources
+    assert reported(seen(subject))["qosClass"] == expected
 
 
 def reported(observation: Observation) -> JsonObject:
@@ -266,18 +266,18 @@ def reported(observation: Observation) -> JsonObject:
 
 
 def test_restart_rules_and_the_policy_of_a_container_precede_that_of_its_pod() -> None:
-    one = pod()
+    subject = pod()
     rule = {"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}
-    one["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
-    assert starts(seen(one, ended("main", 42))) == [Start("main", 1, failures=1)]
-    assert phase(seen(one, ended("main", 1))) == "Failed"
+    subject["spec"]["containers"][0] |= {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+    assert starts(seen(subject, ended("main", 42))) == [Start("main", 1, failures=1)]
+    assert phase(seen(subject, ended("main", 1))) == "Failed"
 
 
 def test_a_container_that_ended_for_good_is_never_reported_as_alive() -> None:
-    one = pod(init("a"), policy="Never")
-    one["status"] = reported(seen(one, ended("a"), running("main")))
-    after_loss = reported(seen(one, running("main")))
-    assert after_loss["initContainerStatuses"] == one["status"]["initContainerStatuses"]
+    subject = pod(init("a"), policy="Never")
+    subject["status"] = reported(seen(subject, ended("a"), running("main")))
+    after_loss = reported(seen(subject, running("main")))
+    assert after_loss["initContainerStatuses"] == subject["status"]["initContainerStatuses"]
 
 
 def test_a_container_that_was_stopped_for_a_new_image_is_not_reported_as_terminated() -> None:

@@ -31,7 +31,7 @@ async def run_hook(hook: JsonObject, prober: NetworkProber, execute: Exec) -> st
 
 async def _run(hook: JsonObject, prober: NetworkProber, execute: Exec) -> str | None:
     if action := object_at(hook, "exec"):
-        command = [str(one) for one in list_at(action, "command")]
+        command = [str(word) for word in list_at(action, "command")]
         code, output = await execute(command, _HOUR_S)
         return None if code == 0 else output[:_OUTPUT_MAX] or f"exit code {code}"
     if action := object_at(hook, "httpGet"):

@@ -111,7 +111,7 @@ def restart_policy(pod: JsonObject) -> str:
 
 def names(containers: Sequence[JsonObject]) -> list[str]:
     """Return the names of containers."""
-    return [string_at(one, "name") for one in containers]
+    return [string_at(container, "name") for container in containers]
 
 
 def backoff_s(failures: int) -> float:
@@ -227,18 +227,18 @@ def _is_wanted(pod: JsonObject, run: Run) -> bool:
 
 
 def _container(pod: JsonObject, name: str) -> JsonObject:
-    return next((one for one, _ in containers_of(pod["spec"]) if one["name"] == name), {})
+    return next((found for found, _ in containers_of(pod["spec"]) if found["name"] == name), {})
 
 
 def final_status(pod: JsonObject, name: str) -> JsonObject:
     """Return a container's stored status if it has ended for good; the API refuses to revive it."""
     for kind in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
-        for one in list_at(pod, "status", kind):
-            code = member(one, "state", "terminated", "exitCode")
-            if code is not None and one.get("name") == name:
+        for stored in list_at(pod, "status", kind):
+            code = member(stored, "state", "terminated", "exitCode")
+            if code is not None and stored.get("name") == name:
                 is_debugger = kind == "ephemeralContainerStatuses"
                 restarts = should_restart(pod["spec"], _container(pod, name), code)
-                return dict(one) if is_debugger or not restarts else {}
+                return dict(stored) if is_debugger or not restarts else {}
     return {}
 
 
@@ -250,7 +250,7 @@ def _is_outdated(pod: JsonObject, run: Run) -> bool:
 
 
 def _has_failed_init(seen: Observation, inits: Sequence[JsonObject]) -> bool:
-    found = (seen.runs.get(string_at(one, "name")) for one in inits if not is_sidecar(one))
+    found = (seen.runs.get(string_at(init, "name")) for init in inits if not is_sidecar(init))
     return any(
         run.phase is Phase.EXITED and run.exit_code != 0 and not _is_wanted(seen.pod, run)
         for run in found
@@ -284,7 +284,9 @@ def _stop_all(seen: Observation) -> Step:
     step = Step(is_over=True)
     alive = {name for name, run in seen.runs.items() if run.phase is not Phase.EXITED}
     inits = list_at(seen.pod, "spec", "initContainers")
-    sidecars = [name for name in names([one for one in inits if is_sidecar(one)]) if name in alive]
+    sidecars = [
+        name for name in names([init for init in inits if is_sidecar(init)]) if name in alive
+    ]
     others = sorted(alive - set(sidecars))
     if others:
         step.stop = others
@@ -304,4 +306,4 @@ def grace_s(pod: JsonObject, probe: JsonObject | None = None) -> float:
         member(probe or {}, "terminationGracePeriodSeconds"),
         integer_at(pod, "spec", "terminationGracePeriodSeconds", default=30),
     )
-    return max(next(float(one) for one in periods if isinstance(one, int)), GRACE_MIN_S)
+    return max(next(float(period) for period in periods if isinstance(period, int)), GRACE_MIN_S)

@@ -54,8 +54,8 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
     pod = seen.pod
     inits = list_at(pod, "spec", "initContainers")
     mains = list_at(pod, "spec", "containers")
-    container_statuses = [_container(seen, step, report, one) for one in mains]
-    init_statuses = [_container(seen, step, report, one) for one in inits]
+    container_statuses = [_container(seen, step, report, main) for main in mains]
+    init_statuses = [_container(seen, step, report, init) for init in inits]
     phase = _phase(seen, step, report)
     result: JsonObject = {
         "phase": phase,
@@ -73,8 +73,8 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
     if inits:
         result["initContainerStatuses"] = init_statuses
     if ephemeral := list_at(pod, "spec", "ephemeralContainers"):
-        statuses = [_container(seen, step, report, one) for one in ephemeral]
-        result["ephemeralContainerStatuses"] = [{**one, "ready": False} for one in statuses]
+        statuses = [_container(seen, step, report, debugger) for debugger in ephemeral]
+        result["ephemeralContainerStatuses"] = [{**shown, "ready": False} for shown in statuses]
     former = object_at(pod, "status") if has_ended(pod) else {}
     if reason := report.reason or string_at(former, "reason"):
         result["reason"] = reason
@@ -86,12 +86,12 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
 def status_patch(wanted: JsonObject, pod: JsonObject) -> JsonObject:
     """Return a strategic merge patch that also clears stale reasons, messages and conditions."""
     nothing = {"reason": None, "message": None}
-    conditions = [nothing | one for one in list_at(wanted, "conditions")]
-    over = {PENDING, IN_PROGRESS} - {one["type"] for one in conditions}
+    conditions = [nothing | condition for condition in list_at(wanted, "conditions")]
+    over = {PENDING, IN_PROGRESS} - {condition["type"] for condition in conditions}
     conditions += [
-        {"type": one["type"], "$patch": "delete"}
-        for one in list_at(pod, "status", "conditions")
-        if one.get("type") in over
+        {"type": condition["type"], "$patch": "delete"}
+        for condition in list_at(pod, "status", "conditions")
+        if condition.get("type") in over
     ]
     return nothing | wanted | {"conditions": conditions}
 
@@ -112,7 +112,9 @@ def _resize_conditions(
         new = {"type": IN_PROGRESS}
     else:
         return []
-    before = {one.get("type"): one for one in list_at(seen.pod, "status", "conditions")}
+    before = {
+        condition.get("type"): condition for condition in list_at(seen.pod, "status", "conditions")
+    }
     new |= {"status": "True", **observed_generation(seen.pod)}
     return [with_transition_time(new, before.get(new["type"]), now)]
 
@@ -190,9 +192,9 @@ def _unless_final(seen: Observation, run: Run | None, alive: JsonObject) -> Json
 def _former(pod: JsonObject, name: str) -> JsonObject:
     """Return a container's status as stored in the API; empty if it has none."""
     for kind in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
-        for one in list_at(pod, "status", kind):
-            if string_at(one, "name") == name:
-                return dict(one)
+        for stored in list_at(pod, "status", kind):
+            if string_at(stored, "name") == name:
+                return dict(stored)
     return {}
 
 
@@ -262,14 +264,18 @@ def _conditions(
 ) -> list[JsonObject]:
     mains, inits = statuses
     is_over = phase in ("Succeeded", "Failed")
-    unready = [string_at(one, "name") for one in mains if not one["ready"]]
+    unready = [string_at(main, "name") for main in mains if not main["ready"]]
     text = f"containers with unready status: [{' '.join(unready)}]"
-    uninitialized = [string_at(one, "name") for one in inits if not one["ready"]]
+    uninitialized = [string_at(init, "name") for init in inits if not init["ready"]]
     reason, message = ("ContainersNotReady", text) if unready else ("", "")
     if is_over:
         reason, message = ("PodCompleted" if phase == "Succeeded" else "PodFailed"), ""
-    gates = [string_at(one, "conditionType") for one in list_at(seen.pod, "spec", "readinessGates")]
-    before = {string_at(one, "type"): one for one in list_at(seen.pod, "status", "conditions")}
+    gates = [
+        string_at(gate, "conditionType") for gate in list_at(seen.pod, "spec", "readinessGates")
+    ]
+    before = {
+        string_at(stored, "type"): stored for stored in list_at(seen.pod, "status", "conditions")
+    }
     is_gated = any(string_at(before.get(gate, {}), "status") != "True" for gate in gates)
     pending = f"containers with incomplete status: [{' '.join(uninitialized)}]"
     conditions = [
@@ -290,7 +296,7 @@ def _conditions(
         _Condition("PodScheduled", is_true=True),
     ]
     observed = observed_generation(seen.pod)
-    return [one.condition(before.get(one.kind, {}), now) | observed for one in conditions]
+    return [wanted.condition(before.get(wanted.kind, {}), now) | observed for wanted in conditions]
 
 
 @dataclass(frozen=True, slots=True)

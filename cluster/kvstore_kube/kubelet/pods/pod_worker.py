@@ -128,7 +128,7 @@ class PodWorker:
 
     def update(self, pod: JsonObject) -> None:
         """Handle an update of the pod. New annotations refresh its volumes, as in Kubernetes."""
-        new, old = (object_at(one, "metadata", "annotations") for one in (pod, self._pod))
+        new, old = (object_at(version, "metadata", "annotations") for version in (pod, self._pod))
         if new != old and self._prepared_until is not None:
             self._prepared_until = 0.0
         if self.is_static:  # its manifest has changed

@@ -204,8 +204,11 @@ class NetworkProber:
     async def _probe(self, probe: Probe) -> str | None:
         if action := object_at(probe.spec, "exec"):
             # As in Kubernetes, only literal values count.
-            env = {one["name"]: string_at(one, "value") for one in list_at(self._container, "env")}
-            command = [expanded(str(one), env) for one in list_at(action, "command")]
+            env = {
+                variable["name"]: string_at(variable, "value")
+                for variable in list_at(self._container, "env")
+            }
+            command = [expanded(str(word), env) for word in list_at(action, "command")]
             code, output = await self._execute(command, probe.timeout_s)
             return None if code == 0 else output or f"exit code {code}"
         if action := object_at(probe.spec, "httpGet"):
@@ -251,7 +254,8 @@ async def http_status(action: JsonObject, host: str, port: int) -> int:
     scheme = (string_at(action, "scheme") or "HTTP").lower()
     path = string_at(action, "path") or "/"
     headers = {
-        string_at(one, "name"): string_at(one, "value") for one in list_at(action, "httpHeaders")
+        string_at(header, "name"): string_at(header, "value")
+        for header in list_at(action, "httpHeaders")
     }
     context = ssl.create_default_context()
     context.check_hostname = False

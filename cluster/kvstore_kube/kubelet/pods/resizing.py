@@ -34,9 +34,9 @@ def resized(container: JsonObject, run: Run) -> set[str]:
 def needs_restart(container: JsonObject, run: Run) -> bool:
     """Whether a resource has changed whose `resizePolicy` is to restart the container."""
     return any(
-        one.get("restartPolicy") == "RestartContainer"
-        and one.get("resourceName") in resized(container, run)
-        for one in list_at(container, "resizePolicy")
+        policy.get("restartPolicy") == "RestartContainer"
+        and policy.get("resourceName") in resized(container, run)
+        for policy in list_at(container, "resizePolicy")
     )
 
 
@@ -55,7 +55,9 @@ def as_running(pod: JsonObject, runs: Mapping[str, Run]) -> JsonObject:
         if run.resources
     }
     lists = {
-        kind: [one | given.get(one["name"], {}) for one in list_at(pod, "spec", kind)]
+        kind: [
+            container | given.get(container["name"], {}) for container in list_at(pod, "spec", kind)
+        ]
         for kind in ("initContainers", "containers")
     }
     return {**pod, "spec": pod["spec"] | lists}
@@ -64,7 +66,9 @@ def as_running(pod: JsonObject, runs: Mapping[str, Run]) -> JsonObject:
 def is_resizing(pod: JsonObject, runs: Mapping[str, Run]) -> bool:
     """Whether a container has other resources than its spec."""
     return any(
-        resized(one, run) for one, _ in containers_of(pod["spec"]) if (run := runs.get(one["name"]))
+        resized(container, run)
+        for container, _ in containers_of(pod["spec"])
+        if (run := runs.get(container["name"]))
     )
 
 
@@ -80,7 +84,7 @@ def why_pending(
         wanted = _request(pod, name)
         if name in allocatable and wanted > _request(as_running(pod, runs), name):
             capacity = parse_quantity(allocatable[name])
-            used = sum((_request(one, name) for one in others), ZERO)
+            used = sum((_request(other, name) for other in others), ZERO)
             text = f"{name}, requested: {wanted}, used: {used}, capacity: {capacity}"
             if wanted > capacity:
                 return Obstacle("Infeasible", f"Node didn't have enough capacity: {text}")

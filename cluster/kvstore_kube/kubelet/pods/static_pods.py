@@ -65,7 +65,7 @@ class StaticPods:
 
         Failures are logged, and retried by the next call.
         """
-        plan = plan_mirrors(pods, [one for one in self._pods.all() if is_mirror(one)])
+        plan = plan_mirrors(pods, [pod for pod in self._pods.all() if is_mirror(pod)])
         for mirror in plan.delete:
             options = DeleteOptions(uid=string_at(mirror, "metadata", "uid"), grace_s=0)
             try:

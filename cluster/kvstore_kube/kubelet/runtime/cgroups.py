@@ -60,7 +60,7 @@ def limits(config: ContainerConfig) -> Mapping[str, str]:
 def can_limit_swap(mount: Path = MOUNT) -> bool:
     """Whether the kernel accounts for swap. The root cgroup of v2 has no limits to show it."""
     files = ("memory/memory.memsw.limit_in_bytes", "memory.swap.max", "*/memory.swap.max")
-    return any(any(mount.glob(one)) for one in files)
+    return any(any(mount.glob(pattern)) for pattern in files)
 
 
 def is_occupied(mount: Path = MOUNT) -> bool:
@@ -75,8 +75,8 @@ def control_groups(parent: Path) -> ControlGroups | None:
         if not set(_NEEDED) <= set((parent / "cgroup.controllers").read_text().split()):
             return None
         directory.mkdir(exist_ok=True)
-        for one in (parent, directory):
-            (one / "cgroup.subtree_control").write_text(" ".join(f"+{name}" for name in _NEEDED))
+        for group in (parent, directory):
+            (group / "cgroup.subtree_control").write_text(" ".join(f"+{name}" for name in _NEEDED))
     except OSError:
         return None  # cgroup v1, or no permission
     return ControlGroups(directory)

@@ -103,7 +103,7 @@ async def _unlimited(
     path: Path, options: LogOptions, is_running: Callable[[], bool]
 ) -> AsyncGenerator[bytes]:
     with ExitStack() as opened:
-        files = [opened.enter_context(one) for one in _open(path)]
+        files = [opened.enter_context(file) for file in _open(path)]
         for line in _present(files, options):
             yield line
         if options.follows:

@@ -154,7 +154,7 @@ def _kernel_mounts(config: ContainerConfig, machine: Machine) -> list[JsonObject
 def _volumes(config: ContainerConfig, isolation: Isolation, machine: Machine) -> list[JsonObject]:
     places = {source: pinned(number) for number, source in enumerate(isolation.sub_paths)}
     found = []
-    for path in sorted(config.mounts, key=lambda one: posixpath.normpath(one).count("/")):
+    for path in sorted(config.mounts, key=lambda target: posixpath.normpath(target).count("/")):
         source, access = config.mounts[path], "ro" if path in config.read_only else "rw"
         options = ",".join(["rbind", "rprivate", access, *machine.locked_options.get(source, ())])
         found.append(_mount("bind", path, options, places.get(source, source)))

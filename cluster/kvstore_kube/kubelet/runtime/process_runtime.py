@@ -354,7 +354,7 @@ class ProcessRuntime:
     def _latest(self, pod: str) -> Iterator[ContainerId]:
         for directory in sorted(self._root.glob(f"{pod}/containers/*")):
             # A kubelet that was killed before it wrote the file has started nothing.
-            begun = [one.name for one in directory.iterdir() if (one / "config.json").exists()]
+            begun = [run.name for run in directory.iterdir() if (run / "config.json").exists()]
             attempts = [int(name) for name in begun if name.isdecimal()]
             if attempts:
                 yield ContainerId(directory.parts[-3], directory.name, max(attempts))

@@ -52,7 +52,7 @@ _SECCOMP = (Path("/etc/containers/seccomp.json"), Path("/usr/share/containers/se
 
 def why_unavailable() -> str:
     """Return why this process cannot run OCI images; empty if it can."""
-    if missing := [one for one in ("runc", "skopeo", "umoci") if shutil.which(one) is None]:
+    if missing := [tool for tool in ("runc", "skopeo", "umoci") if shutil.which(tool) is None]:
         return f"not on the PATH: {', '.join(missing)}"
     if os.geteuid():
         return "" if can_mount_in_user_namespace() else "user namespaces are not allowed"
@@ -134,7 +134,9 @@ class RuncRuntime(ProcessRuntime):
         machine, cgroups, pids = self._machine(), self._cgroup_root, ""
         if machine.is_rootless:
             sources = {config.mounts[path] for path in config.read_only}
-            machine = replace(machine, locked_options={one: _locked(one) for one in sources})
+            machine = replace(
+                machine, locked_options={source: _locked(source) for source in sources}
+            )
         if isolation.shares_pids:
             place = self.directory(container.pod_uid) / pause.DIRECTORY
             pids = pause.pid_namespace(Bundle(str(place)), config, machine, cgroups / _name(place))
@@ -146,8 +148,10 @@ class RuncRuntime(ProcessRuntime):
         bounding = int(Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0], 16)
         return Machine(
             architecture=architecture(),
-            capabilities=[one for one in range(bounding.bit_length()) if bounding >> one & 1],
-            seccomp=next((json.loads(one.read_bytes()) for one in _SECCOMP if one.exists()), None),
+            capabilities=[bit for bit in range(bounding.bit_length()) if bounding >> bit & 1],
+            seccomp=next(
+                (json.loads(path.read_bytes()) for path in _SECCOMP if path.exists()), None
+            ),
             can_limit_swap=can_limit_swap(),
             has_oom_groups=self._groups is not None,
             oom_score_adj=int(Path("/proc/self/oom_score_adj").read_text()),
@@ -223,7 +227,7 @@ def _own_files(config: ContainerConfig, bundle: Path) -> dict[str, str]:
     for directory in found.values():
         directory.mkdir(parents=True)
         directory.chmod(0o755)
-    if not any(Path(_HOSTNAME).is_relative_to(one) for one in config.mounts):
+    if not any(Path(_HOSTNAME).is_relative_to(target) for target in config.mounts):
         file = found[_HOSTNAME] = bundle / "hostname"
         file.write_text(f"{config.hostname or os.uname().nodename}\n")
         file.chmod(0o644)

@@ -53,9 +53,9 @@ def seccomp_filter(
         "defaultErrnoRet": profile.get("defaultErrnoRet"),
         "architectures": [  # or 32-bit programs are killed
             name
-            for one in list_at(profile, "archMap")
-            if one["architecture"] == _ARCHITECTURES.get(architecture)
-            for name in (one["architecture"], *list_at(one, "subArchitectures"))
+            for family in list_at(profile, "archMap")
+            if family["architecture"] == _ARCHITECTURES.get(architecture)
+            for name in (family["architecture"], *list_at(family, "subArchitectures"))
         ],
         "syscalls": rules,
     }

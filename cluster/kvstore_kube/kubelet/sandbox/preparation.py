@@ -149,7 +149,7 @@ class NodePreparation:
             directory,
             facts,
             sources,
-            lambda one: tokens[_token_key(one)],
+            lambda projection: tokens[_token_key(projection)],
             certificates=await self._load_certificates(pod),
         )
         files = await asyncio.to_thread(self._write_files, pod, directory, facts.pod_ip)
@@ -369,9 +369,9 @@ class NodePreparation:
 
 
 def _address(node: JsonObject) -> str:
-    for one in list_at(node, "status", "addresses"):
-        if string_at(one, "type") == "InternalIP":
-            return string_at(one, "address")
+    for address in list_at(node, "status", "addresses"):
+        if string_at(address, "type") == "InternalIP":
+            return string_at(address, "address")
     return "127.0.0.1"
 
 
@@ -392,12 +392,12 @@ def _references(pod: JsonObject) -> Iterable[tuple[str, str]]:
     """Yield kind and name of every ConfigMap and Secret that a pod refers to."""
     for kind in ("initContainers", "containers", "ephemeralContainers"):
         for container in list_at(pod, "spec", kind):
-            for one in list_at(container, "envFrom"):
-                yield "configMap", string_at(one, "configMapRef", "name")
-                yield "secret", string_at(one, "secretRef", "name")
-            for one in list_at(container, "env"):
-                yield "configMap", string_at(one, "valueFrom", "configMapKeyRef", "name")
-                yield "secret", string_at(one, "valueFrom", "secretKeyRef", "name")
+            for source in list_at(container, "envFrom"):
+                yield "configMap", string_at(source, "configMapRef", "name")
+                yield "secret", string_at(source, "secretRef", "name")
+            for variable in list_at(container, "env"):
+                yield "configMap", string_at(variable, "valueFrom", "configMapKeyRef", "name")
+                yield "secret", string_at(variable, "valueFrom", "secretKeyRef", "name")
     for volume in list_at(pod, "spec", "volumes"):
         for source in [volume, *list_at(volume, "projected", "sources")]:
             yield "configMap", string_at(source, "configMap", "name")
