@@ -30,7 +30,7 @@ CPU_BOUND_TESTS := tests/unit tests/property tests/simulation tests/perf
 SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.py \
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
 # The tests of the code that calls the runtime dependencies.
-LOWER_BOUND_TESTS := tests/e2e/test_examples.py \
+LOWER_BOUND_TESTS := tests/e2e/test_examples.py tests/unit/apiserver/test_encryption.py \
   $(addprefix tests/unit/,auth backend cli client ctl local raft rpc server simulation transport wire)
 # These are slow, but no quick test drives Hypothesis' state machines or exports spans.
 LOWER_BOUND_SLOW_TESTS := $(addprefix tests/unit/simulation/test_,hypothesis.py simulated_members.py) \

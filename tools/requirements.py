@@ -9,6 +9,7 @@ PYPROJECT = ROOT / "pyproject.toml"
 _PINNED_EXTRAS = (
     *("hypothesis", "time-machine"),  # the simulation and the test kit rely on their internals
     *("opentelemetry-exporter-otlp-proto-grpc", "opentelemetry-sdk"),
+    "pynacl",
 )
 
 

@@ -74,6 +74,14 @@ def test_a_request_timeout_of_zero_means_the_default(configs: list[Config]) -> N
 
 
 def test_an_ignored_flag_that_promises_protection_is_a_warning(configs: list[Config]) -> None:
-    run(f"--encryption-provider-config={FILE}")
+    run(f"--authorization-config={FILE}")
     (warning,) = configs[0].all_warnings(configs[0].release(37))
-    assert warning.endswith("NO PROTECTION: Secrets are stored UNENCRYPTED")
+    assert warning.endswith("NO PROTECTION: its authorizers are never asked")
+
+
+def test_flags_that_have_gained_an_effect_may_still_be_empty(configs: list[Config]) -> None:
+    names = "encryption-provider-config admission-control-config-file tls-min-version"
+    run(" ".join(f"--{name}=" for name in (*names.split(), "service-node-port-range")))
+    run("")
+    assert configs[0] == configs[1]
+    assert configs[0].allows_privileged

@@ -26,6 +26,8 @@ The layers, from the top; imports only point down (see the contract in pyproject
     config               the settings
     exchange             `Filter` and `Exchange`: all that the server knows of its filters
     request/             parses a request: path, options, media types, body
+    admission_config     the file that configures admission plugins
+    config_files         parses the files that flags name
     lazy_import          defers imports that only some requests need
 
 Invariants:

@@ -1,16 +1,19 @@
 """The configuration of an API server."""
 
+import ssl
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
 
+from kvstore_kube.apiserver.admission_config import AdmissionConfig
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api import feature_gates, runtime_config
 from kvstore_kube.kube_api.release import Release, ReleaseError
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
+NODE_PORTS = range(30000, 32768)
 FORMER_MINOR = 33
 """The only release that kvstore 0.1 served. It ignored `--feature-gates` and `--runtime-config`."""
 
@@ -44,6 +47,9 @@ class Config:
     endpoints: str = "127.0.0.1:2379"
     root: str = "/registry/"
     tls: TlsFiles | None = None
+    tls_version_min: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
+    encryption_file: Path | None = None
+    reloads_encryption: bool = False
     store_ca: Path | None = None
     store_certificate: Path | None = None
     store_key: Path | None = None
@@ -51,6 +57,8 @@ class Config:
     """The key that signs service account tokens."""
     verification_key_files: Sequence[Path] = ()
     """Additional keys that verify service account tokens."""
+    token_lifetime_s_max: int = 0
+    """The longest that a new service account token lasts; 0 means no limit."""
     static_tokens: Mapping[str, User] = field(default_factory=dict, repr=False)
     """The users of the static token file, by token."""
     kubelet: TlsFiles | None = None
@@ -63,6 +71,7 @@ class Config:
     key_set_uri: str = ""
     """The `jwks_uri` for OIDC discovery; empty means a path under the first issuer."""
     service_range: str = "10.96.0.0/12"
+    node_ports: range = NODE_PORTS
     compact_every_s: float = 300.0
     request_timeout_s: float = 60.0
     """The longest that a request may take, unless it is long-running, like a watch."""
@@ -85,6 +94,8 @@ class Config:
     """The names of disabled admission plugins."""
     enabled_plugins: Collection[str] = ()
     """The names of admission plugins to enable in addition to the default ones."""
+    admission: AdmissionConfig = field(default_factory=AdmissionConfig)
+    allows_privileged: bool = True
     creates_accounts: bool = True
     """Whether the ServiceAccount plugin gives each namespace the account `default` at once."""
     minor: int | None = None
@@ -129,6 +140,11 @@ class Config:
         why = f"kvstore IGNORES these settings, which it cannot apply to Kubernetes {chosen}"
         return [
             *self.warnings,
+            *(
+                f"kvstore ignores the configuration of the admission plugin {name}, which gives NO"
+                " PROTECTION"
+                for name in self.admission.ignored
+            ),
             *([f"{why}: {ignored}"] if ignored else []),
             *feature_gates.warnings(chosen),
             *runtime_config.warnings(chosen, apis),
@@ -149,6 +165,8 @@ class Config:
             found.append("the proxy client certificate requires a request header CA bundle")
         if self.request_timeout_s <= 0:
             found.append("the request timeout must be positive")
+        if self.token_lifetime_s_max < 0:
+            found.append("the longest lifetime of tokens must not be negative")
         if self.key_set_uri and not self.key_set_uri.startswith("https://"):
             found.append(f"the JWKS URI must use https: {self.key_set_uri!r}")
         try:

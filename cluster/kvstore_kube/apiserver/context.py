@@ -11,6 +11,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
 from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
+from kvstore_kube.apiserver.config import NODE_PORTS
 from kvstore_kube.apiserver.conversion_webhooks import Converter
 from kvstore_kube.apiserver.exchange import timed
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
@@ -144,6 +145,8 @@ class ServerContext:
     kubelet_tls: ssl.SSLContext | None = None
     """The TLS context for connecting to kubelets; None means cleartext."""
     service_network: IPv4Network = field(default_factory=lambda: IPv4Network("10.96.0.0/12"))
+    node_ports: range = NODE_PORTS
+    token_lifetime_s_max: int = 0
 
     def __post_init__(self) -> None:
         """Build the components that depend on the others."""

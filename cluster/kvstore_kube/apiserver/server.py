@@ -51,6 +51,7 @@ from kvstore_kube.apiserver.service_repair import ServiceRepair
 from kvstore_kube.apiserver.serviceaccount.keys import verification_keys
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
 from kvstore_kube.apiserver.storage import compactor
+from kvstore_kube.apiserver.storage.encryption import Encryption, Undecryptable
 from kvstore_kube.apiserver.storage.store import (
     OutcomeUnknown,
     RpcError,
@@ -91,7 +92,8 @@ class ApiServer:
         """The release that is served; it is read from the store when the server starts."""
         self._clock = clock or SystemClock()
         self._client = connect(config.endpoints, tls=_store_tls(config))
-        store = Store(self._client, clock=self._clock)
+        encryption = Encryption(config.encryption_file, root=config.root)
+        store = Store(self._client, clock=self._clock, encryption=encryption)
         self.context = ServerContext(
             store=store,
             cache=WatchCache(store, root=config.root),
@@ -100,6 +102,8 @@ class ApiServer:
             resources=Resources(()),
             root=config.root,
             service_network=IPv4Network(config.service_range),
+            node_ports=config.node_ports,
+            token_lifetime_s_max=config.token_lifetime_s_max,
             store_endpoints=self._client.endpoints,
         )
         if config.kubelet is not None:
@@ -148,6 +152,7 @@ class ApiServer:
 
         Raises:
             ReleaseError: the cluster's release cannot be served as configured.
+            Undecryptable: the key of a stored object is missing.
         """
         async with self._client, AsyncExitStack() as stack:
             self.release = await stored_release.settle(self.context.store, self.config)
@@ -158,7 +163,8 @@ class ApiServer:
     @asynccontextmanager
     async def _running(self) -> AsyncIterator[None]:
         self.context.resources.set_built_in(catalogue.served())
-        self._documents.warnings = self.config.all_warnings(self.release)
+        encryption = self.context.store.encryption
+        self._documents.warnings = self.config.all_warnings(self.release) + encryption.warnings
         for warning in self._documents.warnings:
             logger.warning("%s", warning)
         self.context.plugins = plugins(
@@ -167,11 +173,18 @@ class ApiServer:
             without=self.config.disabled_plugins,
             also=self.config.enabled_plugins,
             creates_accounts=self.config.creates_accounts,
+            allows_privileged=self.config.allows_privileged,
+            settings=self.config.admission,
         )
         async with asyncio.TaskGroup() as tasks:
             self.context.tasks = tasks
-            following = tasks.create_task(self.context.cache.run())
+            background = [tasks.create_task(self.context.cache.run())]
             await self.context.cache.is_ready.wait()
+            if not encryption.warnings:  # what a KMS has encrypted is no reason not to start
+                for entry in self.context.cache.locked():
+                    entry.decoded()  # raises, before anything is written with the wrong keys
+            if self.config.reloads_encryption:
+                background.append(tasks.create_task(encryption.keep_reloading()))
             await self._bootstrap_authorization()
             await bootstrap.ensure(
                 self.context, bootstrap.objects(self.context.service_network, self.config.port)
@@ -181,14 +194,16 @@ class ApiServer:
             await bootstrap.remove_stale_api_services(self.context)
             custom = CustomResources(self.context)
             await custom.refresh()
-            following_custom = tasks.create_task(custom.run())
+            background.append(tasks.create_task(custom.run()))
             if self.config.serves_resource_metrics:
                 self._aggregation.offer(resource_metrics.resources())
-            aggregating = tasks.create_task(self._aggregation.run())
-            compacting_store = tasks.create_task(
-                compactor.run(self.context.store, every_s=self.config.compact_every_s)
-            )
-            repairing = tasks.create_task(ServiceRepair(self.context).run())
+            background += [
+                tasks.create_task(self._aggregation.run()),
+                tasks.create_task(
+                    compactor.run(self.context.store, every_s=self.config.compact_every_s)
+                ),
+                tasks.create_task(ServiceRepair(self.context).run()),
+            ]
             runner = web.ServerRunner(HttpServer(self.handle), shutdown_timeout=SHUTDOWN_S)
             await runner.setup()
             self.listener = Listener(runner, self.config.host, self.port, _ssl_context(self.config))
@@ -203,20 +218,15 @@ class ApiServer:
                 bootstrap.api_services(),
                 default_levels.objects(),
             )
-            completing = tasks.create_task(
-                bootstrap.complete(self.context, () if self.config.is_minimal else rest)
-            )
+            completing = bootstrap.complete(self.context, () if self.config.is_minimal else rest)
+            background.append(tasks.create_task(completing))
             try:
                 yield
             finally:
                 self.context.cache.end_watchers()  # otherwise cleanup would wait for open watches
                 await runner.cleanup()
-                following.cancel()
-                following_custom.cancel()
-                aggregating.cancel()
-                compacting_store.cancel()
-                repairing.cancel()
-                completing.cancel()
+                for task in background:
+                    task.cancel()
 
     async def _bootstrap_authorization(self) -> None:
         """Create the system namespaces and the default roles, and settle the rights of nodes."""
@@ -261,6 +271,9 @@ class ApiServer:
             return error_response(request, error)
         except RpcError as failure:
             return error_response(request, _store_error(info, failure))
+        except Undecryptable as error:
+            logger.warning("%s", error)
+            return error_response(request, internal(str(error)))
         except (ConnectionError, asyncio.CancelledError):
             raise
         except Exception:
@@ -381,7 +394,7 @@ def _ssl_context(config: Config) -> ssl.SSLContext | None:
     if config.tls is None:
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.minimum_version = config.tls_version_min
     load_key_pair_files(context, config.tls.certificate, config.tls.key)
     if config.tls.client_ca is not None:
         trust(context, file=config.tls.client_ca)

@@ -67,9 +67,9 @@ class ServiceRepair:
         services = [entry.decoded() for entry in context.cache.range(context.prefix(_SERVICES))]
         await self._repair_addresses(services)
         used = {port for service in services for port in node_ports.ports_of(service)}
-        unused = (port for port in node_ports.NODE_PORTS if port not in used and found.has(port))
+        unused = (port for port in context.node_ports if port not in used and found.has(port))
         bits = found.bits & ~node_ports.bits_of(self._ports.lasting(unused))
-        bits |= node_ports.bits_of(used)
+        bits |= node_ports.bits_of([port for port in used if port in context.node_ports])
         if bits != found.bits:
             await node_ports.write(context, bits, found.revision)
 

@@ -2,7 +2,7 @@
 
 kube               the command group, which imports each command lazily
 apiserver          the API server; `kube_apiserver` runs it with upstream's flags, for envtest
-release_options, request_options, addition_options    the options that those two share
+server_options, release_options, addition_options    the options that those two share
 kube_apiserver_names    the flags and admission plugins that upstream accepts
 controller_manager, scheduler, kubelet, proxy, dns    the other components
 component, logs    what the components share: kubeconfig, signals, leader election, logging

@@ -6,27 +6,28 @@ from typing import Any
 
 import click
 
+from kvstore_kube.apiserver.config_files import InvalidFile
+from kvstore_kube.cli.server_options import SWITCH
 from kvstore_kube.launcher.additions import Additions, AuditLog
 
 ENVIRONMENT_PREFIX = "KVSTORE_KUBE_"
 Command = Callable[..., None]
-_SWITCH: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click.BOOL}
 _COUNT: dict[str, Any] = {"type": click.IntRange(min=0), "show_default": True}
 _FOR_TESTS: Mapping[str, Mapping[str, Any]] = {
     "garbage-collection": {
-        **_SWITCH,
+        **SWITCH,
         "help": "Also run garbage collection, namespace deletion and service accounts.",
     },
     "workloads": {
-        **_SWITCH,
+        **SWITCH,
         "help": "Also run all controllers, the scheduler, and nodes that pretend to run pods.",
     },
     "idle-nodes": {
         "type": click.IntRange(0, 256),
         "help": "Number of nodes for --workloads. Default: 1.",
     },
-    "faults": {**_SWITCH, "help": "Let admins inject faults with `kvstore kube faults`."},
-    "report": {**_SWITCH, "help": "Record what clients do, for `kvstore kube report`."},
+    "faults": {**SWITCH, "help": "Let admins inject faults with `kvstore kube faults`."},
+    "report": {**SWITCH, "help": "Record what clients do, for `kvstore kube report`."},
     "report-file": {
         "type": click.Path(dir_okay=False, path_type=Path),
         "help": "Append the report to this file on exit; as JSON if it is named *.json.",
@@ -65,7 +66,7 @@ _FOR_AUDIT: Mapping[str, Mapping[str, Any]] = {
         "default": 366,
         "help": "Days to keep rotated audit logs; 0 for ever.",
     },
-    "audit-log-compress": {**_SWITCH, "help": "Compress rotated audit logs with gzip."},
+    "audit-log-compress": {**SWITCH, "help": "Compress rotated audit logs with gzip."},
 }
 
 
@@ -121,7 +122,7 @@ def _audit_log(flags: Mapping[str, Any]) -> AuditLog | None:
 
     try:
         policy = audit_policy.parse(Path(policy_file).read_bytes())
-    except (audit_policy.InvalidPolicy, OSError) as error:
+    except (InvalidFile, OSError) as error:
         raise click.UsageError(f"--audit-policy-file: {policy_file}: {error}") from None
     if not path:
         return None

@@ -8,6 +8,8 @@ import click
 
 from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
+from kvstore_kube.apiserver.config_files import InvalidFile
+from kvstore_kube.apiserver.storage.encryption import Encryption, Undecryptable
 from kvstore_kube.apiserver.storage.store import AsyncClient, RpcError
 from kvstore_kube.cli import object_history
 from kvstore_kube.kube_api.objects import JsonObject
@@ -28,6 +30,11 @@ _PARAMETERS = (
     ),
     click.option("--cert", type=_file, help="Client certificate for connecting to the store."),
     click.option("--key", type=_file, help="Private key for --cert."),
+    click.option(
+        "--encryption-provider-config",
+        type=_file,
+        help="The API server's EncryptionConfiguration, for an object that is encrypted.",
+    ),
 )
 _with_login = partial(connection_options, names=("user", "password"))
 
@@ -48,6 +55,7 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
         key: Path | None,
         user: str | None,
         password: str | None,
+        encryption_provider_config: Path | None,
         **own: int | None,
     ) -> None:
         if (cert is None) != (key is None):
@@ -56,8 +64,14 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
         flags = {"context": context, "endpoints": endpoints, "user": user, "password": password}
         session = session_of(flags | {flag: str(file) for flag, file in files.items() if file})
         try:
+            encryption = Encryption(encryption_provider_config, root=object_history.ROOT)
             client = AsyncClient(**session.client_arguments())
-            versions = object_history.read(client, resource, namespace, name)
+            versions = object_history.read(client, resource, namespace, name, encryption)
+            if not versions:
+                raise click.ClickException(f"no history found for {resource} {name}")
+            command(versions, **own)
+        except (InvalidFile, Undecryptable) as error:
+            raise click.ClickException(str(error)) from error
         except Stop as stop:
             raise click_error(stop) from stop
         except object_history.UnknownResource:
@@ -66,9 +80,6 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
             ) from None
         except RpcError as error:
             raise click.ClickException(f"cannot read from the store: {error}") from error
-        if not versions:
-            raise click.ClickException(f"no history found for {resource} {name}")
-        command(versions, **own)
 
     for parameter in reversed(_PARAMETERS):
         parameter(run)
@@ -88,10 +99,10 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
 def history(versions: list[object_history.Version], *, limit: int) -> None:
     """List an object's revisions, newest first, with the field manager that wrote last."""
     for moment in versions[:limit]:
-        if moment.obj is None:
+        if (obj := moment.obj) is None:
             click.echo(f"{moment.revision}\tdeleted")
             continue
-        metadata = moment.obj["metadata"]
+        metadata = obj["metadata"]
         managers: list[JsonObject] = metadata.get("managedFields") or []
         last: JsonObject = max(managers, key=lambda one: str(one.get("time", "")), default={})
         columns = (f"generation {metadata.get('generation', '-')}", last.get("manager", "-"))

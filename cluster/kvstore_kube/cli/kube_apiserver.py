@@ -11,24 +11,20 @@ from typing import Any
 
 import click
 
-from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import (
     FORMER_MINOR,
-    ISSUER,
-    AggregatorFiles,
     Config,
     TlsFiles,
 )
-from kvstore_kube.cli import addition_options, release_options, request_options
+from kvstore_kube.cli import addition_options, release_options, server_options
 from kvstore_kube.cli.apiserver import serve
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, PROTECTIONS, WITHOUT_EFFECT
+from kvstore_kube.cli.server_options import FILE, SWITCH, listed
 
 CERTIFICATE_STEM = "apiserver"
 """`--cert-dir` holds `apiserver.crt` and `apiserver.key`."""
 _ALWAYS_ALLOW = "AlwaysAllow"
 _MODES = {"RBAC", "Node", _ALWAYS_ALLOW}
-_file = click.Path(exists=True, dir_okay=False, path_type=Path)
-_switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click.BOOL}
 
 
 @click.command(
@@ -41,14 +37,6 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     required=True,
     help="Comma-separated kvstore or etcd endpoints.",
 )
-@click.option(
-    "--etcd-prefix", default="/registry", show_default=True, help="Prefix of all keys in etcd."
-)
-@click.option(
-    "--etcd-cafile", type=_file, help="CA bundle that verifies etcd's server certificates."
-)
-@click.option("--etcd-certfile", type=_file, help="Client certificate for connecting to etcd.")
-@click.option("--etcd-keyfile", type=_file, help="Private key for --etcd-certfile.")
 @click.option(
     "--bind-address",
     default="127.0.0.1",
@@ -73,21 +61,12 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     show_default=True,
     help="Directory for apiserver.crt and apiserver.key, which are generated if missing.",
 )
-@click.option("--tls-cert-file", type=_file, help="Server certificate; overrides --cert-dir.")
-@click.option("--tls-private-key-file", type=_file, help="Private key for --tls-cert-file.")
-@click.option(
-    "--client-ca-file",
-    type=_file,
-    help="CA bundle that verifies client certificates; the CN is the user name.",
-)
-@click.option(
-    "--token-auth-file", type=_file, help='CSV file of static tokens: token,user,uid,"groups".'
-)
+@click.option("--tls-cert-file", type=FILE, help="Server certificate; overrides --cert-dir.")
 @click.option(
     "--anonymous-auth",
     default=True,
     help="Accept requests without credentials as system:anonymous.",
-    **_switch,
+    **SWITCH,
 )
 @click.option(
     "--authorization-mode",
@@ -97,27 +76,15 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     help="Comma-separated authorizers: Node, RBAC, AlwaysAllow. RBAC is always on.",
 )
 @click.option(
-    "--service-account-issuer",
-    multiple=True,
-    default=(ISSUER,),
-    show_default=True,
-    help="Issuer of service account tokens. If repeated, the first issues and all are accepted.",
-)
-@click.option(
     "--service-account-signing-key-file",
-    type=_file,
+    type=FILE,
     help="Private key that signs service account tokens.",
 )
 @click.option(
     "--service-account-key-file",
-    type=_file,
+    type=FILE,
     multiple=True,
     help="Keys or certificates that verify service account tokens. Repeatable.",
-)
-@click.option(
-    "--service-account-jwks-uri",
-    default="",
-    help="JWKS URL to publish in the OIDC discovery document.",
 )
 @click.option(
     "--service-cluster-ip-range",
@@ -128,7 +95,7 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
 @click.option(
     "--disable-admission-plugins",
     multiple=True,
-    callback=request_options.plugin_names,
+    callback=server_options.plugin_names,
     help="Comma-separated admission plugins to disable.",
 )
 @click.option(
@@ -136,54 +103,14 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
     default=True,
     help="Create the ServiceAccount `default` with each namespace. (Upstream leaves that to a"
     " controller, as false does.)",
-    **_switch,
-)
-@click.option(
-    "--kubelet-certificate-authority",
-    type=_file,
-    help="CA bundle that verifies kubelet certificates.",
-)
-@click.option(
-    "--kubelet-client-certificate",
-    type=_file,
-    help="Client certificate for connecting to kubelets.",
-)
-@click.option(
-    "--kubelet-client-key", type=_file, help="Private key for --kubelet-client-certificate."
-)
-@click.option(
-    "--proxy-client-cert-file",
-    type=_file,
-    help="Front-proxy client certificate for connecting to aggregated API servers.",
-)
-@click.option(
-    "--proxy-client-key-file", type=_file, help="Private key for --proxy-client-cert-file."
-)
-@click.option(
-    "--requestheader-client-ca-file",
-    type=_file,
-    help="CA bundle that verifies the front proxy's client certificate.",
+    **SWITCH,
 )
 @click.option(
     "--requestheader-allowed-names",
     multiple=True,
     help="Common names allowed in the front proxy's client certificate.",
 )
-@click.option(
-    "--max-requests-inflight",
-    type=click.IntRange(min=0),
-    default=400,
-    show_default=True,
-    help="Concurrency limit, shared by the API Priority and Fairness levels.",
-)
-@click.option(
-    "--max-mutating-requests-inflight",
-    type=click.IntRange(min=0),
-    default=200,
-    show_default=True,
-    help="Added to --max-requests-inflight. If both are 0, there is no limit.",
-)
-@request_options.options
+@server_options.options
 @release_options.options(accepts_former=True)
 @addition_options.options(reads_environment=True)
 @click.option(
@@ -241,57 +168,26 @@ def _config(flags: Mapping[str, Any]) -> Config:
     Raises:
         click.UsageError: the flags conflict, or require an unsupported feature.
     """
-    modes = _listed(flags["authorization_mode"])
+    modes = listed(flags["authorization_mode"])
     if others := [mode for mode in modes if mode not in _MODES]:
         raise click.UsageError(
             f"--authorization-mode: {', '.join(others)} is not supported; "
             f"use {' or '.join(sorted(_MODES))}"
         )
-    try:
-        tokens = token_file.read(flags["token_auth_file"]) if flags["token_auth_file"] else {}
-    except ValueError as error:
-        raise click.UsageError(f"--token-auth-file: {error}") from None
-    kubelet = None
-    if flags["kubelet_client_certificate"] and flags["kubelet_client_key"]:
-        kubelet = TlsFiles(
-            certificate=flags["kubelet_client_certificate"],
-            key=flags["kubelet_client_key"],
-            client_ca=flags["kubelet_certificate_authority"],
-        )
-    aggregator = None
-    if flags["proxy_client_cert_file"] and flags["proxy_client_key_file"]:
-        aggregator = AggregatorFiles(
-            certificate=flags["proxy_client_cert_file"],
-            key=flags["proxy_client_key_file"],
-            client_ca=flags["requestheader_client_ca_file"],
-            names=_listed(flags["requestheader_allowed_names"]),
-        )
     return Config(
         host=flags["bind_address"],
         port=flags["secure_port"],
         advertised_host=_advertised_host(flags),
-        endpoints=",".join(_listed(flags["etcd_servers"])),
+        endpoints=",".join(listed(flags["etcd_servers"])),
         root=f"/{flags['etcd_prefix'].strip('/')}/",
         tls=_serving_files(flags),
-        store_ca=flags["etcd_cafile"],
-        store_certificate=flags["etcd_certfile"],
-        store_key=flags["etcd_keyfile"],
         service_account_key=flags["service_account_signing_key_file"],
         verification_key_files=flags["service_account_key_file"],
-        issuers=flags["service_account_issuer"],
-        key_set_uri=flags["service_account_jwks_uri"],
-        static_tokens=tokens,
-        kubelet=kubelet,
-        aggregator=aggregator,
-        service_range=flags["service_cluster_ip_range"],
-        requests_in_flight_max=flags["max_requests_inflight"],
-        changes_in_flight_max=flags["max_mutating_requests_inflight"],
         allows_all=_ALWAYS_ALLOW in modes,
         authorizes_nodes="Node" in modes,
         accepts_anonymous=flags["anonymous_auth"],
-        **request_options.settings(flags),
+        **server_options.settings(flags),
         warnings=list(_warnings(flags)),
-        **release_options.settings(flags),
         # A command line that names a later release was not written for kvstore 0.1.
         tolerates_former_settings=(flags["emulated_version"] or 0) <= FORMER_MINOR,
         disabled_plugins=flags["disable_admission_plugins"],
@@ -307,14 +203,12 @@ def _advertised_host(flags: Mapping[str, Any]) -> str:
 
 def _serving_files(flags: Mapping[str, Any]) -> TlsFiles:
     """Return the serving certificate; generate a self-signed one if none is given."""
-    certificate, key = flags["tls_cert_file"], flags["tls_private_key_file"]
-    if (certificate is None) != (key is None):
-        raise click.UsageError("--tls-cert-file and --tls-private-key-file must be used together")
-    if certificate is None:
-        stem: Path = flags["cert_dir"] / CERTIFICATE_STEM
-        certificate, key = stem.with_suffix(".crt"), stem.with_suffix(".key")
-        if not (certificate.exists() and key.exists()):
-            _make_certificate(stem, ["localhost", "127.0.0.1", _advertised_host(flags)])
+    if given := server_options.serving_files(flags):
+        return given
+    stem: Path = flags["cert_dir"] / CERTIFICATE_STEM
+    certificate, key = stem.with_suffix(".crt"), stem.with_suffix(".key")
+    if not (certificate.exists() and key.exists()):
+        _make_certificate(stem, ["localhost", "127.0.0.1", _advertised_host(flags)])
     return TlsFiles(certificate=certificate, key=key, client_ca=flags["client_ca_file"])
 
 
@@ -326,11 +220,6 @@ def _make_certificate(stem: Path, hosts: Sequence[str]) -> None:
         pki.keep(stem, lambda: pki.self_signed(hosts))
     except OSError as error:
         raise click.UsageError(f"--cert-dir={stem.parent}: {error.strerror}") from None
-
-
-def _listed(values: Iterable[str]) -> list[str]:
-    """Return the values of a flag that may be repeated and comma-separated."""
-    return [name for value in values for name in value.split(",") if name]
 
 
 if __name__ == "__main__":

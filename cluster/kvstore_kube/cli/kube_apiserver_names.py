@@ -14,13 +14,13 @@ PLUGINS = _names("""
 """)
 """Plugins that are on by default, and can be disabled."""
 
-OPTIONAL = _names("NodeRestriction OwnerReferencesPermissionEnforcement")
+OPTIONAL = _names("DenyServiceExternalIPs NodeRestriction OwnerReferencesPermissionEnforcement")
 """Plugins that are off by default, and can be enabled."""
 
 ALWAYS_ON = _names("CertificateApproval CertificateSigning CertificateSubjectRestriction")
 
 NEVER_ON = _names("""
-    AlwaysAdmit AlwaysDeny AlwaysPullImages ClusterTrustBundleAttest DenyServiceExternalIPs
+    AlwaysAdmit AlwaysDeny AlwaysPullImages ClusterTrustBundleAttest
     EventRateLimit ExtendedResourceToleration ImagePolicyWebhook LimitPodHardAntiAffinityTopology
     NamespaceAutoProvision NamespaceExists
     PodNodeSelector PodTolerationRestriction
@@ -28,8 +28,8 @@ NEVER_ON = _names("""
 """)
 
 WITHOUT_EFFECT = _names("""
-    admission-control admission-control-config-file aggregator-reject-forwarding-redirect
-    allow-metric-labels allow-metric-labels-manifest allow-privileged api-audiences
+    admission-control aggregator-reject-forwarding-redirect
+    allow-metric-labels allow-metric-labels-manifest api-audiences
     apiserver-count audit-log-batch-buffer-size audit-log-batch-max-size
     audit-log-batch-max-wait audit-log-batch-throttle-burst audit-log-batch-throttle-enable
     audit-log-batch-throttle-qps
@@ -49,7 +49,6 @@ WITHOUT_EFFECT = _names("""
     disable-http2-serving disabled-metrics egress-selector-config-file
     emulation-forward-compatible enable-aggregator-routing enable-bootstrap-token-auth
     enable-garbage-collector enable-logs-handler enable-priority-and-fairness
-    encryption-provider-config encryption-provider-config-automatic-reload
     endpoint-reconciler-type etcd-compaction-interval etcd-count-metric-poll-period
     etcd-db-metric-poll-interval etcd-healthcheck-timeout etcd-readycheck-timeout
     etcd-servers-overrides event-ttl external-hostname goaway-chance
@@ -65,11 +64,11 @@ WITHOUT_EFFECT = _names("""
     requestheader-group-headers requestheader-uid-headers requestheader-username-headers
     runtime-config-emulation-forward-compatible
     service-account-extend-token-expiration service-account-lookup
-    service-account-max-token-expiration service-account-signing-endpoint
-    service-node-port-range show-hidden-metrics-for-version shutdown-delay-duration
+    service-account-signing-endpoint
+    show-hidden-metrics-for-version shutdown-delay-duration
     shutdown-send-retry-after shutdown-watch-termination-grace-period storage-backend
     storage-initialization-timeout storage-media-type strict-transport-security-directives
-    tls-cipher-suites tls-min-version tls-sni-cert-key tracing-config-file vmodule watch-cache
+    tls-cipher-suites tls-sni-cert-key tracing-config-file vmodule watch-cache
     watch-cache-sizes coordinated-leadership-lease-duration coordinated-leadership-renew-deadline
     coordinated-leadership-retry-period min-compatibility-version tls-curve-preferences
     default-not-ready-toleration-seconds default-unreachable-toleration-seconds
@@ -77,7 +76,8 @@ WITHOUT_EFFECT = _names("""
 """Flags that are accepted but ignored."""
 
 PROTECTIONS = {
-    "--admission-control-config-file": "admission plugins have their default settings",
+    "--admission-control": "the default plugins run; use --enable-admission-plugins",
+    "--aggregator-reject-forwarding-redirect": "redirects of aggregated servers reach the client",
     "--api-audiences": "tokens are checked against the issuer's audience only",
     "--audit-webhook-config-file": "no audit events are sent",
     "--authentication-config": "its JWT authenticators and anonymous rules do not apply",
@@ -86,9 +86,13 @@ PROTECTIONS = {
     "--authorization-policy-file": "its policy does not apply",
     "--authorization-webhook-config-file": "the webhook is never asked",
     "--egress-selector-config-file": "all connections are direct",
-    "--encryption-provider-config": "Secrets are stored UNENCRYPTED",
+    "--etcd-servers-overrides": "all objects are stored in --etcd-servers",
+    "--max-connection-bytes-per-sec": "no connection is throttled",
     "--oidc-issuer-url": "OIDC tokens are not accepted",
+    "--service-account-signing-endpoint": "the external signer is never asked",
+    "--strict-transport-security-directives": "no HSTS header is sent",
     "--tls-cipher-suites": "the default cipher suites are accepted",
-    "--tls-min-version": "TLS 1.2 is accepted",
+    "--tls-curve-preferences": "the default key exchanges are accepted",
+    "--tls-sni-cert-key": "all clients get the same certificate",
 }
 """The ignored flags that promise protection, and what happens instead."""

@@ -6,12 +6,14 @@ every version and deletion that has not been compacted.
 
 import asyncio
 import difflib
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import yaml
 
 from kvstore.base.clock import SystemClock
 from kvstore_kube.apiserver.storage.codec import decode
+from kvstore_kube.apiserver.storage.encryption import Encryption
 from kvstore_kube.apiserver.storage.store import AsyncClient, Compacted, Store, StoreWatch
 from kvstore_kube.kube_api.catalogue import BUILT_IN
 from kvstore_kube.kube_api.objects import JsonObject, string_at
@@ -28,13 +30,21 @@ class UnknownResource(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """An object as of one revision; `obj` is None if that revision deleted it."""
+    """An object as of one revision."""
 
     revision: int
-    obj: JsonObject | None
+    value: Callable[[], bytes] | None
+    """Decrypts on demand, since old versions may have a retired key."""
+
+    @property
+    def obj(self) -> JsonObject | None:
+        """The object; None if the revision deleted it. Raises Undecryptable."""
+        return None if self.value is None else decode(self.value())
 
 
-def read(client: AsyncClient, resource: str, namespace: str, name: str) -> list[Version]:
+def read(
+    client: AsyncClient, resource: str, namespace: str, name: str, encryption: Encryption
+) -> list[Version]:
     """Return the uncompacted versions of an object, newest first, and close `client`.
 
     Raises:
@@ -44,7 +54,7 @@ def read(client: AsyncClient, resource: str, namespace: str, name: str) -> list[
 
     async def work() -> list[Version]:
         async with client:
-            store = Store(client, clock=SystemClock())
+            store = Store(client, clock=SystemClock(), encryption=encryption)
             return await versions(store, await key_of(store, resource, namespace, name))
 
     return asyncio.run(work())
@@ -94,18 +104,26 @@ async def _since(store: Store, key: str, first: int) -> list[Version]:
     Raises:
         Compacted: that revision is compacted.
     """
+
+    def version(revision: int, stored: bytes) -> Version:
+        return Version(revision, lambda: store.encryption.decrypt(key, stored)[0])
+
     found = []
-    if first and (held := await store.get(key, revision=first)) is not None:
-        found.append(Version(held.revision, decode(held.value)))
+    if first:
+        page = await store.list(key, f"{key}\0", revision=first, decrypts=False)
+        found += [version(held.revision, held.value) for held in page.items]
     last = await store.revision()
     async with store.watch(key, start_revision=first + 1) as watch:
         polling = asyncio.create_task(_poll_progress(watch))
         try:
             async for batch in watch.batches():
                 for event in batch.events:
-                    if event.kv.key == key.encode():  # the prefix watch also matches longer keys
-                        obj = None if event.is_delete else decode(event.kv.value)
-                        found.append(Version(event.kv.mod_revision, obj))
+                    if event.kv.key != key.encode():
+                        continue  # the prefix watch also matches longer keys
+                    revision, stored = event.kv.mod_revision, event.kv.value
+                    found.append(
+                        Version(revision, None) if event.is_delete else version(revision, stored)
+                    )
                 if batch.revision >= last:
                     break
         finally:
@@ -130,8 +148,8 @@ def difference(older: Version, newer: Version) -> str:
 
 
 def _lines(moment: Version) -> list[str]:
-    if moment.obj is None:
+    if (obj := moment.obj) is None:
         return []
-    metadata = {k: v for k, v in moment.obj["metadata"].items() if k != "managedFields"}
-    text = yaml.dump(moment.obj | {"metadata": metadata}, Dumper=yaml.CSafeDumper, sort_keys=False)
+    metadata = {k: v for k, v in obj["metadata"].items() if k != "managedFields"}
+    text = yaml.dump(obj | {"metadata": metadata}, Dumper=yaml.CSafeDumper, sort_keys=False)
     return text.splitlines(keepends=True)

@@ -84,6 +84,7 @@ def test_envtest_gets_an_api_server_for_its_flags(folder: Path, tmp_path: Path) 
     store, url = f"http://127.0.0.1:{port}", f"https://127.0.0.1:{port + 10}"
     flags = (
         "--allow-privileged=true",
+        "--profiling=false",
         "--authorization-mode=RBAC",
         "--bind-address=127.0.0.1",
         f"--cert-dir={tmp_path}",
@@ -108,7 +109,7 @@ def test_envtest_gets_an_api_server_for_its_flags(folder: Path, tmp_path: Path) 
         ),
         _running(folder / "kube-apiserver", tmp_path, KubeClient(url, tls=trusting), *flags) as log,
     ):
-        assert "ignoring unsupported flags: --allow-privileged\n" in log.read_text()
+        assert "ignoring unsupported flags: --profiling\n" in log.read_text()
         client = KubeClient(url, tls=known)
         maps = "/api/v1/namespaces/default/configmaps"
         client.create(maps, {"metadata": {"name": "a"}, "data": {"x": "1"}})

@@ -5,4 +5,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
 programs=$(tools/build_kubernetes.sh kube-apiserver kubectl) || exit $?
 KVSTORE_KUBERNETES=$programs PATH="$PWD/.venv/bin:$PATH" \
-  python -m pytest -q -p no:cacheprovider -rP tests/interop/test_kube_apiserver.py "$@"
+  python -m pytest -q -p no:cacheprovider -rP tests/interop/test_kube_apiserver.py \
+  tests/interop/test_kube_protections.py "$@"

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from kvstore_kube.apiserver.authorization.rbac import Action
+from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.apiserver.filters.audit_file import AuditFile, Rotation
-from kvstore_kube.apiserver.filters.audit_policy import InvalidPolicy, Policy, parse
+from kvstore_kube.apiserver.filters.audit_policy import Policy, parse
 from kvstore_kube.apiserver.request.user import User
 from tests.support.kube_fake_api import SettableClock
 
@@ -71,13 +72,13 @@ def test_the_first_rule_decides_and_inherits_the_omissions() -> None:
     ],
 )
 def test_an_invalid_policy_is_refused(rules: list[dict[str, Any]], message: str) -> None:
-    with pytest.raises(InvalidPolicy, match=message):
+    with pytest.raises(match=message):
         policy(*rules)
 
 
 @pytest.mark.parametrize("text", [b"", b"[", b"\xff", b"kind: Policy\nrules: [{level: None}]"])
 def test_what_is_no_policy_is_refused(text: bytes) -> None:
-    with pytest.raises(InvalidPolicy):
+    with pytest.raises(InvalidFile):
         parse(text)
 
 

@@ -2,14 +2,14 @@
 
 from contextlib import nullcontext
 
-import click
 import pytest
 
 from kvstore_kube.apiserver.admission.chain import plugins
 from kvstore_kube.apiserver.admission.owner_references import OwnerReferences
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation
 from kvstore_kube.apiserver.request.user import User
-from kvstore_kube.cli import request_options
+from kvstore_kube.cli import server_options
+from kvstore_kube.cli.apiserver import apiserver
 from kvstore_kube.cli.kube_apiserver_names import OPTIONAL
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.kube_api.errors import ApiError
@@ -65,8 +65,9 @@ def test_an_optional_plugin_runs_only_if_it_is_enabled(name: str) -> None:
 
 
 def test_enabling_a_plugin_that_we_lack_warns(capsys: pytest.CaptureFixture[str]) -> None:
-    command = click.command()(request_options.options(lambda **f: request_options.settings(f)))
     flags = ["--enable-admission-plugins=AlwaysPullImages,Priority", "--request-timeout=1m30s"]
-    assert command.main(flags, "server", standalone_mode=False)["request_timeout_s"] == 90
+    assert (
+        server_options.settings(apiserver.make_context("", flags).params)["request_timeout_s"] == 90
+    )
     [line] = capsys.readouterr().err.splitlines()
     assert line.startswith("WARNING: the admission plugin AlwaysPullImages is not implemented")

@@ -122,5 +122,5 @@ async def test_a_malformed_object_ends_its_watch_with_an_error_and_no_other() ->
 def test_a_past_change_without_its_previous_value_expires_the_watch(*, is_delete: bool) -> None:
     event = Event(is_delete, KeyValue(b"/r/pods/p", b"", 1, 5, 0 if is_delete else 2, 0), None)
     with pytest.raises(ApiError) as expired:
-        _changes(WatchBatch(Header(1, 1, 5, 1), 5, (event,)))
+        _changes(WatchBatch(Header(1, 1, 5, 1), 5, (event,)), WatchCache(None, root="/"))
     assert expired.value.code == 410

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 
 from kvstore_kube.apiserver.admission.certificates import CertificateRequests
+from kvstore_kube.apiserver.admission.cluster_policy import DenyPrivileged, DenyServiceExternalIPs
 from kvstore_kube.apiserver.admission.default_classes import (
     DefaultIngressClass,
     DefaultStorageClass,
@@ -30,6 +31,7 @@ from kvstore_kube.apiserver.admission.rbac_escalation import RbacEscalation
 from kvstore_kube.apiserver.admission.runtime_classes import RuntimeClass
 from kvstore_kube.apiserver.admission.service_accounts import ServiceAccount
 from kvstore_kube.apiserver.admission.webhooks import MutatingWebhooks, ValidatingWebhooks
+from kvstore_kube.apiserver.admission_config import AdmissionConfig
 from kvstore_kube.apiserver.admission_interface import Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
@@ -37,26 +39,31 @@ from kvstore_kube.apiserver.context import ServerContext
 ALWAYS_ENABLED = ""
 """Stands for plugins that have no single upstream name and so cannot be disabled."""
 SERVICE_ACCOUNT = "ServiceAccount"
-OFF_BY_DEFAULT = frozenset({"OwnerReferencesPermissionEnforcement", "NodeRestriction"})
+OFF_BY_DEFAULT = frozenset(
+    {"OwnerReferencesPermissionEnforcement", "NodeRestriction", "DenyServiceExternalIPs"}
+)
 
 
-def plugins(
+def plugins(  # noqa: PLR0913  # one for each flag
     context: ServerContext,
     rbac: Rbac,
     *,
     without: Collection[str] = (),
     also: Collection[str] = (),
     creates_accounts: bool = True,
+    allows_privileged: bool = True,
+    settings: AdmissionConfig | None = None,
 ) -> list[Plugin]:
     """Return the default plugins and those in `also`, less `without`, in Kubernetes' order."""
     named = [
+        *([] if allows_privileged else [(ALWAYS_ENABLED, DenyPrivileged())]),
         ("NamespaceLifecycle", NamespaceLifecycle(context)),
         ("LimitRanger", LimitRanger(context)),
         *([(SERVICE_ACCOUNT, DefaultAccounts(context))] if creates_accounts else []),
         (SERVICE_ACCOUNT, ServiceAccount(context)),
         ("NodeRestriction", NodeRestriction(context, rbac)),
         ("TaintNodesByCondition", TaintNodesByCondition()),
-        ("PodSecurity", PodSecurity(context)),
+        ("PodSecurity", PodSecurity(context, settings or AdmissionConfig())),
         ("Priority", Priority(context)),
         ("DefaultTolerationSeconds", DefaultTolerationSeconds(context)),
         ("DefaultStorageClass", DefaultStorageClass(context)),
@@ -68,6 +75,7 @@ def plugins(
         (ALWAYS_ENABLED, NodeCertificateRequests(context, rbac)),
         (ALWAYS_ENABLED, RbacEscalation(context, rbac)),
         ("DefaultIngressClass", DefaultIngressClass(context)),
+        ("DenyServiceExternalIPs", DenyServiceExternalIPs()),
         ("PodTopologyLabels", PodTopologyLabels(context)),
         ("PodResizeValidator", PodResizeValidator(context)),
         ("MutatingAdmissionPolicy", MutatingPolicies(context, rbac)),

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Iterator, Mapping
 
+from kvstore_kube.apiserver.admission_config import AdmissionConfig
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.exchange import annotate
@@ -27,7 +28,7 @@ _PODS_PER_YIELD = 50
 """Yield to the event loop after checking this many pods."""
 _NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 _PODS = BY_PLURAL["", "v1", "pods"]
-_TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
+TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
     ("", "podtemplates"): ("template",),
     ("", "replicationcontrollers"): ("spec", "template"),
     ("apps", "daemonsets"): ("spec", "template"),
@@ -37,7 +38,7 @@ _TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
     ("batch", "cronjobs"): ("spec", "jobTemplate", "spec", "template"),
     ("batch", "jobs"): ("spec", "template"),
 }
-_CHECKED_SUBRESOURCES = frozenset({"", "ephemeralcontainers", "resize"})
+CHECKED_SUBRESOURCES = frozenset({"", "ephemeralcontainers", "resize"})
 """The subresources of a pod that change its spec."""
 _SECCOMP = ("seccomp.security.alpha.kubernetes.io/", "container.seccomp.security.alpha.")
 
@@ -45,7 +46,9 @@ _SECCOMP = ("seccomp.security.alpha.kubernetes.io/", "container.seccomp.security
 class PodSecurity(Plugin):
     """Rejects pods that violate the enforced level; warns about or audits pods and templates."""
 
-    def __init__(self, context: ServerContext) -> None:
+    def __init__(self, context: ServerContext, settings: AdmissionConfig) -> None:
+        self._defaults = settings.defaults
+        self._exempt = settings.exemptions
         self._context = context
 
     async def validate(self, attributes: Attributes) -> None:
@@ -55,17 +58,20 @@ class PodSecurity(Plugin):
         if obj is None or attributes.operation not in (Operation.CREATE, Operation.UPDATE):
             return
         if place == ("", "pods"):
-            if attributes.subresource in _CHECKED_SUBRESOURCES and _is_new(obj, attributes.old):
+            if attributes.subresource in CHECKED_SUBRESOURCES and _is_new(obj, attributes.old):
                 await self._check(attributes, obj, is_pod=True)
         elif attributes.subresource:
             return
         elif place == ("", "namespaces"):
             await self._check_namespace(attributes, obj)
-        elif template := object_at(obj, *_TEMPLATES.get(place, ("",))):
+        elif template := object_at(obj, *TEMPLATES.get(place, ("",))):
             await self._check(attributes, template, is_pod=False)
 
     async def _check(self, attributes: Attributes, pod: JsonObject, *, is_pod: bool) -> None:
-        policy = policy_of(await self._labels(attributes.namespace))
+        is_exempt = attributes.user.name in self._exempt.usernames
+        if is_exempt or self._is_exempt(attributes.namespace, pod):
+            return
+        policy = policy_of(await self._labels(attributes.namespace), self._defaults)
         if is_pod and (broken := violations(pod, policy.enforce)):
             why = f"violates PodSecurity {_describe(policy.enforce, broken)}"
             raise forbidden("pods", "", attributes.name, why)
@@ -79,6 +85,10 @@ class PodSecurity(Plugin):
                 f"would violate PodSecurity {_describe(policy.warn, broken)}"
             )
 
+    def _is_exempt(self, namespace: str, pod: JsonObject) -> bool:
+        runtime_class = member(pod, "spec", "runtimeClassName")
+        return namespace in self._exempt.namespaces or runtime_class in self._exempt.runtime_classes
+
     async def _labels(self, namespace: str) -> JsonObject:
         """Return a namespace's labels: from the cache, or for a new namespace from the store."""
         entry = self._context.find(_NAMESPACES, "", namespace)
@@ -88,8 +98,8 @@ class PodSecurity(Plugin):
         return {} if stored is None else object_at(decode(stored.value), "metadata", "labels")
 
     async def _check_namespace(self, attributes: Attributes, namespace: JsonObject) -> None:
-        policy = policy_of(object_at(namespace, "metadata", "labels"))
-        before = policy_of(object_at(attributes.old, "metadata", "labels"))
+        policy = policy_of(object_at(namespace, "metadata", "labels"), self._defaults)
+        before = policy_of(object_at(attributes.old, "metadata", "labels"), self._defaults)
         if policy.errors and policy.errors != before.errors:
             raise invalid("Namespace", "", attributes.name, policy.errors)
         new, old = policy.enforce, before.enforce
@@ -109,7 +119,7 @@ class PodSecurity(Plugin):
         by_reason: dict[str, list[str]] = {}
         for count, entry in enumerate(entries[:PODS_CHECKED_MAX], 1):
             pod = entry.decoded()
-            if broken := violations(pod, standard):
+            if not self._is_exempt(namespace, pod) and (broken := violations(pod, standard)):
                 reasons = ", ".join(one.reason for one in broken)
                 by_reason.setdefault(reasons, []).append(string_at(pod, "metadata", "name"))
             if count % _PODS_PER_YIELD == 0:

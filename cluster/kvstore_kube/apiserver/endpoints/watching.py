@@ -13,8 +13,9 @@ from kvstore_kube.apiserver.registry.reading import at_least, filtered
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.versions import needs_webhook, served_changes, served_entries
 from kvstore_kube.apiserver.request.options import ListOptions
+from kvstore_kube.apiserver.storage.encryption import Undecryptable
 from kvstore_kube.apiserver.storage.store import Compacted, RpcError, WatchBatch
-from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Change, Entry, Watcher
+from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Change, Entry, WatchCache, Watcher
 from kvstore_kube.kube_api.errors import ApiError, expired, internal
 
 logger = logging.getLogger(__name__)
@@ -99,6 +100,8 @@ class Watch:
                     yield chunk
         except ApiError as error:
             yield error_line(error.status())
+        except Undecryptable as error:  # 410, so that the client lists and does not resume here
+            yield error_line(expired(str(error)).status())
         except Exception:
             logger.exception("a watch failed", extra={"prefix": self._prefix})
             yield error_line(internal("see the server's log").status())
@@ -165,7 +168,7 @@ class Watch:
             ) as watch:
                 watch.request_progress()  # if there were no changes, no other batch would come
                 async for batch in watch.batches():
-                    chunk = await self._lines(_changes(batch))
+                    chunk = await self._lines(_changes(batch, context.cache))
                     self._after = max(self._after, batch.revision)
                     if chunk:
                         yield chunk
@@ -210,10 +213,10 @@ class Watch:
         if not was_selected:
             return "", entry
         assert previous is not None
-        return "DELETED", Entry(entry.key, previous.value, entry.revision)
+        return "DELETED", previous.at(entry.revision)
 
 
-def _changes(batch: WatchBatch) -> list[Change]:
+def _changes(batch: WatchBatch, cache: WatchCache) -> list[Change]:
     """Return the changes in a batch of the store's history.
 
     Raises:
@@ -225,11 +228,10 @@ def _changes(batch: WatchBatch) -> list[Change]:
         before = event.previous
         if before is None and (event.is_delete or event.kv.version > 1):
             raise expired(f"too old resource version: {revision - 1} ({revision})")
-        previous = Entry(key, before.value, before.mod_revision) if before is not None else None
+        previous = None if before is None else cache.entry(key, before.value, before.mod_revision)
         if not event.is_delete:
-            entry = Entry(key, event.kv.value, revision)
+            entry = cache.entry(key, event.kv.value, revision)
             changes.append(Change(entry, previous, is_delete=False))
         elif previous is not None:
-            last = Entry(key, previous.value, revision)
-            changes.append(Change(last, previous, is_delete=True))
+            changes.append(Change(previous.at(revision), previous, is_delete=True))
     return changes

@@ -1,22 +1,17 @@
 """An audit policy (`audit.k8s.io/v1`): which requests are logged, and in how much detail. Pure."""
 
 from collections.abc import Iterator
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 import msgspec
-import yaml
 
 from kvstore_kube.apiserver.authorization.rbac import Action
+from kvstore_kube.apiserver.config_files import InvalidFile, parsed
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.names import dns_subdomain
-from kvstore_kube.kube_api.yaml_text import load_yaml
 
 Level = Literal["None", "Metadata", "Request", "RequestResponse"]
 Stage = Literal["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"]
-
-
-class InvalidPolicy(Exception):
-    """A policy file is malformed; the message names the field."""
 
 
 class GroupResources(msgspec.Struct, rename="camel", frozen=True):
@@ -96,26 +91,17 @@ def parse(text: bytes) -> Policy:
     """Read a policy in YAML or JSON. Like kube-apiserver, ignore unknown fields.
 
     Raises:
-        InvalidPolicy: the text is not a valid policy.
+        InvalidFile: the text is not a valid policy.
     """
-    try:
-        policy = msgspec.convert(_without_nulls(load_yaml(text)), Policy)
-    except (yaml.YAMLError, ValueError, RecursionError, msgspec.ValidationError) as error:
-        raise InvalidPolicy(str(error)) from None
+    policy = parsed(text, Policy)
     problems = [
         f"rules[{index}].{problem}"
         for index, rule in enumerate(policy.rules)
         for problem in _problems(rule)
     ]
     if problems:
-        raise InvalidPolicy("; ".join(problems))
+        raise InvalidFile("; ".join(problems))
     return policy
-
-
-def _without_nulls(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _without_nulls(one) for key, one in value.items() if one is not None}
-    return [_without_nulls(one) for one in value] if isinstance(value, list) else value
 
 
 def _problems(rule: Rule) -> Iterator[str]:

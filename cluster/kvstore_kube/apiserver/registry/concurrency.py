@@ -9,6 +9,7 @@ from typing import Protocol, TypeVar
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.offloading import weigh
 from kvstore_kube.apiserver.storage.store import Modified, Stored
+from kvstore_kube.apiserver.storage.watch_cache import LockedEntry
 
 logger = logging.getLogger(__name__)
 
@@ -38,7 +39,7 @@ async def retrying(call: RegistryCall, attempt: Attempt[Result_co]) -> Result_co
     """
     context, key = call.context, call.key
     entry = context.cache.get(key)
-    if entry is None:
+    if entry is None or isinstance(entry, LockedEntry):
         current, is_fresh = await context.store.get(key), True
     else:
         current, is_fresh = Stored(entry.key, entry.value, entry.revision), False

@@ -41,6 +41,11 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
     _check(lifetime_s, object_at(spec, "attestations"))
     if context.signer is None:
         raise internal("no service account signing key is configured")
+    if 0 < (limit_s := context.token_lifetime_s_max) < lifetime_s:
+        call.warnings.append(
+            f"requested expiration of {lifetime_s} seconds shortened to {limit_s} seconds"
+        )
+        lifetime_s = limit_s
     audiences = [str(one) for one in list_at(spec, "audiences")] or [context.signer.audience]
     reference = spec.get("boundObjectRef")
     bound = {} if reference is None else await _bound(call, reference)

@@ -302,7 +302,8 @@ async def modify(call: RegistryCall, change: Change) -> Written:
     """Read, modify and write an object, retrying on conflict. A no-op change writes nothing.
 
     The first attempt reads from the watch cache; if that is stale, the transaction fails. An error
-    or a no-op result is only trusted if the object was read from the store.
+    or a no-op result is only trusted if the object was read from the store. That also shows whether
+    it has a former encryption key, in which case even a no-op writes.
     """
 
     async def attempt(current: Stored, *, is_fresh: bool) -> Written | None:
@@ -328,7 +329,7 @@ async def _replace(
     new = await versions.stored(call, new)
     new["metadata"].pop("resourceVersion", None)
     old = decode(current.value)
-    if await call.computed(lambda: rules.is_same(new, old)):
+    if not current.is_stale and await call.computed(lambda: rules.is_same(new, old)):
         return Written(with_revision(old, current.revision)) if is_fresh else None
     if is_finalized(call, new):
         if call.options.is_dry_run:

@@ -36,6 +36,7 @@ from kvstore.client import (
     prefix,
 )
 from kvstore.client import Version as KeyVersion
+from kvstore_kube.apiserver.storage.encryption import Encryption
 
 __all__ = [
     "AsyncClient",
@@ -80,6 +81,8 @@ class Stored:
     key: str
     value: bytes
     revision: int
+    is_stale: bool = False
+    """Whether a write would encrypt it with another key, so that even a no-op must write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +113,16 @@ def connect(endpoints: str, *, tls: Tls | None = None) -> AsyncClient:
 
 
 class Store:
-    """The API server's operations on the store. Client errors propagate unchanged."""
+    """The API server's operations on the store. Client errors propagate unchanged.
 
-    def __init__(self, client: AsyncClient, *, clock: Clock) -> None:
+    Values are passed and returned in clear, and whatever returns one may raise `Undecryptable`.
+    Only watches yield them as they are stored.
+    """
+
+    def __init__(
+        self, client: AsyncClient, *, clock: Clock, encryption: Encryption | None = None
+    ) -> None:
+        self.encryption = encryption or Encryption()
         self._client = client
         self._clock = clock
         self._lease_id = 0
@@ -141,10 +151,10 @@ class Store:
     async def get(self, key: str, *, revision: int = 0) -> Stored | None:
         """Return a key's value, either current or as of `revision`."""
         found = await self._client.get(key, revision=revision)
-        return None if found is None else _stored(found)
+        return None if found is None else self._decrypted(found)
 
     async def list(
-        self, start: str, end: str, *, limit: int = 0, revision: int = 0, serializable: bool = False
+        self, start: str, end: str, *, limit: int = 0, revision: int = 0, decrypts: bool = True
     ) -> Page:
         """Return the keys of [start, end), at most `limit`, now or as of `revision`.
 
@@ -154,13 +164,11 @@ class Store:
             Compacted: the revision is compacted.
             FutureRevision: it does not exist yet.
         """
-        first = start.encode()
+        first, stored = start.encode(), self._decrypted if decrypts else _as_stored
         while True:
-            result = await self._client.range(
-                between(first, end), limit=limit, revision=revision, serializable=serializable
-            )
+            result = await self._client.range(between(first, end), limit=limit, revision=revision)
             revision = revision or result.header.revision
-            items = tuple(_stored(kv) for kv in result.kvs if _is_text(kv.key))
+            items = tuple(stored(kv) for kv in result.kvs if _is_text(kv.key))
             remaining = result.count - len(result.kvs)
             if items or not remaining:
                 return Page(items, revision, remaining)
@@ -185,7 +193,7 @@ class Store:
         """
         result = await self._put(key, value, seen=seen, ttl_s=ttl_s)
         if not result.succeeded:
-            raise Modified(_found(result.results[0]))
+            raise Modified(self._found(result.results[0]))
         return result.header.revision
 
     async def delete(self, key: str, *, seen: int) -> int:
@@ -196,7 +204,7 @@ class Store:
         """
         result = await self._client.txn([ModRevision(key) == seen], [Delete(key)], [Get(key)])
         if not result.succeeded:
-            raise Modified(_found(result.results[0]))
+            raise Modified(self._found(result.results[0]))
         return result.header.revision
 
     @asynccontextmanager
@@ -236,6 +244,7 @@ class Store:
         return False, response.kvs[0].version, int(response.kvs[0].value)
 
     async def _put(self, key: str, value: bytes, *, seen: int, ttl_s: int) -> TxnResult:
+        value = self.encryption.encrypt(key, value)
         while True:
             lease = await self._shared_lease(ttl_s) if ttl_s else 0
             put, otherwise = Put(key, value, lease=lease), [Get(key)] if seen else []
@@ -250,6 +259,15 @@ class Store:
             granted = await self._client.grant(ttl_s + LEASE_SHARED_S)
             self._lease_id, self._lease_until = granted.lease_id, now + LEASE_SHARED_S
         return self._lease_id
+
+    def _decrypted(self, kv: KeyValue) -> Stored:
+        key = kv.key.decode()
+        value, is_stale = self.encryption.decrypt(key, kv.value)
+        return Stored(key, value, kv.mod_revision, is_stale)
+
+    def _found(self, result: object) -> Stored | None:
+        assert isinstance(result, RangeResult)
+        return self._decrypted(result.kvs[0]) if result.kvs else None
 
 
 class StoreWatch:
@@ -273,7 +291,7 @@ class StoreWatch:
         self._watch.request_progress()
 
 
-def _stored(kv: KeyValue) -> Stored:
+def _as_stored(kv: KeyValue) -> Stored:
     return Stored(kv.key.decode(), kv.value, kv.mod_revision)
 
 
@@ -285,8 +303,3 @@ def _is_text(key: bytes) -> bool:
         logger.warning("skipping a key that is not UTF-8", extra={"key": repr(key)})
         return False
     return True
-
-
-def _found(result: object) -> Stored | None:
-    assert isinstance(result, RangeResult)
-    return _stored(result.kvs[0]) if result.kvs else None

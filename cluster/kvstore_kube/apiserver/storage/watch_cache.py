@@ -17,9 +17,11 @@ import logging
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from kvstore_kube.apiserver.storage.codec import decode
+from kvstore_kube.apiserver.storage.encryption import PREFIX, Encryption, Undecryptable
 from kvstore_kube.apiserver.storage.store import (
     Compacted,
     RpcError,
@@ -86,6 +88,43 @@ class Entry:
             self._labels = found if isinstance(found, dict) else {}
         return self._labels
 
+    @property
+    def size(self) -> int:
+        """The size of the object in bytes."""
+        return len(self.value)
+
+    def at(self, revision: int) -> "Entry":
+        """Return the same object with another revision, such as that of its deletion."""
+        return Entry(self.key, self.value, revision)
+
+
+class LockedEntry(Entry):
+    """An object whose encryption key is missing. It exists, but whatever reads it fails.
+
+    So no list, watch or admission plugin can take it for deleted.
+    """
+
+    __slots__ = ("_encryption", "_stored")
+
+    def __init__(self, key: str, stored: bytes, revision: int, encryption: Encryption) -> None:
+        self.key, self.revision, self._labels, self.fields = key, revision, None, {}
+        self._stored = stored
+        self._encryption = encryption
+
+    @property
+    def value(self) -> bytes:  # type: ignore[override]  # no entry is ever changed
+        """Raises Undecryptable, until a reload of the configuration brings the key."""
+        return self._encryption.decrypt(self.key, self._stored)[0]
+
+    @property
+    def size(self) -> int:
+        """The size of the encrypted object in bytes."""
+        return len(self._stored)
+
+    def at(self, revision: int) -> Entry:
+        """Return the same object with another revision."""
+        return LockedEntry(self.key, self._stored, revision, self._encryption)
+
 
 class Change:
     """One write or deletion of a key. For a deletion, `entry` is the last value."""
@@ -109,7 +148,7 @@ class Change:
     @property
     def size(self) -> int:
         """The size of the object in bytes."""
-        return len(self.entry.value)
+        return self.entry.size
 
 
 class IndexFilter(NamedTuple):
@@ -303,6 +342,25 @@ class WatchCache:
 
     # --- reading ---
 
+    def entry(self, key: str, stored: bytes, revision: int) -> Entry:
+        """Return the entry for a value as the store has it, which may be encrypted."""
+        if not stored.startswith(PREFIX):
+            return Entry(key, stored, revision)
+        encryption = self._store.encryption
+        try:
+            return Entry(key, encryption.decrypt(key, stored)[0], revision)
+        except Undecryptable:
+            return LockedEntry(key, stored, revision, encryption)
+
+    def locked(self) -> list[LockedEntry]:
+        """Return the objects that could not be decrypted when they were read."""
+        return [
+            entry
+            for partition in self._partitions.values()
+            for entry in partition.entries.values()
+            if isinstance(entry, LockedEntry)
+        ]
+
     def get(self, key: str) -> Entry | None:
         """Return the entry of a key."""
         partition = self._partitions.get(self._partition_name(key))
@@ -423,7 +481,8 @@ class WatchCache:
 
     async def _load(self) -> None:
         start, end = self._root, self._root[:-1] + chr(ord(self._root[-1]) + 1)
-        page = await self._store.list(start, end, limit=LOAD_PAGE)
+        read = partial(self._store.list, limit=LOAD_PAGE, decrypts=False)
+        page = await read(start, end)
         revision = page.revision
         partitions: dict[str, Partition] = {}
         while True:
@@ -432,11 +491,11 @@ class WatchCache:
                 partition = partitions.get(name)
                 if partition is None:
                     partition = partitions[name] = Partition(revision)
-                partition.add(Entry(stored.key, stored.value, stored.revision))
+                partition.add(self.entry(stored.key, stored.value, stored.revision))
             if not page.remaining:
                 break
             start = page.items[-1].key + "\0"
-            page = await self._store.list(start, end, limit=LOAD_PAGE, revision=revision)
+            page = await read(start, end, revision=revision)
         self.end_watchers()
         self._partitions = partitions
         self._loaded_at = revision
@@ -470,10 +529,10 @@ class WatchCache:
                 previous = partition.remove(key)
                 if previous is None:
                     continue
-                last = Entry(key, previous.value, event.kv.mod_revision)
+                last = previous.at(event.kv.mod_revision)
                 partition.publish(Change(last, previous, is_delete=True))
             else:
-                entry = Entry(key, event.kv.value, event.kv.mod_revision)
+                entry = self.entry(key, event.kv.value, event.kv.mod_revision)
                 partition.publish(Change(entry, partition.add(entry), is_delete=False))
         self._advance(batch.revision)
 

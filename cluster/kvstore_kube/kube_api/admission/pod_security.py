@@ -89,23 +89,29 @@ class Policy:
     """Errors in the labels."""
 
 
-def policy_of(labels: Mapping[str, Any]) -> Policy:
-    """Parse a namespace's labels into a policy.
+def policy_of(labels: Mapping[str, Any], defaults: Policy | None = None) -> Policy:
+    """Parse a namespace's labels into a policy; what they leave out is as in `defaults`.
 
     An invalid enforce level means `restricted`. Without a warn level, a valid enforce level is
     also that, so that a workload whose pods will be refused gets a warning.
     """
     errors: list[FieldError] = []
-    standards = {mode: _standard(labels, mode, errors) for mode in ("enforce", "audit", "warn")}
+    standards = {
+        mode: _standard(labels, mode, getattr(defaults, mode, Standard()), errors)
+        for mode in ("enforce", "audit", "warn")
+    }
     enforce, warn = standards["enforce"], f"{LABEL}warn"
-    if warn not in labels and labels.get(f"{LABEL}enforce") == str(enforce.level):
+    is_stricter = enforce.level > standards["warn"].level
+    if warn not in labels and labels.get(f"{LABEL}enforce") == str(enforce.level) and is_stricter:
         minor = standards["warn"].minor if f"{warn}-version" in labels else enforce.minor
         standards["warn"] = Standard(enforce.level, minor)
     return Policy(**standards, errors=errors)
 
 
-def _standard(labels: Mapping[str, Any], mode: str, errors: list[FieldError]) -> Standard:
-    level, minor = Level.PRIVILEGED, None
+def _standard(
+    labels: Mapping[str, Any], mode: str, default: Standard, errors: list[FieldError]
+) -> Standard:
+    level, minor = default.level, None
     name = f"{LABEL}{mode}"
     if name in labels:
         labeled = {str(known): known for known in Level}.get(str(labels[name]))
@@ -115,7 +121,9 @@ def _standard(labels: Mapping[str, Any], mode: str, errors: list[FieldError]) ->
             labeled = Level.RESTRICTED if mode == "enforce" else Level.PRIVILEGED
         level = labeled
     name = f"{LABEL}{mode}-version"
-    version = str(labels.get(name, "latest"))
+    if name not in labels:
+        return Standard(level, default.minor)
+    version = str(labels[name])
     digits = version.removeprefix("v1.")
     is_minor = digits != version and digits.isascii() and digits.isdecimal()
     if is_minor and str(int(digits[:9])) == digits:

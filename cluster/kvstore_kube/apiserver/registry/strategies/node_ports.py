@@ -4,24 +4,19 @@ import base64
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.context import READ_TIMEOUT_S, ServerContext
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.storage.codec import decode, encode
 from kvstore_kube.apiserver.storage.store import Exists, Modified
 from kvstore_kube.kube_api import field_errors
+from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, internal, invalid
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 from kvstore_kube.kube_api.service_types import has_node_ports, is_balanced, needs_health_check
 
-NODE_PORTS = range(30000, 32768)
-_KEPT = 86
-"""The number of lowest ports that dynamic allocation avoids, leaving them to explicit requests."""
+_SERVICES = BY_PLURAL["", "v1", "services"]
 _KEY = "ranges/servicenodeports"
 _TAKEN = "provided port is already allocated"
-_OUTSIDE = (
-    "provided port is not in the valid range. The range of valid ports is"
-    f" {NODE_PORTS[0]}-{NODE_PORTS[-1]}"
-)
 
 
 class _PortField(NamedTuple):
@@ -43,19 +38,23 @@ class _PortField(NamedTuple):
 
 
 class Allocated(NamedTuple):
-    """The stored bitmap; its revision is 0 if there is none yet."""
+    """The bitmap, in which bit N is port N; its revision is 0 if there is none yet."""
 
     bits: int
     revision: int
 
     def has(self, port: int) -> bool:
         """Whether a port is allocated."""
-        return bool(self.bits & bits_of([port]))
+        return bool(self.bits >> port & 1)
 
 
 def bits_of(ports: Collection[int]) -> int:
-    """Return the bitmap of distinct ports, without those outside the range."""
-    return sum(1 << (port - NODE_PORTS[0]) for port in ports if port in NODE_PORTS)
+    """Return the bitmap of distinct ports."""
+    return sum(1 << port for port in ports if 0 < port < 1 << 16)
+
+
+def _text_of(ports: range) -> str:
+    return f"{ports[0]}-{ports[-1]}"
 
 
 def is_given_ports(service: JsonObject) -> bool:
@@ -91,13 +90,14 @@ def check_requests(call: RegistryCall, service: JsonObject, old: JsonObject | No
     Raises:
         ApiError: 422; or, as in Kubernetes, 500 for the port of the health check.
     """
-    held = ports_of(old)
+    held, allowed = ports_of(old), call.context.node_ports
     purposes: dict[int, int | None] = {}
     for field in _port_fields(service):
         if not field.number or field.number in held:
             continue
-        if field.number not in NODE_PORTS and not call.options.is_dry_run:
-            raise _refusal(call, field, _OUTSIDE)
+        if field.number not in allowed and not call.options.is_dry_run:
+            why = "provided port is not in the valid range. The range of valid ports is"
+            raise _refusal(call, field, f"{why} {_text_of(allowed)}")
         is_shared = purposes.setdefault(field.number, field.purpose) != field.purpose
         if is_shared and (old is None or field.purpose is None):
             raise _refusal(call, field, _TAKEN)
@@ -121,8 +121,11 @@ def _numbers(fields: list[_PortField], free: Iterator[int]) -> list[int]:
 
 
 def _free_ports(context: ServerContext, taken: int) -> Iterator[int]:
-    free = [port for port in NODE_PORTS if not taken >> (port - NODE_PORTS[0]) & 1]
-    boundary = NODE_PORTS[_KEPT]
+    """Yield free ports at random. The lowest come last, which leaves them to explicit requests."""
+    ports = context.node_ports
+    taken >>= ports.start
+    free = [port for offset, port in enumerate(ports) if not taken >> offset & 1]
+    boundary = ports.start + min(max(16, len(ports) // 32), 128)
     for choice in ([p for p in free if p >= boundary], [p for p in free if p < boundary]):
         while choice:
             yield choice.pop(int(context.entropy.fraction() * len(choice)))
@@ -155,7 +158,7 @@ async def rehearse(call: RegistryCall, service: JsonObject, held: set[int]) -> N
     """Like `allocate`, for a dry run: nothing is written, and the ports picked are placeholders."""
     if fields := list(_port_fields(service)):
         _check_free(call, fields, await read(call.context), held)
-        last = max(ports_of(service) - held, default=NODE_PORTS.stop)
+        last = max(ports_of(service) - held, default=call.context.node_ports.stop)
         _assign(fields, _numbers(fields, iter(range(last + 1, last + 1 + len(fields)))))
 
 
@@ -171,19 +174,28 @@ async def read(context: ServerContext) -> Allocated:
     stored = await context.store.get(f"{context.root}{_KEY}")
     if stored is None:
         return Allocated(0, 0)
-    data = base64.b64decode(decode(stored.value).get("data") or "")
-    return Allocated(int.from_bytes(data, "big"), stored.revision)
+    allocation = decode(stored.value)
+    if allocation.get("range") == _text_of(context.node_ports):
+        bits = int.from_bytes(base64.b64decode(allocation.get("data") or ""), "big")
+        return Allocated(bits << context.node_ports.start, stored.revision)
+    # The range has been changed, and Services may have ports that the former one lacked.
+    await context.cache.catch_up(timeout_s=READ_TIMEOUT_S)
+    services = context.cache.range(context.prefix(_SERVICES))
+    used = {port for entry in services for port in ports_of(entry.decoded())}
+    return Allocated(bits_of(used), stored.revision)
 
 
 async def write(context: ServerContext, bits: int, seen: int) -> bool:
     """Write the bitmap, unless it was changed since the revision `seen`."""
+    ports = context.node_ports
+    bits = bits >> ports.start & (1 << len(ports)) - 1
     key, data = f"{context.root}{_KEY}", bits.to_bytes((bits.bit_length() + 7) // 8, "big")
     value = encode(
         {
             "apiVersion": "v1",
             "kind": "RangeAllocation",
             "metadata": {},
-            "range": f"{NODE_PORTS[0]}-{NODE_PORTS[-1]}",
+            "range": _text_of(ports),
             "data": base64.b64encode(data).decode(),
         }
     )
