@@ -197,6 +197,8 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
             component,
             runtime,
             environment.clock,
+            api=environment.api,
+            node=node_name,
             address=address,
             port=port,
             files=files,

@@ -9,14 +9,16 @@ from kvstore_kube.kubelet.server.server import KubeletServer
 from tests.support.kubelet_machine import Machine
 from tests.support.ports import free_ports
 
-ROUTES = ("pods", "metrics/resource", "containerLogs/n/p/c", "portForward/n/p")
+ROUTES = ("pods", "metrics", "metrics/resource", "containerLogs/n/p/c", "portForward/n/p")
 SESSIONS = ("exec/n/p/c", "attach/n/p/c")
 
 
 async def get(directory: Path, path: str, **how: bool) -> tuple[int, str]:
     machine, (port,) = Machine(directory), free_ports(1)
     parts = machine.kubelet(), machine.runtime, machine.clock
-    server = KubeletServer(*parts, address="127.0.0.1", port=port, files=None, **how)
+    server = KubeletServer(
+        *parts, api=machine.api, node="n1", address="127.0.0.1", port=port, files=None, **how
+    )
     await server.start()
     try:
         async with aiohttp.request("GET", f"http://127.0.0.1:{port}/{path}") as response:

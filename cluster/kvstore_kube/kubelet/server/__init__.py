@@ -1,9 +1,10 @@
 """The kubelet's HTTP API, which the API server calls.
 
-server            routes and authorization
+server            routes
+access            authenticates and authorizes clients
 streaming_server  upgrades exec, attach and port-forward requests
 remote_command    exec and attach sessions, and their WebSocket protocols
 port_forward      port-forward sessions
 spdy_connection   SPDY streams, and exec and attach over them
-resource_metrics  the CPU time and memory of the node, its pods and their containers
+resource_metrics  what runs on the node, and the CPU time and memory that it uses
 """

@@ -1,15 +1,38 @@
-"""Renders `/metrics/resource`, with the names and labels of the upstream kubelet. Pure."""
+"""Renders `/metrics` and `/metrics/resource`, with upstream's names and labels. Pure."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from kvstore_kube.kube_api.objects import JsonObject, string_at
-from kvstore_kube.kubelet.runtime.interface import Run, Usage
+from kvstore_kube.kubelet.runtime.interface import Phase, Run, Usage
 
 _Samples = Mapping[tuple[str, ...], Usage]
 _LABELS = ("container", "namespace", "pod")
+_STATES = {Phase.STARTING: "created", Phase.RUNNING: "running", Phase.EXITED: "exited"}
+
+
+class KubeletMetrics(Collector):
+    """What runs on a node; `runs` has the latest run of each container."""
+
+    def __init__(self, node: str, runs: Sequence[Run]) -> None:
+        self._node = node
+        self._runs = runs
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the node's name, and the numbers of pods and containers."""
+        name = GaugeMetricFamily("kubelet_node_name", "The node's name.", labels=["node"])
+        name.add_metric([self._node], 1)
+        yield name
+        pods = {run.id.pod_uid for run in self._runs if run.phase is not Phase.EXITED}
+        yield GaugeMetricFamily("kubelet_running_pods", "Pods with a live container.", len(pods))
+        containers = GaugeMetricFamily(
+            "kubelet_running_containers", "Containers, by state.", labels=["container_state"]
+        )
+        for phase, state in _STATES.items():
+            containers.add_metric([state], sum(run.phase is phase for run in self._runs))
+        yield containers
 
 
 class ResourceMetrics(Collector):

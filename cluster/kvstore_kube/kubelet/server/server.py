@@ -1,22 +1,22 @@
 """The kubelet's HTTP server: health, pods, metrics, logs, exec, attach and port-forward.
 
-With TLS, clients need a certificate from the cluster CA in the group `system:masters`, as the API
-server has. The API server has already authorized its own client. Without TLS, no client can
-authenticate, so only `/healthz` is served.
+With TLS, `access` decides who is served. Without it, no client can authenticate, so only `/healthz`
+is served.
 """
 
 import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from aiohttp import web
-from prometheus_client import generate_latest
+from aiohttp.typedefs import Handler
+from prometheus_client import PROCESS_COLLECTOR, generate_latest
 
 from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock
 from kvstore.base.trust import trust
+from kvstore_kube.informer.api import Api
 from kvstore_kube.kube_api.objects import string_at
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.pods.pod_status import last_terminated
@@ -24,15 +24,15 @@ from kvstore_kube.kubelet.pods.pod_worker import PodWorker
 from kvstore_kube.kubelet.runtime.interface import Phase, Run, Runtime
 from kvstore_kube.kubelet.runtime.logs import BadLogOptions, lines, read_options
 from kvstore_kube.kubelet.runtime.usage import machine_usage
+from kvstore_kube.kubelet.server.access import Access
 from kvstore_kube.kubelet.server.port_forward import Destination
-from kvstore_kube.kubelet.server.resource_metrics import ResourceMetrics
+from kvstore_kube.kubelet.server.resource_metrics import KubeletMetrics, ResourceMetrics
 from kvstore_kube.kubelet.server.streaming_server import (
     read_stream_options,
     serve_port_forward,
     serve_session,
 )
 
-_ALLOWED = "system:masters"
 WITHOUT_TLS = (
     "this kubelet cannot authenticate clients, so it refuses logs, exec, port-forward and metrics: "
     "start it with --tls-cert-file, --tls-private-key-file and --client-ca-file, or with "
@@ -58,6 +58,8 @@ class KubeletServer:
         runtime: Runtime,
         clock: Clock,
         *,
+        api: Api,
+        node: str,
         address: str,
         port: int,
         files: ServingFiles | None,
@@ -66,6 +68,8 @@ class KubeletServer:
         self._kubelet = kubelet
         self._runtime = runtime
         self._clock = clock
+        self._node = node
+        self._access = Access(api, clock, node)
         self._address = address
         self._port = port
         self._files = files
@@ -78,10 +82,10 @@ class KubeletServer:
         Raises:
             OSError: the address is in use, or a TLS file cannot be read.
         """
-        is_open = self._files is None and self._allows_anonymous
-        app = web.Application(middlewares=[] if is_open else [_authorized])
+        app = web.Application(middlewares=[self._authorized])
         app.router.add_get("/healthz", self._health)
         app.router.add_get("/pods", self._pods)
+        app.router.add_get("/metrics", self._metrics)
         app.router.add_get("/metrics/resource", self._resource_metrics)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
         for method in ("GET", "POST"):
@@ -99,12 +103,26 @@ class KubeletServer:
         if self._runner is not None:
             await self._runner.cleanup()
 
+    @web.middleware
+    async def _authorized(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        if self._files is None:
+            if not self._allows_anonymous and request.path != "/healthz":
+                raise web.HTTPUnauthorized(text=WITHOUT_TLS)
+        elif (refusal := await self._access.refusal(request)) is not None:
+            return refusal
+        return await handler(request)
+
     async def _health(self, _: web.Request) -> web.Response:
         return web.Response(text="ok")
 
     async def _pods(self, _: web.Request) -> web.Response:
         document = {"kind": "PodList", "apiVersion": "v1", "metadata": {}}
         return web.json_response({**document, "items": self._kubelet.pods()})
+
+    async def _metrics(self, _: web.Request) -> web.Response:
+        own = KubeletMetrics(self._node, self._runtime.runs())
+        body = generate_latest(own) + generate_latest(PROCESS_COLLECTOR)
+        return web.Response(body=body, content_type="text/plain")
 
     async def _resource_metrics(self, _: web.Request) -> web.Response:
         metrics = ResourceMetrics(
@@ -196,24 +214,5 @@ def _tls(files: ServingFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     trust(context, file=files.client_ca)
     load_key_pair_files(context, files.certificate, files.key)
-    context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_mode = ssl.CERT_OPTIONAL
     return context
-
-
-@web.middleware
-async def _authorized(request: web.Request, handler: Any) -> web.StreamResponse:
-    certificate = request.get_extra_info("peercert") or {}
-    groups = {
-        value
-        for part in certificate.get("subject", ())
-        for name, value in part
-        if name == "organizationName"
-    }
-    if not certificate:  # with TLS, the handshake has required one
-        if request.path != "/healthz":
-            raise web.HTTPUnauthorized(text=WITHOUT_TLS)
-    elif _ALLOWED not in groups:
-        raise web.HTTPForbidden(text="Forbidden")
-    response = await handler(request)
-    assert isinstance(response, web.StreamResponse), "handlers return responses"
-    return response
