@@ -63,8 +63,10 @@ def _tar(layer: Layer) -> bytes:
     return buffer.getvalue()
 
 
-def archive(path: Path, *layers: Layer, machine: str = "", **config: Any) -> Path:
-    """Write an OCI archive, which does not name its image."""
+def archive(
+    path: Path, *layers: Layer, machine: str = "", has_index: bool = False, **config: Any
+) -> Path:
+    """Write an OCI archive, which does not name its image; an index also has another platform."""
     files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
 
     def blob(kind: str, content: Any) -> dict[str, Any]:
@@ -79,6 +81,11 @@ def archive(path: Path, *layers: Layer, machine: str = "", **config: Any) -> Pat
     image["rootfs"] = {"type": "layers", "diff_ids": [one["digest"] for one in parts]}
     manifest = {"schemaVersion": 2, "config": blob("config.v1+json", image), "layers": parts}
     index = {"schemaVersion": 2, "manifests": [blob("manifest.v1+json", manifest)]}
+    if has_index:
+        index["manifests"].append(blob("manifest.v1+json", manifest | {"layers": []}))
+        for entry, name in zip(index["manifests"], (image["architecture"], "mips"), strict=True):
+            entry["platform"] = {"os": "linux", "architecture": name}
+        index = {"schemaVersion": 2, "manifests": [blob("index.v1+json", index)]}
     path.write_bytes(_tar({**files, "index.json": json.dumps(index).encode()}))
     return path
 

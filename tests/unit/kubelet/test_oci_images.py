@@ -5,6 +5,7 @@ import base64
 import json
 import os
 import socket
+import struct
 import subprocess
 import tarfile
 import time
@@ -308,6 +309,36 @@ async def test_a_program_of_another_architecture_is_not_loaded(tmp_path: Path) -
     (program := tmp_path / "mips").write_bytes(b"\x7fELF".ljust(18, b"\1") + b"\x08\0")
     with pytest.raises(tools.ImageError, match="another architecture"):
         await sources.load_program(ImageStore(tmp_path), program, "a")
+
+
+async def test_a_loaded_image_is_pinned_by_the_digests_of_its_index_and_its_manifest(tmp_path):
+    need("skopeo", "umoci")
+    file = archive(tmp_path / "a", {"a": b""}, has_index=True)
+    loaded = await sources.load_archive(store := ImageStore(tmp_path), file, "web:1")
+    with tarfile.open(file) as tar:
+        index = json.load(tar.extractfile("index.json"))["manifests"][0]["digest"]
+        entries = json.load(tar.extractfile(f"blobs/{index.replace(':', '/')}"))["manifests"]
+    own, foreign = (entry["digest"] for entry in entries)
+    for digest in (index, own):
+        found = store.find(parse(f"web:1@{digest}"))
+        assert (found.directory, found.id) == (loaded.directory, f"docker.io/library/web@{digest}")
+    assert store.find(parse(f"web@{foreign}")) is None
+    assert store.find(parse(f"other@{index}")) is None
+
+
+def test_a_program_without_libraries_still_needs_its_loader(tmp_path):
+    def program(loader):
+        header = b"\x7fELF\2".ljust(32, b"\0") + struct.pack("=Q14xHH6x", 64, 56, 1)
+        (tmp_path / "pie").write_bytes(header + struct.pack("=I4xQ40x", 3, 120) + loader + b"\0")
+        return tmp_path / "pie"
+
+    (loader := tmp_path / "ld.so").touch()
+    assert sources.libraries_of(program(bytes(loader))) == [str(loader)]
+    with pytest.raises(tools.ImageError, match="lacks its loader"):
+        sources.libraries_of(program(b"/no/ld.so"))
+    os.truncate(tmp_path / "pie", 70)
+    with pytest.raises(tools.ImageError, match="truncated"):
+        sources.libraries_of(tmp_path / "pie")
 
 
 async def test_any_user_can_enter_a_programs_image_whatever_the_umask(tmp_path: Path) -> None:

@@ -8,13 +8,15 @@ import json
 import os
 import re
 import shutil
+import struct
 import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
+from typing import IO
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kubelet.file_trees import path_of
@@ -28,6 +30,10 @@ _LAYOUT = "layout:image"
 _COPY = ("skopeo", "copy", "--quiet", "--remove-signatures", "--dest-compress-format=gzip")
 """umoci before 0.5 cannot read zstd. Layers that are in gzip already are copied as they are."""
 _INDEX_BYTES_MAX = 4 << 20
+_ELF_LAYOUTS = {b"\x7fELF\1": ("=28xI10xHH", "=II"), b"\x7fELF\2": ("=32xQ14xHH", "=I4xQ")}
+"""For 32 and 64 bits: `e_phoff`, `e_phentsize` and `e_phnum`; then `p_type` and `p_offset`."""
+_PT_INTERP = 3
+_PATH_BYTES_MAX = 4096
 
 
 async def pull(
@@ -66,7 +72,7 @@ async def pull(
 
 async def load_archive(store: ImageStore, archive: Path, name: str = "") -> StoredImage:
     """Add the one image of an OCI or Docker archive, by default under all names that it has."""
-    oci_index, own_names = _describe(archive)
+    oci_index, own_names, digests = _describe(archive)
     if not name and not own_names:
         raise ImageError("the archive does not name its image; use --name")
     reference, *aliases = map(parse, [name] if name else own_names)
@@ -88,8 +94,8 @@ async def load_archive(store: ImageStore, archive: Path, name: str = "") -> Stor
         if not store.has(digest):
             await _unpack(store, draft, digest)
         for alias in aliases:
-            store.name(alias, digest, is_loaded=True)
-        return store.name(reference, digest, is_loaded=True)
+            store.name(alias, digest, is_loaded=True, other_digests=digests)
+        return store.name(reference, digest, is_loaded=True, other_digests=digests)
 
 
 def _is_gzip(archive: Path) -> bool:
@@ -97,8 +103,8 @@ def _is_gzip(archive: Path) -> bool:
         return file.read(2) == b"\x1f\x8b"
 
 
-def _describe(archive: Path) -> tuple[JsonObject, list[str]]:
-    """Return an index of one entry, which is empty for a Docker archive, and the image's names.
+def _describe(archive: Path) -> tuple[JsonObject, list[str], list[str]]:
+    """Return an index of one entry (empty for a Docker archive), and the image's names and digests.
 
     An OCI archive has an entry for each tag, and skopeo refuses to choose among them.
     """
@@ -109,6 +115,8 @@ def _describe(archive: Path) -> tuple[JsonObject, list[str]]:
                 name = entry.name.removeprefix("./")
                 if name in ("manifest.json", "index.json") and (file := files.extractfile(entry)):
                     indexes[name] = json.loads(file.read(_INDEX_BYTES_MAX))
+                elif name.startswith("blobs/") and entry.isreg() and entry.size <= _INDEX_BYTES_MAX:
+                    indexes |= _manifest_in(files.extractfile(entry))
     except (tarfile.TarError, EOFError, KeyError, ValueError) as error:
         text = "it is neither an ELF program nor a complete image archive (tar, gzip, bzip2 or xz)"
         raise ImageError(text) from error
@@ -116,9 +124,31 @@ def _describe(archive: Path) -> tuple[JsonObject, list[str]]:
     count = len(docker or {string_at(one, "digest") for one in oci})
     if count != 1:
         raise ImageError(f"expected an archive of one image, found {count} images")
+    digests = list(_digests(oci, indexes))
     if docker:
-        return {}, [str(one) for one in list_at(docker[0], "RepoTags")]
-    return {"schemaVersion": 2, "manifests": oci[:1]}, list(filter(None, map(_name_of, oci)))
+        return {}, [str(tag) for tag in list_at(docker[0], "RepoTags")], digests
+    index = {"schemaVersion": 2, "manifests": oci[:1]}
+    return index, list(filter(None, map(_name_of, oci))), digests
+
+
+def _manifest_in(blob: IO[bytes] | None) -> JsonObject:
+    """Return a blob by the digest of its content, if it is a manifest or an index."""
+    content = blob.read() if blob else b""
+    if not content.lstrip().startswith(b"{") or b'"schemaVersion"' not in content:
+        return {}
+    return {f"sha256:{hashlib.sha256(content).hexdigest()}": json.loads(content)}
+
+
+def _digests(entries: list[JsonObject], manifests: JsonObject) -> Iterator[str]:
+    """Yield the digests of an index's entries for this platform, and of theirs in turn."""
+    for entry in entries:
+        digest = string_at(entry, "digest")
+        if digest in manifests and string_at(entry, "platform", "architecture") in (
+            "",
+            architecture(),
+        ):
+            yield digest
+            yield from _digests(list_at(manifests.pop(digest), "manifests"), manifests)
 
 
 def _name_of(entry: JsonObject) -> str:
@@ -179,4 +209,28 @@ def libraries_of(program: Path) -> list[str]:
     listed = subprocess.run(command, capture_output=True, text=True, check=False).stdout  # noqa: S603
     if missing := re.findall(r"(\S+) => not found", listed):
         raise ImageError(f"this machine lacks its libraries: {', '.join(missing)}")
-    return re.findall(r"\s(/.*?)(?= \(0x| => )", listed)
+    # ldd calls a program that needs only the loader, such as a PIE of Go, statically linked.
+    return list(
+        dict.fromkeys([*re.findall(r"\s(/.*?)(?= \(0x| => )", listed), *_loader_of(program)])
+    )
+
+
+def _loader_of(program: Path) -> Iterator[str]:
+    """Yield the path in a program's PT_INTERP segment, if it has one."""
+    with program.open("rb") as file:
+        header = file.read(64)
+        if (layout := _ELF_LAYOUTS.get(header[:5])) is None:
+            return
+        try:
+            table, entry_bytes, count = struct.unpack_from(layout[0], header)
+            for number in range(count):
+                file.seek(table + number * entry_bytes)
+                kind, offset = struct.unpack_from(layout[1], file.read(entry_bytes))
+                if kind == _PT_INTERP:
+                    file.seek(offset)
+                    loader = os.fsdecode(file.read(_PATH_BYTES_MAX).partition(b"\0")[0])
+                    if not (loader.startswith("/") and Path(loader).is_file()):
+                        raise ImageError(f"this machine lacks its loader, {loader!r}")
+                    yield loader
+        except (struct.error, ValueError, OverflowError) as error:
+            raise ImageError("the program is truncated or damaged") from error

@@ -1,6 +1,6 @@
 """The unpacked images that the nodes of a machine share.
 
-    names/HASH        a JSON file: a name, its image's digest, and whether it was loaded
+    names/HASH        a JSON file: a name, its image's digests, and whether it was loaded
     unpacked/DIGEST   `rootfs`, `config.json`, and in `users` a symlink to each run that uses it
     drafts/NAME       work in progress, locked by the process that does it
 
@@ -13,7 +13,7 @@ import hashlib
 import json
 import os
 import shutil
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -56,7 +56,7 @@ class ImageStore:
             config = json.loads((directory / "config.json").read_bytes())
         except FileNotFoundError:
             return None
-        exact = name._replace(digest=entry["digest"])
+        exact = name._replace(digest=name.digest or entry["digest"])
         return StoredImage(str(exact), directory, config, entry["is_loaded"])
 
     def _pinned(self, name: Reference) -> JsonObject | None:
@@ -64,7 +64,7 @@ class ImageStore:
         found = [
             one
             for one in (self._entries().values() if name.digest else ())
-            if one["digest"] == name.digest
+            if name.digest in (one["digest"], *one.get("other_digests", ()))
             and one["name"].startswith(f"{name.registry}/{name.repository}:")
         ]
         return max(found, key=lambda one: one["is_loaded"], default=None)
@@ -109,9 +109,19 @@ class ImageStore:
             if not self.has(digest):  # otherwise it has arrived under another name
                 raise
 
-    def name(self, name: Reference, digest: str, *, is_loaded: bool) -> StoredImage:
-        """Point a name at an image, and return what it means now: a pull never undoes a load."""
-        entry = {"name": str(name), "digest": digest, "is_loaded": is_loaded}
+    def name(
+        self, name: Reference, digest: str, *, is_loaded: bool, other_digests: Sequence[str] = ()
+    ) -> StoredImage:
+        """Point a name at an image, and return what it means now: a pull never undoes a load.
+
+        `other_digests` pin the image too, such as that of the index that it was chosen from.
+        """
+        entry = {
+            "name": str(name),
+            "digest": digest,
+            "is_loaded": is_loaded,
+            "other_digests": other_digests,
+        }
         with self._names_locked():
             before = self.find(name)
             if is_loaded or before is None or not before.is_loaded:
