@@ -77,10 +77,12 @@ def test_each_server_reads_what_the_other_has_encrypted(tmp_path, provider):
                         item["metadata"] for item in reader.get(path)["items"]
                     ]
         stored = {kv.key.decode(): kv.value for kv in client.range(prefix("/registry/")).kvs}
-    del stored["/registry/kvstore.release"]
     for key, value in stored.items():
         name = "one" if key.startswith("/registry/secrets/") else "two"
-        assert value.startswith(f"k8s:enc:{provider}:v1:{name}:".encode()), key
+        is_clear = key.startswith(("/registry/kvstore.release", "/registry/ranges/"))
+        assert value.startswith(b"{" if is_clear else f"k8s:enc:{provider}:v1:{name}:".encode()), (
+            key
+        )
     if os.environ.get("KVSTORE_RECORD"):
         recorded = json.loads(RECORDED.read_text()) if RECORDED.exists() else {}
         for key in (key for key in stored if key.endswith(f"/{provider}")):

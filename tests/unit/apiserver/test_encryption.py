@@ -46,7 +46,7 @@ def test_what_kube_apiserver_has_encrypted_is_read_and_written_alike(
         ("example.com/widgets/w", "exact"),
         ("services/specs/default/s", "core"),
         ("events/default/e", "core"),
-        ("ranges/servicenodeports", "core"),
+        ("ranges/servicenodeports", None),
         ("deployments/default/d", "group"),
         ("example.com/gadgets/default/g", "group"),
         ("ingress/default/i", "all"),

@@ -195,8 +195,9 @@ class Encryption:
         )
 
     def _keys_of(self, key: str) -> tuple[Key, ...]:
-        if not self._keys or "/" not in (path := key.removeprefix(self._root)):
-            return _CLEAR  # the record of the release is no resource
+        path = key.removeprefix(self._root)
+        if not self._keys or "/" not in path or path.startswith("ranges/"):
+            return _CLEAR  # the record of the release and the bitmap of node ports are no resources
         rules = encryption_config.covering(_resource_of(path))
         return next((self._keys[rule] for rule in rules if rule in self._keys), _CLEAR)
 
