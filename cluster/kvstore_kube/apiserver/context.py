@@ -16,7 +16,7 @@ from kvstore_kube.apiserver.conversion_webhooks import Converter
 from kvstore_kube.apiserver.exchange import timed
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
 from kvstore_kube.apiserver.storage.store import Store
-from kvstore_kube.apiserver.storage.watch_cache import Entry, WatchCache
+from kvstore_kube.apiserver.storage.watch_cache import Entry, WatchCache, entry_of
 from kvstore_kube.apiserver.webhook_client import WebhookClient
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.names import GENERATED_ALPHABET, GENERATED_SUFFIX_CHARS, generated
@@ -156,6 +156,14 @@ class ServerContext:
     def find(self, resource: Resource, namespace: str, name: str) -> Entry | None:
         """Return an object from the watch cache."""
         return self.cache.get(self.key(resource, namespace, name))
+
+    async def look_up(self, resource: Resource, namespace: str, name: str) -> Entry | None:
+        """Return an object from the cache, or from the store if the cache does not have it yet."""
+        key = self.key(resource, namespace, name)
+        if (entry := self.cache.get(key)) is not None:
+            return entry
+        stored = await self.store.get(key)
+        return None if stored is None else entry_of(stored)
 
     def prefix(self, resource: Resource, namespace: str = "") -> str:
         """Return the prefix of a resource's keys, in one namespace or all."""

@@ -3,10 +3,9 @@
 from kvstore_kube.apiserver import bootstrap
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden, namespace_terminating, not_found
-from kvstore_kube.kube_api.objects import JsonObject, member
+from kvstore_kube.kube_api.objects import member
 
 PROTECTED = frozenset({"default", "kube-system", "kube-public"})
 NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
@@ -31,21 +30,13 @@ class NamespaceLifecycle(Plugin):
             return
         if attributes.operation is not Operation.CREATE or not resource.is_namespaced:
             return
-        namespace = await self._namespace(attributes.namespace)
+        namespace = await self._context.look_up(NAMESPACES, "", attributes.namespace)
         if namespace is None:
             raise not_found("namespaces", "", attributes.namespace)
-        if member(namespace, "metadata", "deletionTimestamp") is not None:
+        if member(namespace.decoded(), "metadata", "deletionTimestamp") is not None:
             raise namespace_terminating(
                 resource.plural, resource.group, attributes.name, attributes.namespace
             )
-
-    async def _namespace(self, name: str) -> JsonObject | None:
-        key = self._context.key(NAMESPACES, "", name)
-        entry = self._context.cache.get(key)
-        if entry is not None:
-            return entry.decoded()
-        stored = await self._context.store.get(key)
-        return None if stored is None else decode(stored.value)
 
 
 class DefaultAccounts(Plugin):

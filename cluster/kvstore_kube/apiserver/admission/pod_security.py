@@ -8,7 +8,6 @@ from kvstore_kube.apiserver.admission_config import AdmissionConfig
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.exchange import annotate
-from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.admission.pod_security import (
     Level,
     Standard,
@@ -71,7 +70,8 @@ class PodSecurity(Plugin):
         is_exempt = attributes.user.name in self._exempt.usernames
         if is_exempt or self._is_exempt(attributes.namespace, pod):
             return
-        policy = policy_of(await self._labels(attributes.namespace), self._defaults)
+        namespace = await self._context.look_up(_NAMESPACES, "", attributes.namespace)
+        policy = policy_of(namespace.labels if namespace else {}, self._defaults)
         if is_pod and (broken := violations(pod, policy.enforce)):
             why = f"violates PodSecurity {_describe(policy.enforce, broken)}"
             raise forbidden("pods", "", attributes.name, why)
@@ -88,14 +88,6 @@ class PodSecurity(Plugin):
     def _is_exempt(self, namespace: str, pod: JsonObject) -> bool:
         runtime_class = member(pod, "spec", "runtimeClassName")
         return namespace in self._exempt.namespaces or runtime_class in self._exempt.runtime_classes
-
-    async def _labels(self, namespace: str) -> JsonObject:
-        """Return a namespace's labels: from the cache, or for a new namespace from the store."""
-        entry = self._context.find(_NAMESPACES, "", namespace)
-        if entry is not None:
-            return entry.labels
-        stored = await self._context.store.get(self._context.key(_NAMESPACES, "", namespace))
-        return {} if stored is None else object_at(decode(stored.value), "metadata", "labels")
 
     async def _check_namespace(self, attributes: Attributes, namespace: JsonObject) -> None:
         policy = policy_of(object_at(namespace, "metadata", "labels"), self._defaults)

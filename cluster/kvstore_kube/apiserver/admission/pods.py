@@ -2,7 +2,6 @@
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.admission.limits import pod_resources
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
@@ -10,6 +9,7 @@ from kvstore_kube.kube_api.errors import Cause, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import COMPUTE
 from kvstore_kube.kube_api.quantity import parse_quantity
+from kvstore_kube.kube_api.resource import Resource
 
 TOLERATION_S = 300
 _TOPOLOGY = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone")
@@ -40,13 +40,10 @@ class PodPlugin(Plugin):
     async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Mutate the pod in place. A plugin that only validates leaves it as it is."""
 
-    async def find(self, key: str) -> JsonObject | None:
-        """Return an object from the cache, or from the store if the cache does not have it yet."""
-        entry = self.context.cache.get(key)
-        if entry is not None:
-            return entry.decoded()
-        stored = await self.context.store.get(key)
-        return None if stored is None else decode(stored.value)
+    async def find(self, resource: Resource, name: str, namespace: str = "") -> JsonObject | None:
+        """Return an object that the pod refers to, even one that was only just created."""
+        entry = await self.context.look_up(resource, namespace, name)
+        return None if entry is None else entry.decoded()
 
 
 class DefaultTolerationSeconds(PodPlugin):
@@ -106,7 +103,7 @@ class Priority(PodPlugin):
 
     async def _class(self, name: str) -> JsonObject | None:
         if name:
-            return await self.find(self.context.key(_CLASSES, "", name))
+            return await self.find(_CLASSES, name)
         classes = (
             entry.decoded() for entry in self.context.cache.range(self.context.prefix(_CLASSES))
         )
@@ -143,7 +140,7 @@ class PodResizeValidator(PodPlugin):
         )
         if not (is_resize and (name := spec.get("nodeName")) and release.since(36)):
             return
-        node = await self.find(self.context.key(_NODES, "", name))
+        node = await self.find(_NODES, name)
         if node is None:
             raise forbidden("pods", "", attributes.name, f'node "{name}" not found')
         system = object_at(node, "metadata", "labels").get("kubernetes.io/os", "linux")

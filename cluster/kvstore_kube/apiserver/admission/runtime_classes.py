@@ -52,7 +52,7 @@ class RuntimeClass(PodPlugin):
         name = string_at(spec, "runtimeClassName")
         if not name:
             return None
-        found = await self.find(self.context.key(_CLASSES, "", name))
+        found = await self.find(_CLASSES, name)
         if found is None:
             raise _forbidden(attributes, f'pod rejected: RuntimeClass "{name}" not found')
         return found

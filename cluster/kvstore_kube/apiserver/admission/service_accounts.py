@@ -59,7 +59,7 @@ class ServiceAccount(PodPlugin):
         if not name:
             why = f"no service account specified for pod {namespace}/{attributes.name}"
             raise _refused(attributes, why)
-        account = await self.find(self.context.key(_ACCOUNTS, namespace, name))
+        account = await self.find(_ACCOUNTS, name, namespace)
         if account is None:
             why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}"'
             raise _refused(attributes, f"{why} not found")

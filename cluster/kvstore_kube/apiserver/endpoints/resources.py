@@ -212,26 +212,27 @@ async def _get(request: ResourceRequest) -> web.StreamResponse:
 async def _list(request: ResourceRequest) -> web.StreamResponse:
     form = request.form
     wanted = list_options(request.http.query, is_watch=False)
-    chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
-    call = request.call()
-    _narrow(call, chosen)
+    call, chosen = _selected(request, wanted)
     listed = await reading.list_objects(call, wanted, chosen)
     body = request.presenter(form).list_bytes(listed.entries, listed.meta)
     return json_response(request.http, body, form=form)
 
 
-def _narrow(call: RegistryCall, chosen: Selection) -> None:
-    """Narrow an all-namespaces call to the one namespace that its field selector allows."""
+def _selected(
+    request: ResourceRequest, wanted: options.ListOptions
+) -> tuple[RegistryCall, Selection]:
+    """Return the selection, and a call for only the one namespace that it may allow."""
+    chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
+    call = request.call()
     if call.resource.is_namespaced and not call.namespace and chosen.namespace:
         call.namespace = chosen.namespace
+    return call, chosen
 
 
 async def _watch(request: ResourceRequest) -> web.StreamResponse:
     form = request.form
     wanted = list_options(request.http.query, is_watch=True)
-    chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
-    call = request.call()
-    _narrow(call, chosen)
+    call, chosen = _selected(request, wanted)
     if request.info.name:
         chosen = selection(
             request.resource, wanted.label_selector, f"metadata.name={request.info.name}"

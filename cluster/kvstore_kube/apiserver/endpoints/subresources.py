@@ -249,9 +249,7 @@ async def bind(request: ResourceRequest) -> web.StreamResponse:
         raise bad_request("name in URL does not match name in Binding object")
     call.name = call.name or name
     await binding.bind(call, call.name, await _admitted(call, wanted))
-    status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
-    created = int(HTTPStatus.CREATED)
-    return object_response(request.http, status | {"code": created}, code=created)
+    return _created(request)
 
 
 async def _evict(request: ResourceRequest) -> web.StreamResponse:
@@ -261,6 +259,10 @@ async def _evict(request: ResourceRequest) -> web.StreamResponse:
     if string_at(wanted, "metadata", "name") != call.name:
         raise bad_request("name in URL does not match name in Eviction object")
     await eviction.evict(call, await _admitted(call, wanted))
+    return _created(request)
+
+
+def _created(request: ResourceRequest) -> web.StreamResponse:
     status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
     created = int(HTTPStatus.CREATED)
     return object_response(request.http, status | {"code": created}, code=created)
