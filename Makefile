@@ -249,6 +249,7 @@ upgrade: $(READY) ## Test a rolling upgrade from the last two releases, and the 
 	@$(BIN)/python -m tests.compatibility.wedged
 	@$(BIN)/python -m tests.compatibility.repairs
 	@$(BIN)/python -m tests.compatibility.kube.upgrade
+	@$(BIN)/python -m tests.compatibility.kube.volumes
 
 clean: ### Remove the environment and the caches
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

@@ -1,6 +1,7 @@
 """The subcommands of `kvstore local`, which runs a cluster for development and testing."""
 
 import json
+import os
 import re
 import shutil
 import sys
@@ -103,8 +104,23 @@ def local() -> None:
     type=click.Choice(["loopback", "namespaces"]),
     default="loopback",
     show_default=True,
-    help="With --nodes: pods share the host's ports (loopback), or each gets a network "
-    "namespace (namespaces; requires root or slirp4netns). An existing cluster keeps its own.",
+    help="With --nodes: pods share the host's ports (loopback), or each node and pod gets a "
+    "network namespace (namespaces; requires root or slirp4netns). An existing cluster keeps its "
+    "own.",
+)
+@click.option(
+    "--host-paths",
+    type=click.Choice(["machine", "node"]),
+    help="With --nodes: whether hostPath volumes are this machine's files, or each node's own "
+    "(default: machine). Later runs remember this.",
+)
+@click.option(
+    "--share",
+    "shared",
+    type=click.Path(exists=True),
+    multiple=True,
+    help="With --host-paths node: a path that stays this machine's. Repeatable. Later runs "
+    "remember these, until either flag is given again.",
 )
 @click.option(
     "--cors",
@@ -140,6 +156,8 @@ def up(  # noqa: PLR0913  # one per option
     nodes: int,
     process_pods: bool | None,
     network: str,
+    host_paths: str | None,
+    shared: tuple[str, ...],
     origins: tuple[str, ...],
     hosts: tuple[str, ...],
     detach: bool,
@@ -170,6 +188,7 @@ def up(  # noqa: PLR0913  # one per option
         if "kube-nodes" not in options:
             raise click.UsageError("--process-pods and --no-process-pods require --nodes")
         options["process-pods"] = "yes" if process_pods else "no"
+    options |= _host_path_options(host_paths, shared, has_nodes="kube-nodes" in options)
     context.exit(bring_up(topology, is_detached=detach, companions=companions, options=options))
 
 
@@ -335,6 +354,17 @@ def _wanted(
             f"(`{local_command('rm', '--dir', directory)}`), or choose another --dir"
         )
     return there
+
+
+def _host_path_options(
+    owner: str | None, shared: tuple[str, ...], *, has_nodes: bool
+) -> dict[str, str]:
+    options = {"host-paths": owner} if owner else {}
+    if shared:
+        options["share"] = json.dumps(list(map(os.path.abspath, shared)))
+    if options and not has_nodes:
+        raise click.UsageError("--host-paths and --share require --nodes")
+    return options
 
 
 def _kept_network(add_on: str, wanted: str | None, directory: Path) -> str:

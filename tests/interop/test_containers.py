@@ -128,7 +128,7 @@ def check_loading(cluster: Cluster) -> None:
 
 
 def test_servers_run_isolated_and_a_killed_cluster_leaves_nothing(cluster: Cluster) -> None:
-    assert "note:" not in cluster.up("--nodes=2", "--network=namespaces")
+    assert "note:" not in cluster.up("--nodes=2", "--network=namespaces", "--host-paths=node")
     cluster.kubectl("create configmap site --from-literal=index.html=hello")
     cluster.run("nginx", 80, configMap={"name": "site"})
     cluster.run("redis", 6379)
@@ -288,6 +288,48 @@ def test_a_pod_mounts_images_and_shares_its_processes(
     for name in ("whole", "part"):
         assert "Read-only" in cluster.sh(f"p -c {name}", "touch /files/new")
     cluster.kill()
+
+
+@pytest.mark.parametrize("user", [0, NOBODY])
+def test_node_agents_see_their_nodes_files_and_cannot_write_the_machines(
+    subordinate_ids: None, cluster: Cluster, user: int
+) -> None:
+    cluster.user = user
+    (shared := cluster.home / "shared").mkdir()
+    os.chown(shared, user, user)
+    flags = ("--nodes=2", "--network=namespaces", "--host-paths=node", "--share=shared")
+    cluster.up(*flags)
+    cluster.kubectl("label namespace default pod-security.kubernetes.io/enforce-")
+    paths = {"host": "/", "logs": "/var/log", "kernel": "/sys", "procs": "/proc", "dev": "/dev"}
+    container = {
+        "name": "agent",
+        "image": f"{cluster.registry}/busybox:1",
+        "volumeMounts": [
+            *({"name": name, "mountPath": f"/{name}"} for name in paths),
+            {"name": "host", "mountPath": "/name", "subPath": "etc/hostname"},
+        ],
+    }
+    spec = {
+        "containers": [container],
+        "volumes": [
+            {"name": name, "hostPath": {"path": path, "type": "Directory"}}
+            for name, path in paths.items()
+        ],
+        "hostNetwork": True,
+        "imagePullSecrets": [{"name": "login"}],
+    }
+    for node in ("n1", "n2"):
+        cluster.create("Pod", node, {**spec, "nodeName": node})
+    cluster.wait()
+    for node in ("n1", "n2"):
+        assert cluster.sh(node, f"hostname | tee -a /logs/agent >>/host{shared}/seen") == ""
+        assert cluster.sh(node, "cat /name /host/var/log/agent").split() == [node] * 2
+    assert (shared / "seen").read_text() == "n1\nn2\n"
+    assert cluster.sh("n1", "grep -l MemTotal /procs/meminfo /host/proc/meminfo | wc -l") == "2"
+    mounts = [line.split() for line in cluster.sh("n1", "cat /proc/mounts").splitlines()]
+    access = {place: options[:2] for _, place, _, options, *_ in mounts}
+    for place in ("/kernel", "/kernel/fs/cgroup", "/host/sys/fs/cgroup", "/host/proc", "/dev"):
+        assert access[place] == "ro", place
 
 
 @pytest.mark.skipif("KVSTORE_JOBSET" not in os.environ, reason="run by deployed_operator.sh")

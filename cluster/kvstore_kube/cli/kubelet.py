@@ -29,6 +29,7 @@ from kvstore_kube.kubelet.runtime.process_runtime import (
 )
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
 from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.node_files import NodeFiles
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.preparation import ClusterDns, NodePreparation
@@ -95,6 +96,19 @@ logger = logging.getLogger(__name__)
 )
 @node_network_option
 @click.option(
+    "--host-root",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="Directory that is `/` for hostPath and local volumes; it is created if missing. "
+    "Default: the machine's `/`.",
+)
+@click.option(
+    "--share",
+    "shared",
+    type=click.Path(path_type=Path),
+    multiple=True,
+    help="With --host-root: a path that stays the machine's. Repeatable.",
+)
+@click.option(
     "--cluster-dns", default="", help="IP address of the DNS server for pods. Needs privileges."
 )
 @click.option(
@@ -128,6 +142,8 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
     pod_cidr: str,
     pod_networks: bool,
     node_network: Path | None,
+    host_root: Path | None,
+    shared: tuple[Path, ...],
     cluster_dns: str,
     cluster_domain: str,
     tls_cert_file: Path | None,
@@ -153,12 +169,15 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         )
     if anonymous_auth and files is not None:
         raise click.UsageError("--anonymous-auth cannot be used with --tls-cert-file")
+    if shared and host_root is None:
+        raise click.UsageError("--share requires --host-root")
     why_no_runc = why_unavailable()
     if no_process_pods and why_no_runc:
         raise click.ClickException(f"--no-process-pods: cannot run OCI images ({why_no_runc})")
     on_machine = enter_node(node_network, node_name)
     images = images_dir or root_dir / "images"
     root_dir.mkdir(parents=True, exist_ok=True)
+    node_files = NodeFiles(host_root, node_name, shared) if host_root else None
     config = NodeConfig(
         name=node_name,
         address=address,
@@ -191,6 +210,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
             networks=PodNetworks(address, on_machine) if pod_networks else None,
             certificates=PodCertificates(environment, node_name),
             pulls=None if why_no_runc else pulls,
+            node_files=node_files,
         )
         component = Kubelet(environment, runtime, preparation, config)
         server = KubeletServer(

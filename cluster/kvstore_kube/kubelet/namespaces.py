@@ -26,6 +26,7 @@ _MS_REC = 16384
 _MS_UNBINDABLE = 1 << 17
 _MS_PRIVATE = 1 << 18
 _MS_BIND_READ_ONLY = _MS_BIND | 32 | 1
+_SYS_MOUNT_SETATTR, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, 0x8000, 1
 _MOUNT_OPTIONS = {b"nosuid": 2, b"nodev": 4, b"noexec": 8, b"noatime": 1024, b"relatime": 1 << 21}
 LOCKED_OPTIONS = {"nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 """A remount in a user namespace must repeat these flags; mount(2) uses the same values."""
@@ -92,7 +93,12 @@ class MountNamespace:
         # The descriptor keeps the directory reachable even if a volume is mounted over it.
         self._drafts = f"/proc/self/fd/{os.open(drafts, os.O_RDONLY)}"
 
-    def mount(self, mounts: Mapping[str, str], read_only: Iterable[str]) -> None:
+    def mount(
+        self,
+        mounts: Mapping[str, str],
+        read_only: Iterable[str],
+        read_only_trees: Iterable[str] = (),
+    ) -> None:
         """Bind-mount files and directories at their target paths, parents first."""
         # Stage every source first, because mounting one target may hide another's source.
         aside = {target: self._mount_aside(source) for target, source in mounts.items()}
@@ -105,6 +111,8 @@ class MountNamespace:
             if target in read_only:
                 kept = os.statvfs(place).f_flag & sum(LOCKED_OPTIONS.values())
                 _mount("none", place, _MS_BIND_READ_ONLY | kept)
+            if target in read_only_trees:
+                _make_tree_read_only(place)
 
     def ensure_mount_point(self, place: str, *, is_directory: bool) -> None:
         """Ensure that a directory or file exists at `place`, without modifying the host."""
@@ -190,6 +198,14 @@ def _bind_entry(entry: os.DirEntry[str], place: str) -> None:
         _mount(entry.path, place, _MS_BIND | _MS_REC)
     except FileNotFoundError:  # it has just been deleted
         (os.rmdir if is_directory else os.unlink)(place)
+
+
+def _make_tree_read_only(place: str) -> None:
+    attributes = (ctypes.c_uint64 * 4)(_MOUNT_ATTR_RDONLY)
+    size = ctypes.c_size_t(ctypes.sizeof(attributes))
+    _check(
+        _LIBC.syscall(_SYS_MOUNT_SETATTR, -1, os.fsencode(place), _AT_RECURSIVE, attributes, size)
+    )
 
 
 def bind(source: str, target: str) -> None:

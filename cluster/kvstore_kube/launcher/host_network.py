@@ -28,7 +28,7 @@ _COMPLETE = "joined"
 """The alias of a link whose node is set up; the launcher may be killed midway."""
 _OWN_NAME = re.compile(
     r"(?:pod|node)(?P<hex>[0-9a-f]{8})(?:-guard)?"
-    r"|(?:pods?|node|kube-proxy|network-policy)-(?P<dotted>\d+\.\d+\.\d+\.\d+)"
+    r"|(?:pods?|node|kube-proxy)-(?P<dotted>\d+\.\d+\.\d+\.\d+)"
 )
 """The names of a cluster's links, namespaces and tables all contain one of its addresses."""
 
@@ -56,9 +56,9 @@ def host_network(addresses: Addresses, count: int, *, has_policies: bool = False
         return
     aliases = _links()
     try:
-        _ip(rules.machine_commands(addresses))
         table = rules.machine_table(addresses, port_of(addresses.base_port))
         _nft(removal(rules.machine_table_name(addresses)) + table)
+        _ip(rules.machine_commands(addresses))
         for node in addresses.nodes(count):
             if aliases.get(rules.link_of(node)) != _COMPLETE or not namespace_file(node).exists():
                 _add_node(addresses, node, has_policies=has_policies)
@@ -97,7 +97,7 @@ def _add_node(addresses: Addresses, node: Node, *, has_policies: bool) -> None:
         ]
     )
     for setting in ("forwarding", "route_localnet"):  # the API server listens at 127.0.0.1
-        (_SETTINGS / link / setting).write_text("1")
+        _run(("tee", f"{_SETTINGS}/{link}/{setting}"), "1")
     inside = ("nsenter", f"--net={namespace_file(node)}")
     _ip(rules.node_commands(addresses, node), inside)
     for setting in rules.NODE_SETTINGS:

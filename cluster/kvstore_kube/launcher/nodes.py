@@ -10,8 +10,8 @@ import click
 from kvstore.local.companion import Place, Plan
 from kvstore.local.supervision import LIST_FILE
 from kvstore_kube.kubelet.namespaces import is_rootless
-from kvstore_kube.launcher import companion, kubeconfig, pki, rootless
-from kvstore_kube.launcher.addresses import Addresses, Network
+from kvstore_kube.launcher import companion, host_paths, kubeconfig, pki, rootless
+from kvstore_kube.launcher.addresses import Addresses, Network, Node
 from kvstore_kube.launcher.host_network import namespace_file
 from kvstore_kube.launcher.supervisor import Program
 
@@ -29,6 +29,11 @@ def plan(place: Place) -> Plan:
     directory = place.directory / companion.DIRECTORY
     count, addresses = _layout(place)
     has_process_pods, notes = _choose_pods(place, addresses)
+    host_paths.choose(directory, place.options)
+    if host_paths.shared(directory) is None:
+        notes.append(f"note: {host_paths.NOTE}")
+    else:
+        _volumes(directory).mkdir(exist_ok=True)
     _, ca = pki.ensure(directory, companion.names(addresses))
     users: dict[str, tuple[str, list[str]]] = {
         # All controllers share one identity, so it needs all of their permissions.
@@ -156,6 +161,21 @@ def node_directory(directory: Path, name: str) -> Path:
     return directory / name
 
 
+def _volumes(directory: Path) -> Path:
+    return directory / "volumes"
+
+
+def _file_flags(directory: Path, node: Node) -> list[str]:
+    """Return the flags for a kubelet's own files. Provisioned volumes belong to all nodes."""
+    shared = host_paths.shared(directory)
+    if shared is None:
+        return []
+    return [
+        f"--host-root={node_directory(directory, node.name) / 'host'}",
+        *(f"--share={path}" for path in (*shared, _volumes(directory))),
+    ]
+
+
 def _serving(directory: Path, name: str) -> Path:
     return directory / f"{name}-serving"
 
@@ -184,7 +204,7 @@ def programs(
             "controller-manager",
             "controller-manager",
             "controller-manager",
-            f"--hostpath-provisioner-directory={directory / 'volumes'}",
+            f"--hostpath-provisioner-directory={_volumes(directory)}",
             f"--cluster-signing-cert-file={pki.Files(directory).ca}",
             f"--cluster-signing-key-file={pki.Files(directory).ca_key}",
             *([f"--load-balancer-range={addresses.load_balancer_range}"] if count else []),
@@ -220,6 +240,7 @@ def programs(
                 f"--root-dir={node_directory(directory, node.name)}",
                 f"--images-dir={images_directory(directory)}",
                 *([] if has_process_pods else ["--no-process-pods"]),
+                *_file_flags(directory, node),
                 f"--address={node.address}",
                 f"--pod-cidr={node.pod_cidr}",
                 *(["--pod-networks"] if has_networks else []),

@@ -62,6 +62,18 @@ def test_a_node_port_with_local_policy_uses_only_local_endpoints() -> None:
     assert found[CLUSTER_IP].backends == (Backend("a", 8080), Backend("b", 8080))
 
 
+def test_a_local_policy_without_local_endpoints_drops_all_but_the_nodes_own_connections():
+    policies = {"internalTrafficPolicy": "Local", "externalTrafficPolicy": "Local"}
+    local = service(type="NodePort", port={"nodePort": 30080}, **policies)
+    found = made(local, endpoint("b", "n2"))
+    assert found[CLUSTER_IP] == Rule("default/web:http", (), is_elsewhere=True)
+    node_port = found[Frontend("127.0.0.1", 30080, "TCP")]
+    assert (node_port.is_elsewhere, node_port.own_backends) == (True, (Backend("b", 8080),))
+    assert not made(local)[CLUSTER_IP].is_elsewhere, "without any endpoint, it refuses"
+    outside = rules([local], slices(endpoint("b", "n2")), node_name="", node_addresses=[])
+    assert outside == {CLUSTER_IP: Rule("default/web:http", (Backend("b", 8080),))}
+
+
 def test_a_load_balancer_ip_is_proxied_unless_its_ip_mode_is_proxy() -> None:
     one = service(type="LoadBalancer")
     ingress = [{"ip": "192.0.2.5"}, {"ip": "192.0.2.6", "ipMode": "Proxy"}, {"hostname": "lb"}]

@@ -1,12 +1,14 @@
 """What `local up --nodes` says about the isolation that a cluster lacks."""
 
+import json
 from pathlib import Path
 
+import click
 import pytest
 
 from kvstore.local.companion import Place
 from kvstore_kube.kubelet.runtime.runc_runtime import why_unavailable
-from kvstore_kube.launcher import nodes
+from kvstore_kube.launcher import host_paths, nodes
 
 pytestmark = pytest.mark.slow
 
@@ -18,6 +20,22 @@ def notes(directory: Path, **options: str) -> str:
 
 def test_process_pods_are_announced_as_not_isolated(tmp_path: Path) -> None:
     assert "are not isolated" in notes(tmp_path)
+
+
+def test_the_choice_of_host_paths_is_remembered(tmp_path):
+    share, kube = {"share": json.dumps([str(tmp_path)])}, tmp_path / "kube"
+    assert host_paths.NOTE in notes(tmp_path)
+    with pytest.raises(click.ClickException, match="requires --host-paths node"):
+        notes(tmp_path, **share)
+    assert host_paths.NOTE not in notes(tmp_path, **{"host-paths": "node"}, **share)
+    assert host_paths.NOTE not in notes(tmp_path)
+    for path, why in (("/", "--host-paths machine"), (f"{tmp_path}/gone", "does not exist")):
+        with pytest.raises(click.ClickException, match=why):
+            notes(tmp_path, share=json.dumps([path]))
+    assert host_paths.shared(kube) == [tmp_path]
+    notes(tmp_path, **{"host-paths": "node"})
+    assert host_paths.shared(kube) == []
+    assert host_paths.NOTE in notes(tmp_path, **{"host-paths": "machine"})
 
 
 @pytest.mark.needs("runc", "skopeo", "umoci")

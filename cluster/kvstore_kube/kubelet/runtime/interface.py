@@ -109,6 +109,8 @@ class ContainerConfig:
     """Maps each path in the container to the host file or directory mounted there."""
     read_only: Sequence[str] = ()
     """The mount paths that are read-only."""
+    read_only_trees: Sequence[str] = ()
+    """Those of them in which the mounts below the source are read-only, too."""
     own_directories: Sequence[str] = ()
     """The image's volumes: paths that get a private empty directory unless mounted over."""
     has_user_namespace: bool = False

@@ -156,6 +156,7 @@ def _volumes(config: ContainerConfig, isolation: Isolation, machine: Machine) ->
     found = []
     for path in sorted(config.mounts, key=lambda target: posixpath.normpath(target).count("/")):
         source, access = config.mounts[path], "ro" if path in config.read_only else "rw"
+        access += ",rro" if path in config.read_only_trees else ""
         options = ",".join(["rbind", "rprivate", access, *machine.locked_options.get(source, ())])
         found.append(_mount("bind", path, options, places.get(source, source)))
     return found

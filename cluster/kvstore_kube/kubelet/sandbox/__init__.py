@@ -5,6 +5,7 @@ pod_networks      network namespaces and veth pairs
 host_ports        `hostPort` forwarding rules (pure)
 dns               resolv.conf and the hosts file (pure)
 volumes           volumes, as host directories
+node_files        a node's own files, for `hostPath` volumes
 image_volumes     volumes that show an OCI image
 trust_bundles     the files of `clusterTrustBundle` sources
 pod_certificates  the keys and certificates of `podCertificate` sources

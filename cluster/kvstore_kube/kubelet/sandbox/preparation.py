@@ -30,6 +30,7 @@ from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
 from kvstore_kube.kubelet.sandbox.host_ports import host_ports
 from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config, signal_number
+from kvstore_kube.kubelet.sandbox.node_files import NodeFiles
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.trust_bundles import TrustBundles
@@ -98,8 +99,10 @@ class NodePreparation:
         networks: PodNetworks | None = None,
         certificates: PodCertificates | None = None,
         pulls: Pulls | None = None,
+        node_files: NodeFiles | None = None,
     ) -> None:
         self._api = api
+        self._node_files = node_files
         self._pulls = pulls
         self._runtime = runtime
         self._images = images
@@ -151,6 +154,7 @@ class NodePreparation:
             sources,
             lambda projection: tokens[_token_key(projection)],
             certificates=await self._load_certificates(pod),
+            node_files=self._node_files,
         )
         files = await asyncio.to_thread(self._write_files, pod, directory, facts.pod_ip)
         facts = replace(facts, mounts=mounts, files=files)
@@ -259,6 +263,9 @@ class NodePreparation:
             config = container_config(container, self._images.find(image), facts, sources)
             note = " (a process image: it runs this machine's programs, and is not isolated)"
             config = replace(config, image_note=note)
+        if self._node_files is not None:
+            directory = self._runtime.directory(uid)
+            config = self._node_files.mounted(config, facts.mounts.values(), directory)
         config = image_volumes.protected(config, facts)
         if not self._can_mount and not self._has_user_namespaces:
             config = volumes.without_mounts(config)

@@ -32,6 +32,7 @@ from kvstore_kube.kubelet.sandbox.container_config import (
     resource_value,
     sole_user,
 )
+from kvstore_kube.kubelet.sandbox.node_files import NodeFiles
 
 _MODE = 0o644
 _PRIVATE_MODE = 0o600
@@ -83,6 +84,7 @@ def prepare(  # noqa: PLR0913  # one parameter per origin of files
     token: Token,
     *,
     certificates: Certificates | None = None,
+    node_files: NodeFiles | None = None,
 ) -> dict[str, str]:
     """Create a pod's volumes under `directory`, and return their paths by name.
 
@@ -97,7 +99,9 @@ def prepare(  # noqa: PLR0913  # one parameter per origin of files
     for volume in list_at(pod, "spec", "volumes"):
         name = string_at(volume, "name")
         try:
-            found[name] = _prepare_one(volume, directory / "volumes" / name, facts, files)
+            found[name] = _prepare_one(
+                volume, directory / "volumes" / name, facts, files, node_files
+            )
         except FailedMount as error:  # go on, or the token in a later volume would expire
             failures.append(error)
     if failures:
@@ -110,15 +114,20 @@ def _prepare_one(
     place: Path,
     facts: PodFacts,
     files: Callable[[JsonObject], Mapping[str, File]],
+    node_files: NodeFiles | None,
 ) -> str:
     """Create or refresh a volume, and return its path, which is `place` unless it has its own."""
     group = _fs_group(facts)
     if "image" in volume:
         return str(place)  # `image_volumes` creates it, with the back-off of pulls
     if "hostPath" in volume:
-        return _host_path(object_at(volume, "hostPath"), place.name)
+        return _host_path(object_at(volume, "hostPath"), place.name, node_files)
     if "local" in volume:
-        path = _host_path({**object_at(volume, "local"), "type": "Directory"}, place.name)
+        path = _host_path(
+            {**object_at(volume, "local"), "type": "Directory"}, place.name, node_files
+        )
+        if node_files is not None and node_files.is_kernel(Path(path)):
+            return path
         if group is not None and not place.exists():  # only once, since it may have many files
             policy = string_at(facts.pod, "spec", "securityContext", "fsGroupChangePolicy")
             if policy != "OnRootMismatch" or not _is_open_to(Path(path), group):
@@ -313,10 +322,14 @@ def _downward(item: JsonObject, facts: PodFacts) -> bytes:
         raise FailedMount(error.message) from error
 
 
-def _host_path(source: JsonObject, name: str) -> str:
+def _host_path(source: JsonObject, name: str, node_files: NodeFiles | None) -> str:
     path, kind = Path(string_at(source, "path")), string_at(source, "type")
     try:
-        if kind == "FileOrCreate":
+        if node_files is not None:
+            if kind in ("", "DirectoryOrCreate", "FileOrCreate"):
+                node_files.create(path, is_file=kind == "FileOrCreate")
+            path = node_files.locate(path)
+        elif kind == "FileOrCreate":
             path.touch()
         elif kind == "DirectoryOrCreate" or (not kind and not path.exists()):
             path.mkdir(parents=True, exist_ok=True)
