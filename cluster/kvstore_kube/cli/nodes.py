@@ -35,7 +35,7 @@ from kvstore_kube.launcher.supervisor import Supervisor
 @click.option("--nodes", "count", type=int, default=1, show_default=True, help="Number of nodes.")
 @click.option(
     "--network",
-    type=click.Choice([str(one) for one in Network]),
+    type=click.Choice([str(network) for network in Network]),
     default="loopback",
     help="Pod networking: loopback addresses, or a network namespace per node and pod.",
 )
@@ -58,7 +58,9 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     """
     addresses = Addresses(base_port, Network(network))
     programs = nodes.programs(directory, addresses, count, has_process_pods=not no_process_pods)
-    supervisor = Supervisor([one for one in programs if one.name not in without], directory)
+    supervisor = Supervisor(
+        [program for program in programs if program.name not in without], directory
+    )
     stopping = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stopping.set())

@@ -45,7 +45,9 @@ def forget_stale(wanted: Mapping[Frontend, frozenset[Backend]]) -> None:
     """Delete the UDP entries for `wanted` frontends whose endpoint is no longer a backend."""
     if not wanted:
         return
-    by_address = {(one.address, one.port): backends for one, backends in wanted.items()}
+    by_address = {
+        (frontend.address, frontend.port): backends for frontend, backends in wanted.items()
+    }
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as link:
         link.bind((0, 0))
         stale = [

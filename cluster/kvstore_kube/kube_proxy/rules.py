@@ -76,10 +76,10 @@ def rules(
     program on the machine of that address.
     """
     by_service: dict[str, list[JsonObject]] = {}
-    for one in slices:
-        name = string_at(object_at(one, "metadata", "labels"), SERVICE_NAME)
-        namespace = string_at(one, "metadata", "namespace")
-        by_service.setdefault(f"{namespace}/{name}", []).append(one)
+    for endpoint_slice in slices:
+        name = string_at(object_at(endpoint_slice, "metadata", "labels"), SERVICE_NAME)
+        namespace = string_at(endpoint_slice, "metadata", "namespace")
+        by_service.setdefault(f"{namespace}/{name}", []).append(endpoint_slice)
     found: dict[Frontend, Rule] = {}
     for service in services:
         key = key_of(service)
@@ -161,9 +161,9 @@ def _frontends(
             yield Frontend(str(address), number, protocol), _INTERNAL
     for address in list_at(service, "spec", "externalIPs"):
         yield Frontend(str(address), number, protocol), _EXTERNAL
-    for one in list_at(service, "status", "loadBalancer", "ingress"):
-        if string_at(one, "ip") and string_at(one, "ipMode") != "Proxy":
-            yield Frontend(string_at(one, "ip"), number, protocol), _EXTERNAL
+    for ingress in list_at(service, "status", "loadBalancer", "ingress"):
+        if string_at(ingress, "ip") and string_at(ingress, "ipMode") != "Proxy":
+            yield Frontend(string_at(ingress, "ip"), number, protocol), _EXTERNAL
     node_port = integer_at(port, "nodePort")
     if node_port:
         for address in node_addresses:
@@ -172,11 +172,11 @@ def _frontends(
 
 def _endpoints(slices: Iterable[JsonObject], port_name: str) -> list[_Found]:
     found: dict[Backend, _Found] = {}
-    for one in slices:
-        for port in list_at(one, "ports"):
+    for endpoint_slice in slices:
+        for port in list_at(endpoint_slice, "ports"):
             if string_at(port, "name") != port_name:
                 continue
-            for endpoint in list_at(one, "endpoints"):
+            for endpoint in list_at(endpoint_slice, "endpoints"):
                 for address in list_at(endpoint, "addresses"):
                     backend = Backend(str(address), integer_at(port, "port"))
                     conditions = object_at(endpoint, "conditions")

@@ -122,7 +122,7 @@ def update(table: str, ruleset: Ruleset, present: frozenset[str], pod_cidr: str 
     lines += _elements(
         table, "services", [f"{_key(frontend)} : drop" for frontend in ruleset.dropped]
     )
-    lines += _elements(table, "closed", [_key(one) for one in ruleset.closed])
+    lines += _elements(table, "closed", [_key(frontend) for frontend in ruleset.closed])
     twice = [f"{address} . {address}" for address in sorted(ruleset.endpoints)]
     lines += _elements(table, "hairpins", twice)
     return "\n".join(lines) + "\n"
@@ -149,7 +149,9 @@ def _add_service(ruleset: Ruleset, protocol: str, rule: Rule, backends: list[Bac
     count = len(backends)
     ruleset.endpoints.update(backend.address for backend in backends)
     if not rule.affinity_s:
-        goals = ", ".join(f"{n} : {one.address} . {one.port}" for n, one in enumerate(backends))
+        goals = ", ".join(
+            f"{n} : {backend.address} . {backend.port}" for n, backend in enumerate(backends)
+        )
         chosen = f"{match} dnat ip addr . port to numgen random mod {count} map {{ {goals} }}"
         return _add_chain(ruleset, "service", [chosen])
     known: list[str] = []

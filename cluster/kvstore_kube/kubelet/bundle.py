@@ -45,7 +45,9 @@ class Bundle:
                 console.bind("console")
                 console.listen()
                 command.append("--console-socket=console")
-            actions = [(os.POSIX_SPAWN_DUP2, one, number) for number, one in enumerate(stdio)]
+            actions = [
+                (os.POSIX_SPAWN_DUP2, descriptor, number) for number, descriptor in enumerate(stdio)
+            ]
             # Of the kubelet's variables, NOTIFY_SOCKET and LISTEN_FDS would reach the container.
             env = {"PATH": os.environ.get("PATH", os.defpath)}
             runc = os.posix_spawnp(

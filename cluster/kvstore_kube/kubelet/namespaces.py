@@ -102,7 +102,7 @@ class MountNamespace:
         """Bind-mount files and directories at their target paths, parents first."""
         # Stage every source first, because mounting one target may hide another's source.
         aside = {target: self._mount_aside(source) for target, source in mounts.items()}
-        for target in sorted(mounts, key=lambda one: os.path.normpath(one).count("/")):
+        for target in sorted(mounts, key=lambda path: os.path.normpath(path).count("/")):
             source, place = aside[target], os.path.normpath(target)
             self.ensure_mount_point(place, is_directory=os.path.isdir(source))
             _mount(source, place, _MS_MOVE)
@@ -136,9 +136,11 @@ class MountNamespace:
             mounts = [line.split()[4:6] for line in file]
         for escaped, options in mounts:
             place = os.fsdecode(escaped.decode("unicode_escape").encode("latin-1"))
-            if any(f"{place}/".startswith(f"{one}/") for one in (*self._volumes, *_KERNEL)):
+            if any(
+                f"{place}/".startswith(f"{writable}/") for writable in (*self._volumes, *_KERNEL)
+            ):
                 continue
-            kept = sum(_MOUNT_OPTIONS.get(one, 0) for one in options.split(b","))
+            kept = sum(_MOUNT_OPTIONS.get(option, 0) for option in options.split(b","))
             try:
                 _mount("none", place, _MS_BIND_READ_ONLY | kept)
             except OSError as error:

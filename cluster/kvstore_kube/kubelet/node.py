@@ -100,7 +100,7 @@ def node_status(config: NodeConfig, before: JsonObject, now: float) -> JsonObjec
         ("PIDPressure", "False", "KubeletHasSufficientPID", "has sufficient PID available"),
         ("Ready", "True", "KubeletReady", "is posting ready status"),
     ]
-    old = {string_at(one, "type"): one for one in list_at(before, "conditions")}
+    old = {string_at(condition, "type"): condition for condition in list_at(before, "conditions")}
     stamp = timestamp(now)
     conditions = []
     for kind, state, reason, message in specs:
@@ -270,8 +270,8 @@ class NodeKeeper:
 
 def _without_heartbeats(status: JsonObject) -> JsonObject:
     conditions = [
-        {key: one.get(key) for key in ("type", "status", "reason", "message")}
-        for one in list_at(status, "conditions")
+        {key: condition.get(key) for key in ("type", "status", "reason", "message")}
+        for condition in list_at(status, "conditions")
     ]
     kept = ("capacity", "allocatable", "addresses", "daemonEndpoints", "nodeInfo")
     return {**{name: status.get(name) for name in kept}, "conditions": conditions}

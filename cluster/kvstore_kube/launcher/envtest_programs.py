@@ -51,7 +51,10 @@ def rivals(store: Path, minor: int, patch: int) -> list[Path]:
         is_relevant = other.isdecimal() and int(other) >= patch
         if is_relevant and folder == folder_in_store(store, minor, int(other)):
             programs = [folder / name for name in (*_MODULES, "kubectl")]
-            if any(one.exists() and _MARK.encode() not in _beginning(one) for one in programs):
+            if any(
+                program.exists() and _MARK.encode() not in _beginning(program)
+                for program in programs
+            ):
                 found.append(folder)
     return found
 

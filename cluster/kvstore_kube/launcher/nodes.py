@@ -110,7 +110,7 @@ def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
             f"containers with limits cannot start while {cgroups.MOUNT}/cgroup.procs lists "
             "processes: move them into a child cgroup before you start the cluster"
         )
-    return is_allowed, [f"note: {one}" for one in notes]
+    return is_allowed, [f"note: {note}" for note in notes]
 
 
 def stop_leftovers(place: Place) -> list[str]:
@@ -140,10 +140,10 @@ def _release(place: Place) -> None:
         leftovers.kill_containers(directory)
     else:
         leftovers.end_containers(directory)
-        if any((directory / one).exists() for one in (RUNNING, LIST_FILE)):
+        if any((directory / name).exists() for name in (RUNNING, LIST_FILE)):
             leftovers.remove_network(addresses)
-    for one in (RUNNING, LIST_FILE):
-        (directory / one).unlink(missing_ok=True)
+    for name in (RUNNING, LIST_FILE):
+        (directory / name).unlink(missing_ok=True)
 
 
 def images_directory(directory: Path) -> Path:

@@ -102,7 +102,9 @@ class OwnKubeconfig:
     def name_of(self, cluster: Document) -> str | None:
         """Return the name of the entry with the cluster's server address and CA, if any."""
         wanted = _identity(cluster["clusters"][0])
-        names = (one["name"] for one in self._entries("clusters") if _identity(one) == wanted)
+        names = (
+            cluster["name"] for cluster in self._entries("clusters") if _identity(cluster) == wanted
+        )
         return next(names, None)
 
     def save(self) -> None:
@@ -130,7 +132,7 @@ class OwnKubeconfig:
         self.document[section] = entries
 
     def _free_name(self, wanted: str) -> str:
-        taken = {one.get("name") for section in _SECTIONS for one in self._entries(section)}
+        taken = {entry.get("name") for section in _SECTIONS for entry in self._entries(section)}
         name, number = wanted, 1
         while name in taken or f"{name}-admin" in taken:
             number += 1

@@ -51,22 +51,23 @@ class Readiness:
 
     async def _ready_nodes(self, api: Api) -> set[str]:
         serving = {  # a kubelet renews its Lease only once it serves
-            string_at(one, "metadata", "name")
-            for one in (await api.list(LEASES, namespace=LEASE_NAMESPACE)).items
-            if string_at(one, "spec", "renewTime") > micro_timestamp(self._started_at)
+            string_at(lease, "metadata", "name")
+            for lease in (await api.list(LEASES, namespace=LEASE_NAMESPACE)).items
+            if string_at(lease, "spec", "renewTime") > micro_timestamp(self._started_at)
         }
         return serving & {
-            string_at(one, "metadata", "name")
-            for one in (await api.list(NODES)).items
-            if condition(one, "Ready").get("status") == "True"
-            and all(taint["key"] not in _NOT_READY for taint in list_at(one, "spec", "taints"))
+            string_at(node, "metadata", "name")
+            for node in (await api.list(NODES)).items
+            if condition(node, "Ready").get("status") == "True"
+            and all(taint["key"] not in _NOT_READY for taint in list_at(node, "spec", "taints"))
         }
 
     async def _has_stale_pods(self, api: Api) -> bool:
         if not self._exited or time.time() > self._started_at + _PODS_S_MAX:
             return False
         return any(
-            object_at(one, "state", "running") and string_at(one, "containerID") in self._exited
+            object_at(status, "state", "running")
+            and string_at(status, "containerID") in self._exited
             for pod in (await api.list(PODS)).items
-            for one in list_at(pod, "status", "containerStatuses")
+            for status in list_at(pod, "status", "containerStatuses")
         )

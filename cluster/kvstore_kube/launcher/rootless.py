@@ -45,7 +45,7 @@ def why_no_network() -> str:
 
 
 def _missing(*programs: str) -> str:
-    names = [one for one in programs if shutil.which(one, path=search_path()) is None]
+    names = [program for program in programs if shutil.which(program, path=search_path()) is None]
     return f"not on the PATH: {', '.join(names)}" if names else ""
 
 

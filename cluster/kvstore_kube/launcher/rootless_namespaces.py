@@ -32,7 +32,7 @@ mkdir -p run sys
 mount -n -t tmpfs -o mode=755 run run
 mkdir run/.machine run/netns
 mount -n --rbind /run run/.machine
-for one in /run/*; do [ -e ".$one" ] || ln -s ".machine/${one#/run/}" run; done
+for entry in /run/*; do [ -e ".$entry" ] || ln -s ".machine/${entry#/run/}" run; done
 mount -n --rbind run /run
 # sysfs shows the network of the mounting process.
 mount -n -t sysfs sysfs sys

@@ -87,8 +87,8 @@ def container_config(
     if binary := [name for name, value in env.items() if "\0" in value]:
         # runc's own error would show the value, which may be a Secret's.
         raise CannotStart("CreateContainerConfigError", f'variable "{binary[0]}" has a NUL byte')
-    command = [expanded(str(one), env) for one in list_at(container, "command")]
-    args = [expanded(str(one), env) for one in list_at(container, "args")]
+    command = [expanded(str(word), env) for word in list_at(container, "command")]
+    args = [expanded(str(word), env) for word in list_at(container, "args")]
     argv = [*(command or image.entrypoint), *(args or ([] if command else image.command))]
     if not argv:
         raise CannotStart("CreateContainerConfigError", "no command specified")
@@ -158,7 +158,7 @@ def _mount_path(mount: JsonObject) -> str:
 
 def _sub_path(text: str, env: Mapping[str, str]) -> str:
     """Expand a subPathExpr; all its variables must have a value."""
-    missing = [one for one in _REFERENCE.findall(text) if one and not env.get(one)]
+    missing = [name for name in _REFERENCE.findall(text) if name and not env.get(name)]
     if missing:
         why = f"missing value for {', '.join(sorted(set(missing)))}"
         raise CannotStart("CreateContainerConfigError", f'cannot expand "{text}": {why}')
@@ -168,29 +168,29 @@ def _sub_path(text: str, env: Mapping[str, str]) -> str:
 def environment(container: JsonObject, facts: PodFacts, sources: Sources) -> dict[str, str]:
     """Build a container's environment from Services, `envFrom` and `env`; later entries win."""
     env = service_variables(facts)
-    for one in list_at(container, "envFrom"):
-        env |= _from_source(one, sources)
-    for one in list_at(container, "env"):
-        name = string_at(one, "name")
-        origin = member(one, "valueFrom")
+    for source in list_at(container, "envFrom"):
+        env |= _from_source(source, sources)
+    for variable in list_at(container, "env"):
+        name = string_at(variable, "name")
+        origin = member(variable, "valueFrom")
         if origin is None:
-            env[name] = expanded(string_at(one, "value"), env)
+            env[name] = expanded(string_at(variable, "value"), env)
         else:
-            value = _value_from(object_at(one, "valueFrom"), container, facts, sources)
+            value = _value_from(object_at(variable, "valueFrom"), container, facts, sources)
             if value is not None:
                 env[name] = value
     return env
 
 
-def _from_source(one: JsonObject, sources: Sources) -> dict[str, str]:
-    prefix = string_at(one, "prefix")
-    if reference := object_at(one, "configMapRef"):
+def _from_source(source: JsonObject, sources: Sources) -> dict[str, str]:
+    prefix = string_at(source, "prefix")
+    if reference := object_at(source, "configMapRef"):
         data = sources.config_map(string_at(reference, "name"))
         if data is None:
             return _missing(reference, "configmap")
         pairs = data.items()
     else:
-        reference = object_at(one, "secretRef")
+        reference = object_at(source, "secretRef")
         secret = sources.secret(string_at(reference, "name"))
         if secret is None:
             return _missing(reference, "secret")
@@ -236,7 +236,9 @@ def _value_from(
 
 
 def _file_value(reference: JsonObject, facts: PodFacts, sources: Sources) -> str | None:
-    volume, path, key = (string_at(reference, one) for one in ("volumeName", "path", "key"))
+    volume, path, key = (
+        string_at(reference, field_name) for field_name in ("volumeName", "path", "key")
+    )
     if volume not in facts.mounts:
         raise CannotStart("CreateContainerConfigError", f'volume "{volume}" not found')
     try:
@@ -286,7 +288,7 @@ def resource_value(reference: JsonObject, container: JsonObject, facts: PodFacts
         CannotStart: the reference names a container that the pod does not have.
     """
     if wanted := string_at(reference, "containerName"):
-        by_name = {one["name"]: one for one, _ in containers_of(facts.pod["spec"])}
+        by_name = {declared["name"]: declared for declared, _ in containers_of(facts.pod["spec"])}
         if wanted not in by_name:
             raise CannotStart("CreateContainerConfigError", f'no container named "{wanted}"')
         container = by_name[wanted]

@@ -23,7 +23,7 @@ class Resolver:
 
     def text(self) -> str:
         """Render the resolv.conf file."""
-        lines = [f"nameserver {one}" for one in self.servers[:SERVERS_MAX]]
+        lines = [f"nameserver {server}" for server in self.servers[:SERVERS_MAX]]
         if self.searches:
             lines.append(f"search {' '.join(self.searches)}")
         if self.options:
@@ -116,8 +116,8 @@ def _unique(texts: Iterable[str]) -> list[str]:
 
 def _options(base: Sequence[str], more: Sequence[JsonObject]) -> list[str]:
     """Merge resolver options; the pod's override those of the same name."""
-    found = {one.partition(":")[0]: one for one in base}
-    for one in more:
-        name, value = string_at(one, "name"), string_at(one, "value")
+    found = {text.partition(":")[0]: text for text in base}
+    for option in more:
+        name, value = string_at(option, "name"), string_at(option, "value")
         found[name] = f"{name}:{value}" if value else name
     return list(found.values())

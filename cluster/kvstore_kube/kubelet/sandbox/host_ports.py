@@ -55,12 +55,12 @@ def host_ports(pod: JsonObject) -> list[HostPort]:
 
 def clash(ours: Iterable[HostPort], theirs: Sequence[HostPort]) -> bool:
     """Whether the ports of pods of one node conflict."""
-    return any(_is_same(one, other) for one in ours for other in theirs)
+    return any(_is_same(port, other) for port in ours for other in theirs)
 
 
-def _is_same(one: HostPort, other: HostPort) -> bool:
-    is_apart = one.address and other.address and one.address != other.address
-    return one[:2] == other[:2] and not is_apart
+def _is_same(port: HostPort, other: HostPort) -> bool:
+    is_apart = port.address and other.address and port.address != other.address
+    return port[:2] == other[:2] and not is_apart
 
 
 def forwarding(table: str, ports: Iterable[HostPort], *, pod: str, node: str) -> str:
@@ -70,10 +70,10 @@ def forwarding(table: str, ports: Iterable[HostPort], *, pod: str, node: str) ->
     be routed back otherwise.
     """
     rules = [
-        f"ip daddr {one.address or node} {one.protocol.lower()} dport {one.number}"
-        f" dnat to {pod}:{one.target}"
-        for one in ports
-        if is_ipv4(one.address or node)
+        f"ip daddr {port.address or node} {port.protocol.lower()} dport {port.number}"
+        f" dnat to {pod}:{port.target}"
+        for port in ports
+        if is_ipv4(port.address or node)
     ]
     return _TABLE.format(table=table, rules="\n    ".join(rules), pod=pod)
 

@@ -55,4 +55,8 @@ def protected(config: ContainerConfig, facts: PodFacts) -> ContainerConfig:
 
 def _sources(facts: PodFacts) -> dict[Path, JsonObject]:
     volumes = list_at(facts.pod, "spec", "volumes")
-    return {Path(facts.mounts[one["name"]]): one["image"] for one in volumes if "image" in one}
+    return {
+        Path(facts.mounts[volume["name"]]): volume["image"]
+        for volume in volumes
+        if "image" in volume
+    }

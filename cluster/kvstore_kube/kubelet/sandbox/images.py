@@ -106,10 +106,10 @@ def _read(directory: Path) -> Image:
 
 def image_of(config: JsonObject, path: str = _PATH, working_directory: str = "/") -> Image:
     """Read an OCI image configuration; the other arguments are defaults."""
-    env = dict(str(one).partition("=")[::2] for one in list_at(config, "Env"))
+    env = dict(str(variable).partition("=")[::2] for variable in list_at(config, "Env"))
     return Image(
-        [str(one) for one in list_at(config, "Entrypoint")],
-        [str(one) for one in list_at(config, "Cmd")],
+        [str(word) for word in list_at(config, "Entrypoint")],
+        [str(word) for word in list_at(config, "Cmd")],
         {**env, "PATH": env.get("PATH") or path},
         string_at(config, "WorkingDir") or working_directory,
         list(object_at(config, "Volumes")),

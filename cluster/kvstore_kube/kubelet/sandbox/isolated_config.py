@@ -48,18 +48,25 @@ def isolated_config(
     }
     # The kubelet rewrites most of these, and must not meet a container's symlinks there.
     fixed = {*files.values(), *(facts.mounts[name] for name in _read_only_volumes(spec))}
-    read_only = [path for path, one in config.mounts.items() if sub_paths.get(one, one) in fixed]
+    read_only = [
+        path for path, source in config.mounts.items() if sub_paths.get(source, source) in fixed
+    ]
     mounts, absent = dict(config.mounts), []
     for path in config.own_directories:
         real = Path(os.path.realpath(f"{rootfs}/{path}".replace("\0", "")))
-        if any(Path(path).is_relative_to(one) for one in mounts) or rootfs not in real.parents:
+        if (
+            any(Path(path).is_relative_to(target) for target in mounts)
+            or rootfs not in real.parents
+        ):
             continue
         if not real.exists():
             absent.append(path)
         elif config.has_fixed_root and real.is_dir():
             # The image's volumes stay writable: the bundle's `rootfs` is mounted there once more.
             mounts[path] = str(real.relative_to(image.directory))
-    projected = [one["name"] for one in list_at(spec, "volumes") if _PROJECTED & one.keys()]
+    projected = [
+        volume["name"] for volume in list_at(spec, "volumes") if _PROJECTED & volume.keys()
+    ]
     make_mount_points(config.mounts, [facts.mounts[name] for name in projected])
     security = {**object_at(spec, "securityContext"), **object_at(container, "securityContext")}
     return replace(
@@ -103,7 +110,7 @@ def _read_only_volumes(spec: JsonObject) -> list[str]:
 
 def signal_number(text: str) -> int:
     """Return the number of a stop signal; that of SIGTERM if it is unknown."""
-    known = {name: one.value for name, one in signal.Signals.__members__.items()}
+    known = {name: number.value for name, number in signal.Signals.__members__.items()}
     for step in range(signal.SIGRTMAX - signal.SIGRTMIN):
         known[f"SIGRTMIN+{step}"] = signal.SIGRTMIN + step
         known[f"SIGRTMAX-{step}"] = signal.SIGRTMAX - step

@@ -137,7 +137,7 @@ class PodNetworks:
 
 def addresses_in(pods: str) -> list[str]:
     """Return the IPs in the CIDR `pods` that have a network namespace."""
-    found = [one.name.removeprefix(_NAME) for one in NAMESPACES.glob(f"{_NAME}*")]
+    found = [file.name.removeprefix(_NAME) for file in NAMESPACES.glob(f"{_NAME}*")]
     return [address for address in found if ip_address(address) in ip_network(pods)]
 
 

@@ -32,8 +32,8 @@ def capabilities_of(container: JsonObject) -> tuple[int, ...] | None:
         return None
     changes = {
         change: {
-            str(one).upper().removeprefix("CAP_")
-            for one in list_at(security, "capabilities", change)
+            str(capability).upper().removeprefix("CAP_")
+            for capability in list_at(security, "capabilities", change)
         }
         for change in ("add", "drop")
     }
@@ -47,8 +47,8 @@ def capabilities_of(container: JsonObject) -> tuple[int, ...] | None:
 def settings_of(pod: JsonObject) -> Mapping[str, str]:
     """Return a pod's sysctls, by dotted name."""
     return {
-        _dotted(string_at(one, "name")): string_at(one, "value")
-        for one in list_at(pod, "spec", "securityContext", "sysctls")
+        _dotted(string_at(sysctl, "name")): string_at(sysctl, "value")
+        for sysctl in list_at(pod, "spec", "securityContext", "sysctls")
     }
 
 

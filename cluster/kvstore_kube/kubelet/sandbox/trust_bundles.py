@@ -28,17 +28,17 @@ class TrustBundles:
         else:
             selector = label_selector(member(source, "labelSelector"))
             bundles = [
-                one
-                for one in await self._of_signer(string_at(source, "signerName"))
-                if selector.matches(object_at(one, "metadata", "labels"))
+                bundle
+                for bundle in await self._of_signer(string_at(source, "signerName"))
+                if selector.matches(object_at(bundle, "metadata", "labels"))
             ]
             why = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
         if not bundles and source.get("optional") is not True:
             raise FailedMount(why)
         anchors = {
             block.der
-            for one in bundles
-            for block in pem_blocks(string_at(one, "spec", "trustBundle"))
+            for bundle in bundles
+            for block in pem_blocks(string_at(bundle, "spec", "trustBundle"))
         }
         return {string_at(source, "path"): certificates_text(sorted(anchors))}
 

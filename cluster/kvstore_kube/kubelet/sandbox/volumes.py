@@ -213,19 +213,21 @@ def make_sub_path(path: str, places: Iterable[str]) -> None:
     Raises:
         CannotStart: a symlink leads out of the volume.
     """
-    place = next((Path(one) for one in places if path.startswith(f"{one}/")), None)
+    place = next((Path(volume) for volume in places if path.startswith(f"{volume}/")), None)
     if place is None:
         return
     if not Path(os.path.realpath(path)).is_relative_to(place.resolve()):
         sub = Path(path).relative_to(place)
         raise CannotStart("CreateContainerConfigError", f'subPath "{sub}" leaves the volume')
     facts = place.stat()
-    missing = [one for one in (Path(path), *Path(path).parents) if not one.exists()]
-    for one in reversed(missing):
+    missing = [
+        directory for directory in (Path(path), *Path(path).parents) if not directory.exists()
+    ]
+    for directory in reversed(missing):
         with ExitStack() as opened:  # by descriptors: a container may swap in symlinks meanwhile
-            opened.callback(os.close, parent := open_inside(one.parent, place))
-            os.mkdir(one.name, dir_fd=parent)
-            opened.callback(os.close, made := open_inside(one, place))
+            opened.callback(os.close, parent := open_inside(directory.parent, place))
+            os.mkdir(directory.name, dir_fd=parent)
+            opened.callback(os.close, made := open_inside(directory, place))
             os.chown(path_of(made), facts.st_uid, facts.st_gid)
             Path(path_of(made)).chmod(facts.st_mode & 0o7777)
 
@@ -234,7 +236,7 @@ def make_mount_points(mounts: Mapping[str, str], places: Collection[str]) -> Non
     """Create the mount points inside the volumes at `places`, which containers cannot write to."""
     sources = {Path(os.path.normpath(path)): source for path, source in mounts.items()}
     for path, source in sources.items():
-        outer = next((one for one in path.parents if one in sources), None)
+        outer = next((parent for parent in path.parents if parent in sources), None)
         if outer is not None and sources[outer] in places:
             point, is_file = sources[outer] / path.relative_to(outer), Path(source).is_file()
             make_sub_path(str(point.parent if is_file else point), places)
@@ -358,8 +360,8 @@ def write_all(place: Path, files: Mapping[str, File], group: int | None = None) 
         raise FailedMount("a path leads out of its volume")
     for_group, own = 0 if group is None else 0o440, os.geteuid()
     files = {
-        name: File(one.content, one.mode | for_group, own if one.user is None else one.user)
-        for name, one in files.items()
+        name: File(file.content, file.mode | for_group, own if file.user is None else file.user)
+        for name, file in files.items()
     }
     link = place / _DATA
     if link.exists() and _present(link) == dict(files):
@@ -378,7 +380,7 @@ def write_all(place: Path, files: Mapping[str, File], group: int | None = None) 
             os.chown(path, file.user, -1)
         _open_to(path, file.mode, group)
     fresh.mkdir(exist_ok=True)
-    for directory in (place, fresh, *(one for one in fresh.rglob("*") if one.is_dir())):
+    for directory in (place, fresh, *(entry for entry in fresh.rglob("*") if entry.is_dir())):
         _open_to(directory, 0o755, group)
     draft = place / "..data-next"
     draft.symlink_to(fresh.name)
