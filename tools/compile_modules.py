@@ -24,7 +24,7 @@ from tools.waiting import exclusively, say
 
 STAMP = "made-of"
 MODULES = {
-    "apply": "alarms command deferred demand meta operations reply requests slicing"
+    "apply": "alarms attribution command deferred demand meta operations reply requests slicing"
     " state_machine txn",
     "apply/fast": "operations planning replies runs short",
     "auth": "permissions store",
@@ -35,8 +35,8 @@ MODULES = {
     "member": "cluster failures keyspace lease_keeper member node",
     "member/loop": "admission applier commit_announcer forwarding proposals"
     " proposer publisher reads ready syncer",
-    "mvcc": "changes compaction counts event history key_value layout long_values meta range"
-    " read_view handoff revision scan selection selection_model store usage write_txn",
+    "mvcc": "authors changes compaction counts event history key_value layout long_values meta"
+    " range read_view handoff revision scan selection selection_model store usage write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
     "rpc": "access clients header kv_checks large_writes list_reply pipeline"

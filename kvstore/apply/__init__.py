@@ -7,7 +7,8 @@
   `mapped_txn` handles the transaction format of version 0.1.0. `reply` encodes responses, whose
   ranges are read after the commit (`deferred`). `slicing` decides when long work yields.
 * **Other state:** `alarms`; `auth_operations` for users and roles; `meta` for the applied index,
-  the membership and the cluster version; `stored_times` for revision times.
+  the membership and the cluster version; `stored_times` for revision times; `attribution` for their
+  authors.
 * **Snapshots:** `snapshot` converts the whole state to a stream and back; `backup_file` stores that
   stream in a file.
 

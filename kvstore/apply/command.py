@@ -2,17 +2,21 @@
 
     entry     := format (u8) batch*
     batch     := origin (u64) incarnation (u64) sequence (u64)
-                 operations (u32) bytes (u32) operation*
+                 operations (u32) bytes (u32) [addresses] operation*
     operation := kind (u8) length (u32) payload
                | kind + 128 (u8) count (u32) length (u32)* payload*
 
     as user   := auth revision (u64) length of name (u16) kind (u8) name payload
+    addresses := 127 (u8) length (u32) distinct (u16) (length (u8) address)* index (u16)*
 
 All integers are little endian. A batch holds the requests that one member collected in one loop
 iteration. (origin, incarnation, sequence) identifies the batch, so that the origin can find the
 waiting callers. The second form of `operation` holds several operations of one kind and is faster
 to decode. The payload is the request's protobuf message. The origin has already filled in every
 nondeterministic value, such as a lease ID.
+
+From cluster version 4 on, a batch may name the addresses of clients that have no user name. It has
+one index for each operation, or none if there is only one address. The empty address means none.
 
 The format is 1, except for an entry that raises the cluster version (`version_entry`).
 """
@@ -44,6 +48,10 @@ _unpack_batch: Final[Callable[[bytes, int], tuple[int, int, int, int, int]]] = _
 _unpack_operation: Final[Callable[[bytes, int], tuple[int, int]]] = _OPERATION.unpack_from
 _SEVERAL: Final = 128
 _USER_BYTES_MAX: Final = (1 << 16) - 1
+_ADDRESSES: Final = 127
+"""Not an `OperationKind`: it has no outcome, and comes only at the start of a batch."""
+_ADDRESS_BYTES_MAX: Final = 128
+"""So the addresses of a batch fit into the margin by which a message may exceed an entry."""
 
 OPERATION_OVERHEAD_BYTES: Final = _OPERATION.size
 BATCH_OVERHEAD_BYTES: Final = _BATCH.size
@@ -103,6 +111,8 @@ class Batch(NamedTuple):
 
     id: BatchId
     operations: list[tuple[int, list[bytes]]]
+    addresses: list[str]
+    """The client's address for each operation, or one for all of them, or none."""
 
 
 def as_user(user: Identity, kind: int, payload: bytes) -> bytes:
@@ -140,9 +150,15 @@ def stored_kind(kind: int, payloads: Sequence[bytes]) -> int:
     return kind
 
 
-def encode_batch(batch_id: BatchId, operations: Sequence[tuple[int, Sequence[bytes]]]) -> bytes:
+def encode_batch(
+    batch_id: BatchId,
+    operations: Sequence[tuple[int, Sequence[bytes]]],
+    addresses: list[str] | None = None,
+) -> bytes:
     """Encode one batch, as it is forwarded to the leader and stored in the entry."""
     parts = [b""]  # reserved for the header, so that a large batch is copied only once
+    if addresses:
+        parts.append(_encode_addresses(addresses))
     count = 0
     for kind, payloads in operations:
         count += len(payloads)
@@ -155,6 +171,23 @@ def encode_batch(batch_id: BatchId, operations: Sequence[tuple[int, Sequence[byt
     origin, incarnation, sequence = batch_id
     parts[0] = _BATCH.pack(origin, incarnation, sequence, count, sum(map(len, parts)))
     return b"".join(parts)
+
+
+def _encode_addresses(addresses: list[str]) -> bytes:
+    indexes: dict[str, int] = {}
+    parts = [b""]
+    for address in addresses:
+        if address not in indexes:
+            indexes[address] = len(indexes)
+            encoded = address.encode(errors="replace")
+            if len(encoded) > _ADDRESS_BYTES_MAX:
+                encoded = b""  # no socket has such an address
+            parts.append(b"%c%b" % (len(encoded), encoded))
+    parts[0] = len(indexes).to_bytes(2, "little")
+    if len(indexes) > 1:
+        parts.append(pack(f"<{len(addresses)}H", *[indexes[address] for address in addresses]))
+    payload = b"".join(parts)
+    return _OPERATION.pack(_ADDRESSES, len(payload)) + payload
 
 
 def encode_entry(batches: Sequence[bytes]) -> bytes:
@@ -244,15 +277,37 @@ def decode_entry(data: bytes) -> Iterator[Batch]:
             position += BATCH_OVERHEAD_BYTES
             batch_end = position + body_bytes
             operations: list[tuple[int, list[bytes]]] = []
+            addresses: list[str] = []
+            if body_bytes and position < end and data[position] == _ADDRESSES:
+                _, payloads, position = _decode_operations(data, position)
+                addresses = _decode_addresses(payloads[0], count)
             while position < batch_end:
                 kind, payloads, position = _decode_operations(data, position)
                 operations.append((kind, payloads))
                 count -= len(payloads)
             if count or position != batch_end or position > end:
                 raise CorruptWal("log entry has a batch whose length does not match its header")
-            yield Batch(BatchId(MemberId(origin), incarnation, sequence), operations)
+            yield Batch(BatchId(MemberId(origin), incarnation, sequence), operations, addresses)
     except error as cause:
         raise CorruptWal("log entry is truncated") from cause
+
+
+def _decode_addresses(payload: bytes, operations: int) -> list[str]:
+    distinct: list[str] = []
+    try:
+        position = 2
+        for _ in range(payload[0] | payload[1] << 8):
+            start = position + 1
+            position = start + payload[position]
+            distinct.append(payload[start:position].decode())
+        if len(distinct) == 1 and position == len(payload):
+            return distinct
+        if len(payload) - position == 2 * operations:
+            indexes: tuple[int, ...] = unpack_from(f"<{operations}H", payload, position)
+            return [distinct[index] for index in indexes]
+    except (IndexError, UnicodeDecodeError) as cause:
+        raise CorruptWal("log entry has a batch with malformed addresses") from cause
+    raise CorruptWal("log entry has a batch whose addresses do not match its operations")
 
 
 def _decode_operations(data: bytes, position: int) -> tuple[int, list[bytes], int]:

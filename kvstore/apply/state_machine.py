@@ -13,6 +13,7 @@ from typing import Final
 
 from kvstore.apply import meta, stored_times
 from kvstore.apply.alarms import CORRUPT, NOSPACE, Alarms
+from kvstore.apply.attribution import Attribution
 from kvstore.apply.auth_operations import AuthOperations
 from kvstore.apply.command import (
     VERSION,
@@ -36,11 +37,12 @@ from kvstore.auth import ANONYMOUS, AuthStore, Identity
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import VERSIONED_FORMAT, Tree
 from kvstore.base import fast_paths
-from kvstore.base.cluster_version import VALUES_ONCE
+from kvstore.base.cluster_version import AUTHORS, VALUES_ONCE
 from kvstore.base.errors import Corrupt, LeaseNotFound, RequestRefused, SpaceExceeded
 from kvstore.base.ids import LeaseId, LogIndex, MemberId, Term
 from kvstore.lease import Lessor
 from kvstore.mvcc import Changes, Counts, Store
+from kvstore.mvcc.authors import AuthorLog
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import varint_field
 
@@ -68,6 +70,7 @@ class StateMachine:
         self.backend = backend
         self.has_fast_paths = has_fast_paths
         self.store = Store(backend)
+        self.authors = AuthorLog()
         stored = backend.begin_read()
         try:
             self.cluster_version = meta.require_supported(meta.cluster_version(stored))
@@ -130,6 +133,7 @@ class ApplyTxn:
             if machine.has_fast_paths
             else None
         )
+        self._attribution = Attribution(machine.authors, self._txn)
         self._result = ApplyResult()
         self._applied = machine.applied
         self._cluster_version = machine.cluster_version
@@ -161,10 +165,10 @@ class ApplyTxn:
                 yield from self._apply_batch(batch)
         elif read is None:
             for batch in decode_entry(command):
-                yield from self._apply_runs(self._fast, batch.id, split_runs(batch))
+                yield from self._apply_runs(self._fast, batch, split_runs(batch))
         else:
-            for batch_id, runs in read.batches:
-                yield from self._apply_runs(self._fast, batch_id, runs)
+            for batch, runs in read.batches:
+                yield from self._apply_runs(self._fast, batch, runs)
         self.skip(index, term)
 
     def skip(self, index: LogIndex, term: Term) -> None:
@@ -182,6 +186,7 @@ class ApplyTxn:
         """Commit the transaction, and return its results."""
         machine, result = self._machine, self._result
         meta.set_applied(self._txn, self._applied)
+        machine.authors.flush(self._txn)
         self._writer.finish()
         self._txn.commit()
         machine.store.commit(self._writer)
@@ -194,17 +199,20 @@ class ApplyTxn:
         self._short = self._long = None
         return result
 
-    def _begin_batch(self, batch_id: BatchId) -> list[Sequence[Outcome]]:
+    def _begin_batch(self, batch: Batch) -> list[Sequence[Outcome]]:
         """Return the list that collects the outcomes of the batch."""
-        self._operations.is_awaited = self._is_awaited(batch_id)
+        self._operations.is_awaited = self._is_awaited(batch.id)
+        # The only client of a standby is the migration, which repeats the changes of others.
+        is_known = self._cluster_version >= AUTHORS and not self._machine.lessor.is_standby
+        self._attribution.begin_batch(batch.addresses, is_known=is_known)
         parts: list[Sequence[Outcome]] = []
-        self._result.batches.append((batch_id, parts))
+        self._result.batches.append((batch.id, parts))
         return parts
 
     def _apply_batch(self, batch: Batch) -> Iterator[None]:
         """Apply a batch on the slow path, one operation at a time."""
         outcomes: list[Outcome] = []
-        self._begin_batch(batch.id).append(outcomes)
+        self._begin_batch(batch).append(outcomes)
         for kind, payloads in batch.operations:
             for payload in payloads:
                 if outcomes and len(outcomes) % RUN_LENGTH_MAX == 0:
@@ -212,17 +220,26 @@ class ApplyTxn:
                 user, inner_kind, request = (
                     decode_as_user(payload) if kind == _AS_USER else (ANONYMOUS, kind, payload)
                 )
+                before = self.revision
                 outcome = yield from self._apply_operation(user, inner_kind, request)
+                if self.revision != before:
+                    self._attribution.add_request(user.name, inner_kind, len(outcomes), before + 1)
                 outcomes.append(outcome)
 
     def _apply_runs(
-        self, fast: FastOperations, batch_id: BatchId, runs: Iterable[Run]
+        self, fast: FastOperations, batch: Batch, runs: Iterable[Run]
     ) -> Iterator[None]:
-        parts = self._begin_batch(batch_id)
+        parts = self._begin_batch(batch)
+        position = 0
         for run in runs:
             if parts:
                 yield
+            before = self._writer.revision
             outcomes = yield from fast.apply(run, self._apply_operation)
+            after = self._writer.revision
+            if after != before:
+                self._attribution.add_run(run, position, outcomes, before, after)
+            position += len(run.requests)
             parts.append(outcomes)
 
     def _apply_operation(

@@ -32,7 +32,7 @@ class Tree(Enum):
     AUTH = b"auth"
     """users, roles, whether authentication is on, and the auth revision (auth.store)."""
     META = b"meta"
-    """Single values (format, cluster version, applied index, membership, ...); revision times."""
+    """Single values (format, applied index, membership, ...); times and authors of revisions."""
 
 
 INDEXES = (Tree.KEYS, Tree.LONG_KEYS, Tree.LEASE_KEYS)

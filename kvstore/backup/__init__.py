@@ -12,6 +12,7 @@
 * **Restoring:** `choosing` finds the chain with a `goal`, and `planning` the pieces in it.
   `log_reader` joins them into one log, and `replay` applies it. `bumping` keeps revisions unique,
   and `source` tells the restored member where it came from.
+* **Auditing:** `audit` replays the log and lists the changes; `logged_requests` describes requests.
 
 docs/internals/backup.md has the design. Reading order: `names`, `agent`, `ancestry`, `replay`.
 """

@@ -9,6 +9,7 @@ from itertools import takewhile
 from typing import Final, NamedTuple, assert_never
 
 from kvstore.apply import ApplyTxn, StateMachine, meta
+from kvstore.apply.attribution import address_at
 from kvstore.apply.command import count_operations, decode_entry, encode_batch, encode_entry
 from kvstore.apply.snapshot import CorruptSnapshot, SnapshotBuilder, SnapshotHeader
 from kvstore.backend.backend import Backend
@@ -50,7 +51,7 @@ def replay(
     base = recipe.base
     try:
         manifest = Manifest.decode(base.manifest, archive.read(base.manifest))
-        head = _load(archive, base, backend, progress)
+        head = load_full(archive, base, backend, progress)
     except BadPiece as problem:
         raise BadPiece(
             f"{problem}. Move {base.full} away to use an earlier full backup"
@@ -68,9 +69,10 @@ def replay(
     )
 
 
-def _load(
+def load_full(
     archive: Archive, base: StoredFull, backend: Backend, progress: Callable[[int], None]
 ) -> SnapshotHeader:
+    """Load a full backup into an empty keyspace. Raises `BadPiece` if that is impossible."""
     builder = SnapshotBuilder(backend, None)
     name = base.manifest
     try:
@@ -127,9 +129,9 @@ class _Replayer:
             entries = self._until_goal(timed)
         if not entries:
             return
-        txn = self._begin(entries)
+        txn = begin_entries(self.machine, entries)
         for entry in entries:
-            _apply(txn, entry)
+            apply_entry(txn, entry)
             self.digest = next_digest(self.digest, entry)
         self.machine.backend.reserve_written()
         txn.commit()
@@ -142,14 +144,7 @@ class _Replayer:
                 f"{piece} leads to revision {revision}, not {expected}: restore it with the "
                 "version that wrote it"
             )
-        self._remove_compacted()
-        _release_pages(self.machine.backend)
-
-    def _begin(self, entries: Sequence[Entry]) -> ApplyTxn:
-        size = sum(len(entry.data) for entry in entries)
-        return self.machine.begin_apply(
-            size, sum(map(_operation_count, entries)), is_awaited=lambda _: False
-        )
+        free_space(self.machine)
 
     def _until_goal(self, timed: Sequence[TimedEntry]) -> list[Entry]:
         revision, unix_ms = self._goal.revision, self._goal.unix_ms
@@ -159,22 +154,32 @@ class _Replayer:
         entries = [entry for entry, _ in timed]
         # Only applying a request shows whether it creates a revision, and one request cannot be
         # rolled back. So the place to stop is found in a transaction that is thrown away.
-        trial = self._begin(entries)
+        trial = begin_entries(self.machine, entries)
         try:
             return _until_revision(trial, entries, revision)
         finally:
             trial.txn.abort()
             self.machine = StateMachine(self.machine.backend)  # its leases and users have changed
 
-    def _remove_compacted(self) -> None:
-        """Free compacted history as a member does, so that the result is no larger than it."""
-        backend = self.machine.backend
-        while (removal := self.machine.store.removal()) is not None:
-            backend.reserve(0, 0, removals=_REMOVED_PER_STEP)
-            txn = backend.begin_write(is_short=True)
-            removal.step(txn, _REMOVED_PER_STEP)
-            txn.commit()
-            _release_pages(backend)
+
+def begin_entries(machine: StateMachine, entries: Sequence[Entry]) -> ApplyTxn:
+    """Begin the transaction in which `apply_entry` applies these entries."""
+    size = sum(len(entry.data) for entry in entries)
+    return machine.begin_apply(
+        size, sum(map(_operation_count, entries)), is_awaited=lambda _: False
+    )
+
+
+def free_space(machine: StateMachine) -> None:
+    """Free compacted history as a member does, so that the result is no larger than it."""
+    backend = machine.backend
+    while (removal := machine.store.removal()) is not None:
+        backend.reserve(0, 0, removals=_REMOVED_PER_STEP)
+        txn = backend.begin_write(is_short=True)
+        removal.step(txn, _REMOVED_PER_STEP)
+        txn.commit()
+        _release_pages(backend)
+    _release_pages(backend)
 
 
 def _release_pages(backend: Backend) -> None:
@@ -193,7 +198,7 @@ def _until_revision(trial: ApplyTxn, entries: Sequence[Entry], revision: int) ->
         may_cross = trial.revision + _operation_count(entry) > revision
         steps = _single_requests(entry) if may_cross else [entry.data]
         for count, data in enumerate(steps):
-            _apply(trial, replace(entry, index=index, data=data))
+            apply_entry(trial, replace(entry, index=index, data=data))
             index = LogIndex(index + 1)
             if trial.revision > revision:
                 batches = [step.removeprefix(encode_entry([])) for step in steps[:count]]
@@ -204,19 +209,22 @@ def _until_revision(trial: ApplyTxn, entries: Sequence[Entry], revision: int) ->
 
 def _single_requests(entry: Entry) -> list[bytes]:
     """Split a command entry into one for each request."""
-    return [
-        encode_entry([encode_batch(batch.id, [(kind, [payload])])])
-        for batch in decode_entry(entry.data)
-        for kind, payloads in batch.operations
-        for payload in payloads
-    ]
+    singles = []
+    for batch in decode_entry(entry.data):
+        requests = [(kind, [raw]) for kind, payloads in batch.operations for raw in payloads]
+        for position, request in enumerate(requests):
+            address = address_at(batch.addresses, position)
+            encoded = encode_batch(batch.id, [request], [address] if address else None)
+            singles.append(encode_entry([encoded]))
+    return singles
 
 
 def _operation_count(entry: Entry) -> int:
     return count_operations(entry.data) if entry.kind is EntryKind.COMMAND else 0
 
 
-def _apply(txn: ApplyTxn, entry: Entry) -> None:
+def apply_entry(txn: ApplyTxn, entry: Entry) -> None:
+    """Apply an entry of any kind, without yielding."""
     match entry.kind:
         case EntryKind.COMMAND:
             for _ in txn.apply(entry.index, entry.term, entry.data):

@@ -20,5 +20,7 @@ CLIENT_LOAD: Final = READ_REPLICAS
 """A member that supports it tells peers the load of its clients, at any cluster version."""
 RATE_LIMITS: Final = READ_REPLICAS
 """Users may have rate limits, which have an operation and records of their own."""
+AUTHORS: Final = READ_REPLICAS
+"""A batch may name the addresses of its clients, and the keyspace has each revision's author."""
 
 NEWEST_VERSION: Final = READ_REPLICAS

@@ -136,6 +136,11 @@ class TooManyTimes(RequestRefused):
     message = "kvstore: too many moments and revisions in one request: ask for at most 1000"
 
 
+class TooManyChanges(RequestRefused):
+    code = Code.INVALID_ARGUMENT
+    message = "kvstore: too many changes in one request: ask for the authors of at most 1000"
+
+
 class WrongDowngradeFormat(RequestRefused):
     code = Code.INVALID_ARGUMENT
     message = "etcdserver: wrong downgrade target version format"

@@ -78,6 +78,7 @@ from kvstore.base.errors import (
     UserNotFound,
 )
 from kvstore.client.errors import (
+    AuthorsNotRecorded,
     ClientClosed,
     ClientClosedWarning,
     ConnectionFailed,
@@ -117,7 +118,7 @@ if TYPE_CHECKING:
         Value,
         Version,
     )
-    from kvstore.client.past import Change
+    from kvstore.client.past import Author, Change
     from kvstore.client.profiles import InvalidSettings
     from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
     from kvstore.client.recipes.async_cache import AsyncCache, AsyncCacheChanges
@@ -184,6 +185,8 @@ __all__ = [
     "AsyncWorkQueue",
     "AuthStatus",
     "AuthenticationFailed",
+    "Author",
+    "AuthorsNotRecorded",
     "BadLeaderTransferee",
     "BadMemberUrls",
     "Barrier",
@@ -324,7 +327,7 @@ _LAZY_NAMES = {
         "Value",
         "Version",
     ),
-    "past": ("Change",),
+    "past": ("Author", "Change"),
     "profiles": ("InvalidSettings",),
     "recipes.async_barrier": ("AsyncBarrier", "AsyncGate"),
     "recipes.async_cache": ("AsyncCache", "AsyncCacheChanges"),

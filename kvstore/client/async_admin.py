@@ -10,7 +10,7 @@ from kvstore.client.admin_values import Access, AuthStatus, Membership, RateLimi
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.client_load import TopClients, top_clients
 from kvstore.client.keys import Keys
-from kvstore.client.past import Change
+from kvstore.client.past import Author, Change
 
 
 class AsyncAdmin(AsyncKeyspace):
@@ -68,6 +68,18 @@ class AsyncAdmin(AsyncKeyspace):
             TimesNotRecorded: the server is etcd.
         """
         return await async_history.revision_times(self, revisions)
+
+    async def revision_authors(self, changes: Iterable[values.KeyValue]) -> dict[int, Author]:
+        """Return who made changes, by `mod_revision`. Those with no known author are left out.
+
+        Args:
+            changes: the results of reads, or the `kv` of events, deletions included.
+
+        Raises:
+            PermissionDenied: the user may not read one of the keys.
+            AuthorsNotRecorded: the server is etcd, or an older kvstore.
+        """
+        return await async_history.revision_authors(self, changes)
 
     # --- members ---
 

@@ -12,9 +12,9 @@ from kvstore.base.errors import Code, Compacted, RequestRefused
 from kvstore.client import past
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.calls import Call
-from kvstore.client.errors import TimesNotRecorded
+from kvstore.client.errors import AuthorsNotRecorded, TimesNotRecorded
 from kvstore.client.keys import Keys
-from kvstore.client.past import Change
+from kvstore.client.past import Author, Change
 from kvstore.client.values import Event, KeyValue
 
 Reply = TypeVar("Reply", bound=Message)
@@ -134,10 +134,22 @@ async def revision_times(client: AsyncKeyspace, revisions: Iterable[int]) -> dic
     return found
 
 
-async def _look_up(client: AsyncKeyspace, call: Call[Reply, Result]) -> Result:
+async def revision_authors(client: AsyncKeyspace, changes: Iterable[KeyValue]) -> dict[int, Author]:
+    """Implement `AsyncAdmin.revision_authors`."""
+    found: dict[int, Author] = {}
+    for call in past.revision_authors(changes, client.key_prefix):
+        found |= await _look_up(client, call, AuthorsNotRecorded)
+    return found
+
+
+async def _look_up(
+    client: AsyncKeyspace,
+    call: Call[Reply, Result],
+    unimplemented: type[RequestRefused] = TimesNotRecorded,
+) -> Result:
     try:
         return call.decode(await client.exchange(call))
     except RequestRefused as refusal:
         if refusal.code is Code.UNIMPLEMENTED:
-            raise TimesNotRecorded from refusal
+            raise unimplemented from refusal
         raise

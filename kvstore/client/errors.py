@@ -87,6 +87,13 @@ class WatchTimeout(KvstoreError, TimeoutError):
     """A watch received nothing within its `timeout`. It is still open, and has lost nothing."""
 
 
+class AuthorsNotRecorded(RequestRefused):
+    """The server does not know who made revisions. Only kvstore does."""
+
+    code = Code.UNIMPLEMENTED
+    message = "this server does not record authors: it is etcd, or an older kvstore"
+
+
 class TimesNotRecorded(RequestRefused):
     """The server does not map times to revisions. Only kvstore does."""
 

@@ -10,7 +10,7 @@ from kvstore.client import admin_calls, calls, sync_history, values
 from kvstore.client.admin_values import Access, AuthStatus, Membership, RateLimit, Role, User
 from kvstore.client.client_load import TopClients, top_clients
 from kvstore.client.keys import Keys
-from kvstore.client.past import Change
+from kvstore.client.past import Author, Change
 from kvstore.client.sync_keyspace import Keyspace
 
 
@@ -69,6 +69,18 @@ class Admin(Keyspace):
             TimesNotRecorded: the server is etcd.
         """
         return sync_history.revision_times(self, revisions)
+
+    def revision_authors(self, changes: Iterable[values.KeyValue]) -> dict[int, Author]:
+        """Return who made changes, by `mod_revision`. Those with no known author are left out.
+
+        Args:
+            changes: the results of reads, or the `kv` of events, deletions included.
+
+        Raises:
+            PermissionDenied: the user may not read one of the keys.
+            AuthorsNotRecorded: the server is etcd, or an older kvstore.
+        """
+        return sync_history.revision_authors(self, changes)
 
     # --- members ---
 

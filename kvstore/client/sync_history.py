@@ -12,9 +12,9 @@ from google.protobuf.message import Message
 from kvstore.base.errors import Code, Compacted, RequestRefused
 from kvstore.client import past
 from kvstore.client.calls import Call
-from kvstore.client.errors import TimesNotRecorded
+from kvstore.client.errors import AuthorsNotRecorded, TimesNotRecorded
 from kvstore.client.keys import Keys
-from kvstore.client.past import Change
+from kvstore.client.past import Author, Change
 from kvstore.client.sync_keyspace import Keyspace
 from kvstore.client.values import Event, KeyValue
 
@@ -129,10 +129,22 @@ def revision_times(client: Keyspace, revisions: Iterable[int]) -> dict[int, date
     return found
 
 
-def _look_up(client: Keyspace, call: Call[Reply, Result]) -> Result:
+def revision_authors(client: Keyspace, changes: Iterable[KeyValue]) -> dict[int, Author]:
+    """Implement `Admin.revision_authors`."""
+    found: dict[int, Author] = {}
+    for call in past.revision_authors(changes, client.key_prefix):
+        found |= _look_up(client, call, AuthorsNotRecorded)
+    return found
+
+
+def _look_up(
+    client: Keyspace,
+    call: Call[Reply, Result],
+    unimplemented: type[RequestRefused] = TimesNotRecorded,
+) -> Result:
     try:
         return call.decode(client.exchange(call))
     except RequestRefused as refusal:
         if refusal.code is Code.UNIMPLEMENTED:
-            raise TimesNotRecorded from refusal
+            raise unimplemented from refusal
         raise

@@ -15,6 +15,7 @@ from typing import Final
 from kvstore.apply import ApplyResult, Outcome, StateMachine
 from kvstore.apply.notices import Notice
 from kvstore.base.clock import Clock
+from kvstore.base.cluster_version import AUTHORS
 from kvstore.base.errors import (
     ProposalConnectionLost,
     ProposalLeaderLost,
@@ -279,17 +280,23 @@ class Member(ConsensusHost):
         """Whether this member considers itself the leader. Reads must still confirm that."""
         return self.consensus.is_leader
 
-    def propose(self, kind: int, payload: bytes, done: Done, *, leader_only: bool = False) -> None:
+    def propose(
+        self, kind: int, payload: bytes, done: Done, *, leader_only: bool = False, address: str = ""
+    ) -> None:
         """Propose a request. `done` gets the outcome once, possibly before this returns.
 
         `leader_only`: the request depends on this leader's local state, and must not be forwarded
-        to its successor.
+        to its successor. `address` is that of a client without a user name, and becomes the author.
         """
         self.propose_each(
-            kind, [payload], lambda _, outcomes: done(outcomes[0]), leader_only=leader_only
+            kind,
+            [payload],
+            lambda _, outcomes: done(outcomes[0]),
+            leader_only=leader_only,
+            addresses=[address] if address else None,
         )
 
-    def propose_each(
+    def propose_each(  # noqa: PLR0913
         self,
         kind: int,
         payloads: list[bytes],
@@ -297,8 +304,9 @@ class Member(ConsensusHost):
         *,
         leader_only: bool = False,
         changes: int | None = None,
+        addresses: list[str] | None = None,
     ) -> None:
-        """Propose requests that arrived together; see `propose`.
+        """Propose requests that arrived together, each with its address; see `propose`.
 
         `changes` bounds the number of keys changed. Pass it only if the requests name all of these
         keys and carry their values: admission then does not decode them.
@@ -307,6 +315,8 @@ class Member(ConsensusHost):
             done(0, [Stopped()] * len(payloads))
             return
         machine = self.keyspace.machine
+        if machine.cluster_version < AUTHORS:
+            addresses = None
         try:
             if self.consensus.commit_index - machine.applied.index > self._unapplied_max:
                 raise TooManyRequests  # noqa: TRY301  # handled below with the other refusals
@@ -314,14 +324,22 @@ class Member(ConsensusHost):
                 raise SpaceExceeded  # noqa: TRY301
             done = self._admission.admit(machine.backend, kind, payloads, changes, done)
             deadline = self._monotonic() + self._request_timeout_s
-            self._proposals.add(kind, payloads, done, deadline=deadline, leader_only=leader_only)
+            self._proposals.add(
+                kind,
+                payloads,
+                done,
+                deadline=deadline,
+                leader_only=leader_only,
+                addresses=addresses,
+            )
         except (TooManyRequests, SpaceExceeded) as refusal:
             if len(payloads) == 1 or isinstance(refusal, TooManyRequests):
                 done(0, [refusal] * len(payloads))
                 return
             for index, payload in enumerate(payloads):  # some may fit on their own
                 done_one = partial(_offset_done, done, index)
-                self.propose_each(kind, [payload], done_one, leader_only=leader_only)
+                own = None if addresses is None else [addresses[index]]
+                self.propose_each(kind, [payload], done_one, leader_only=leader_only, addresses=own)
             return
         if not self._syncer.is_under_way or not self.consensus.is_leader:
             self.schedule_iteration()  # otherwise the completed sync starts one

@@ -20,6 +20,7 @@ Modules:
   their state, and `usage` finds what takes the space.
 - Scanning keys: `scan` executes a `selection`, in the C kernel or in `selection_model`. `handoff`
   lets another thread make the kernel's calls.
+- Who made a revision: `authors` stores that, and `author_search` finds it for a key.
 - Removing old versions: `compaction`.
 
 Reading order: `revision`, `layout`, `store`, `write_txn`, `read_view`, then the rest.

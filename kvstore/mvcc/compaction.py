@@ -9,7 +9,7 @@ Removal alternates between two phases. It scans REVISIONS in ascending order and
 amount of garbage. Then it deletes that garbage in revision order, so that few pages are copied. A
 record is therefore deleted only after its previous version, and a crash cannot leave part of a
 chain unreachable for the scan. The scan's progress is stored after each round, and a restart
-resumes at that revision, inclusive.
+resumes at that revision, inclusive. A round ends with a part of the sweep of authors.
 """
 
 import struct
@@ -20,6 +20,7 @@ from typing import Final
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import KEYS, REVISIONS, Tree
 from kvstore.mvcc import meta
+from kvstore.mvcc.authors import Sweep
 from kvstore.mvcc.key_value import key_bytes_of, key_of
 from kvstore.mvcc.layout import (
     CHUNK_BYTES,
@@ -63,6 +64,7 @@ class Removal:
         self._garbage: list[bytes] = []
         """A heap of REVISIONS keys."""
         self._is_deleting = False
+        self._sweep = Sweep()
 
     def step(self, txn: WriteTxn, records_max: int) -> bool:
         """Process about `records_max` records; return whether all garbage is gone.
@@ -80,6 +82,7 @@ class Removal:
         left = records_max
         if not self._is_deleting:
             left = self._collect(txn, left)
+            self._sweep.allow(len(self._garbage))
         if self._is_deleting:
             self._delete(txn, left)
         return self._next is None and not self._is_deleting and not has_garbage(txn)
@@ -127,7 +130,7 @@ class Removal:
         if tombstones:
             places = sorted({*places, *_delete_heads(txn, tombstones)})
         txn.delete_many(REVISIONS, places)
-        if garbage:
+        if garbage or not self._sweep.step(txn, self._target, left):
             return
         self._is_deleting = False
         removed = self._target

@@ -159,9 +159,9 @@ class AccessControl:
         if self.is_on:
             identity = self.identity(caller)
             if identity is not ANONYMOUS:
-                payload = as_user(identity, kind, payload)
-                kind = OperationKind.AS_USER
-        self._member.propose(kind, payload, done)
+                self._member.propose(OperationKind.AS_USER, as_user(identity, kind, payload), done)
+                return
+        self._member.propose(kind, payload, done, address=caller.origin.address)
 
     def stream(
         self, open_: Callable[[StreamCall], StreamHandler], *, needs: Need = Need.NOTHING

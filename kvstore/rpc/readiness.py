@@ -80,6 +80,7 @@ _IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
     "/etcdserverpb.Lease/LeaseLeases": lambda _: True,
     "/kvstorepb.ClientLoad/Top": lambda _: True,
     "/kvstorepb.Revisions/Times": lambda _: True,
+    "/kvstorepb.Revisions/Authors": lambda _: True,
 }
 """For each method that can be served without a quorum, a test of whether a request can be."""
 

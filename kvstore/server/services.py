@@ -22,6 +22,7 @@ from kvstore.rpc.quota import Quota
 from kvstore.rpc.readiness import Readiness
 from kvstore.rpc.recovery_gate import RecoveryGate
 from kvstore.rpc.services.auth import AuthService
+from kvstore.rpc.services.authors import AuthorsService
 from kvstore.rpc.services.client_load import ClientLoadService
 from kvstore.rpc.services.cluster import ClusterService
 from kvstore.rpc.services.election import ElectionService
@@ -108,6 +109,7 @@ class Services:
             **RangeStreamService(member, headers, pipeline, access, kv.queue).methods(),
             **RateLimitsService(member, node.versions, headers, pipeline, access).methods(),
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
+            **AuthorsService(member, headers, pipeline, access, kv.queue).methods(),
             **SnapshotService(member, pipeline).methods(),
             **UsageService(member, headers, pipeline).methods(),
             **watches.methods(),

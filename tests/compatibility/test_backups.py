@@ -21,6 +21,7 @@ from kvstore.backup.directory_target import DirectoryTarget
 from kvstore.backup.location import read_key
 from kvstore.backup.planning import Goal
 from kvstore.base.entropy import SystemEntropy
+from kvstore.ctl.commands import run
 from tests.e2e.backups import Place, hash_kv, wait_for_backup
 from tests.support.backup_lab import hash_of, restored
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
@@ -48,6 +49,22 @@ def test_a_stored_backup_restores_every_recorded_state(sample: Path, tmp_path: P
         assert machine.lessor.exists(state["lease"])
         versions.append(machine.cluster_version)
     assert versions == [1, 3, 3]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "sample", sorted(SAMPLES), ids=lambda file: f"{file.parent.name}/{file.name}"
+)
+@pytest.mark.needs("tar", "xz")
+def test_a_stored_backup_can_be_audited(sample: Path, tmp_path: Path, capfd) -> None:
+    subprocess.run(["tar", "-xf", sample, "-C", tmp_path], check=True)
+    chain = json.loads((tmp_path / "states.json").read_text())[0]["chain"]
+    flags = [f"--key-file={tmp_path / 'backup.key'}", f"--chain={chain}"]
+    assert run(["audit", str(tmp_path / "target"), *flags]) == 0
+    rows = [line.split("\t")[3:] for line in capfd.readouterr().out.splitlines()]
+    for step in range(2):
+        assert ["user add", "done", f"user user{step}"] in rows
+        assert ["delete", "deleted", f"leased{step}"] in rows
 
 
 def record(file: Path, directory: Path, program: Program = KVSTORED) -> None:

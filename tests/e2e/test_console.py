@@ -11,6 +11,7 @@ import pytest
 
 from kvstore.client import EVERYTHING, Client, Put, prefix
 from tests.conftest import FULL
+from tests.e2e.test_authors import wait_for_version
 from tests.support import browser as browsers
 from tests.support.browser import Visit
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
@@ -360,6 +361,32 @@ def test_the_history_of_a_key_continues_past_its_deletion(visit: Visit, store: C
     assert entries.nth(1).locator(".removed").inner_text().split() == ["-", "two"]
     store.put("told", "again")
     entries.nth(3).wait_for()
+
+
+def test_the_history_names_each_author_as_text(browser: browsers.Browser) -> None:
+    with ClusterProcess(KVSTORED, flags=["--enable-ui", "--bcrypt-cost=4"]) as cluster:
+        wait_for_version(cluster)
+        with Client(cluster.endpoints[0]) as store:
+            store.put("app/told", "1")
+            store.user_add(f"{SCRIPT}\n", "pw")
+            for path, body in USERS[:-1]:
+                _call(cluster.endpoints[0], path, body)
+            store.user_grant_role(f"{SCRIPT}\n", "app")
+            store.auth_enable()
+        with Client(cluster.endpoints[0], user=f"{SCRIPT}\n", password="pw") as store:
+            store.put("app/told", "2", lease=store.grant(5).lease_id)
+        context = browser.new_context()
+        visit = Visit(context, f"http://{cluster.endpoints[0]}/ui/")
+        _sign_in(visit, "annpw")
+        visit.page.get_by_role("button", name="Sign out").wait_for()
+        visit.page.goto(f"{visit.url}#/keys/app/told?show=history")
+        authors = visit.page.locator(".entries .author")
+        authors.nth(2).wait_for()
+        expiry, user, address = authors.all_inner_texts()
+        assert (expiry, user) == ("lease expired", f"by {SCRIPT}\\x0a")
+        assert address.startswith("by 127.0.0.1:")
+        assert visit.errors == []
+        context.close()
 
 
 def test_more_changes_than_can_be_read_are_shown_in_part(visit: Visit, store: Client) -> None:

@@ -7,7 +7,7 @@ their own, and readers see the previous state in the meantime.
 
 from typing import Final, NamedTuple
 
-from kvstore.apply.command import BatchId, OperationKind, decode_entry
+from kvstore.apply.command import Batch, OperationKind, decode_entry
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.runs import Run, split_runs
 from kvstore.backend.backend import SLICE, Backend
@@ -39,7 +39,7 @@ _SHORT_KINDS: Final = frozenset(
 class ShortEntry(NamedTuple):
     """A decoded short entry, which `ApplyTxn.apply` does not need to decode again."""
 
-    batches: list[tuple[BatchId, list[Run]]]
+    batches: list[tuple[Batch, list[Run]]]
     changes: int
     """An upper bound on the number of keys that it changes, apart from those of `revoked`."""
     revoked: list[LeaseId]
@@ -53,7 +53,7 @@ def read_short(entry: bytes) -> ShortEntry | None:
     revoked: list[LeaseId] = []
     for batch in decode_entry(entry):
         runs = list(split_runs(batch))
-        batches.append((batch.id, runs))
+        batches.append((batch, runs))
         for run in runs:
             if run.are_simple_puts:
                 changes += len(run.requests)

@@ -1,7 +1,7 @@
 // The history of one key: every uncompacted change with its diff, updated live.
 
 import { readKeyValue } from "./api.js";
-import { shownKey, toBase64 } from "./bytes.js";
+import { encode, shownKey, toBase64 } from "./bytes.js";
 import { h, number, toast, size } from "./dom.js";
 import { prepareFor } from "./kubernetes.js";
 import { changeOf } from "./lines.js";
@@ -10,6 +10,7 @@ import { put } from "./write.js";
 
 const ENTRIES_MAX = 500;
 const RETRY_MS = 2000;
+const AUTHOR_TITLES = { USER: "The user who made this change", ADDRESS: "The address of the client that made this change" };
 
 export class HistoryPanel {
   #api;
@@ -17,6 +18,7 @@ export class HistoryPanel {
   #stopping = null;
   #entries = [];
   #drawing = 0;
+  #turn = 0;
 
   /** `callbacks` has `value(key, revision)`, which navigates to a key. */
   constructor(place, api, moments, callbacks) {
@@ -75,12 +77,23 @@ export class HistoryPanel {
   }
 
   async #draw() {
-    const entries = this.#entries.slice(-ENTRIES_MAX);
+    const [stopping, entries] = [this.#stopping, this.#entries.slice(-ENTRIES_MAX)];
+    const turn = ++this.#turn;
     const times = await this.#moments.of(entries.map(({ kv }) => kv.changed)).catch(() => new Map());
+    await this.#findAuthors(entries.filter((entry) => entry.author === undefined));
+    if (stopping !== this.#stopping || turn !== this.#turn) return;
     const all = this.#entries.length;
     this.status.textContent = all === 0 ? "This key has no history: it was compacted, or the key never existed." : `${number(all)} ${all === 1 ? "change" : "changes"} in the history${all > ENTRIES_MAX ? `; these are the last ${ENTRIES_MAX}` : ""}. Expand one to see its diff.`;
     for (const entry of entries) entry.element ??= this.#drawn(entry, times.get(entry.kv.changed));
     this.list.replaceChildren(...entries.map(({ element }) => element).reverse());
+  }
+
+  /** Set the `author` of entries. It stays undefined if the server cannot tell, as on etcd. */
+  async #findAuthors(entries) {
+    if (entries.length === 0 || !this.#moments.areKnown) return;
+    const changes = entries.map(({ kv }) => ({ key: toBase64(kv.key), revision: String(kv.changed) }));
+    const { authors } = await this.#api.call("kvstore/authors", { changes }).catch(() => ({}));
+    authors?.forEach((author, index) => (entries[index].author = author));
   }
 
   #drawn(entry, time) {
@@ -98,7 +111,7 @@ export class HistoryPanel {
     return h(
       "li",
       {},
-      h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind}` }, kind), h("span", {}, `revision ${number(kv.changed)}`), h("span", { class: "quiet" }, shownTime(time)), h("span", { class: "space" }), h("span", { class: "quiet" }, isDeleted ? "" : size(kv.value.length)))),
+      h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind}` }, kind), h("span", {}, `revision ${number(kv.changed)}`), h("span", { class: "quiet" }, shownTime(time)), entry.author && shownAuthor(entry.author), h("span", { class: "space" }), h("span", { class: "quiet" }, isDeleted ? "" : size(kv.value.length)))),
     );
   }
 
@@ -127,4 +140,9 @@ export class HistoryPanel {
     const offer = h("div", { class: "message" }, h("p", {}, isLeased ? "Restoring applies this change, and the key keeps its lease:" : "Restoring applies this change:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Apply"), h("button", { onclick: () => offer.remove() }, "Cancel")));
     button.closest("details").append(offer);
   }
+}
+
+function shownAuthor({ kind, name }) {
+  if (kind in AUTHOR_TITLES) return h("span", { class: "author", title: AUTHOR_TITLES[kind] }, `by ${shownKey(encode(name))}`);
+  return h("span", { class: "author quiet" }, kind === "LEASE_EXPIRY" ? "lease expired" : "author unknown");
 }

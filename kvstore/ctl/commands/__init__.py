@@ -28,6 +28,7 @@ _SECTIONS = {
     },
     "History, files and contexts": {
         "history": "history:history",
+        "audit": "audit:audit",
         "diff": "history:diff",
         "revert": "history:revert",
         "edit": "edit:edit",

@@ -36,8 +36,8 @@ _SHARED_FLAGS = (
 """The flags of `snapshot restore` that describe the new member."""
 
 _target = click.argument("words", nargs=-1, metavar="TARGET")
-_key_file = click.option("--key-file", default="", help="The members' --backup-key-file")
-_chain = click.option("--chain", default="", help="Use only this chain of `backup list`")
+key_file_option = click.option("--key-file", default="", help="The members' --backup-key-file")
+chain_option = click.option("--chain", default="", help="Use only this chain of `backup list`")
 
 
 @click.group(cls=GoGroup, help="List, verify and restore continuous backups")
@@ -57,7 +57,7 @@ def list_(context: click.Context, words: tuple[str, ...]) -> None:
 
     found: list[Span] = []
     parents: dict[str, dict[str, str | int]] = {}
-    with _archive(words, "") as archive:
+    with open_archive(words, "") as archive:
         for listing in listings(archive.target):
             found += spans(listing.complete, listing.all_changes())
             parents[listing.chain.id] = _parent(listing.origin)
@@ -106,15 +106,15 @@ def _row(span: "Span") -> dict[str, str | int]:
     epilog="backup verify /mnt/backups --key-file backup.key",
 )
 @_target
-@_key_file
-@_chain
+@key_file_option
+@chain_option
 def verify(words: tuple[str, ...], key_file: str, chain: str) -> None:
     from kvstore.backup.errors import WrongKey
     from kvstore.backup.planning import listings
     from kvstore.backup.verification import problems_of
 
     count = 0
-    with _archive(words, key_file) as archive:
+    with open_archive(words, key_file) as archive:
         found = listings(archive.target, chain)
         for listing in found:
             changes, name = listing.all_changes(), f"chain {listing.chain.id}"
@@ -154,8 +154,8 @@ def verify(words: tuple[str, ...], key_file: str, chain: str) -> None:
     "--to-time",
     help=f"Restore the state at a time, such as {moments.TIME_EXAMPLES} (default zone: local)",
 )
-@_key_file
-@_chain
+@key_file_option
+@chain_option
 @click.option(
     "--exact-bump",
     is_flag=True,
@@ -201,7 +201,7 @@ def restore(  # noqa: PLR0913
             bump = sufficient_bump(ancestry, source.chain, state.revision, bump)
         return Loaded(state.head, state.fingerprint, bump, source)
 
-    with _archive(words, key_file) as archive:
+    with open_archive(words, key_file) as archive:
         try:
             plan = Plan.of(
                 data_dir=Path(data_dir or f"{name}.etcd"),
@@ -279,7 +279,7 @@ def _goal(to_revision: int, to_time: str | None) -> "Goal":
 
 
 @contextmanager
-def _archive(words: tuple[str, ...], key_file: str) -> Iterator["Archive"]:
+def open_archive(words: tuple[str, ...], key_file: str) -> Iterator["Archive"]:
     """Open the target that the command line names, and translate the errors of its use."""
     from kvstore.backup.archive import Archive
     from kvstore.backup.location import open_target, parse_location, read_key

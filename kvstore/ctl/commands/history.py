@@ -17,11 +17,11 @@ from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
 from kvstore.ctl.leased_keys import leased_option, warn_of_leased
 from kvstore.ctl.output.terminal import print_status, show_table, visible
-from kvstore.ctl.past import revision_at
+from kvstore.ctl.past import author_fields, author_text, revision_at
 from kvstore.ctl.session import write
 
 if TYPE_CHECKING:
-    from kvstore.client import Change, Comparison, Event, Operation
+    from kvstore.client import Author, Change, Comparison, Event, Operation
 
 _REVERTED_MAX = 127
 """The most keys per revert. etcd allows 128 comparisons, and one guards the whole range."""
@@ -29,25 +29,35 @@ _REVERTED_MAX = 127
 
 @click.command(
     cls=GoCommand,
-    help="Show the revision, time and value of each change to a key.\n\n"
-    "The history starts with the key's state at the last compaction.",
+    help="Show the revision, time, value and author of each change to a key.\n\n"
+    "The history starts with the key's state at the last compaction; `audit` lists older changes. "
+    'The author is a user, else an address, or "lease expired".',
     epilog="history app/colour\nhistory app/ --prefix --limit 3",
 )
 @click.argument("name", metavar="KEY")
 @click.option("--prefix", is_flag=True, help="Show all keys that start with KEY")
 @integer_option("--limit", "Show only this many of the latest changes", default=0, least=0)
+@click.option("--authors", is_flag=True, help="In a pipe, add the author as the last column")
 @click.pass_context
-def history(context: click.Context, name: str, limit: int, *, prefix: bool) -> None:
-    from kvstore.client.errors import TimesNotRecorded
+def history(
+    context: click.Context, name: str, limit: int, *, prefix: bool, authors: bool = False
+) -> None:
+    from kvstore.client.errors import AuthorsNotRecorded, TimesNotRecorded
     from kvstore.client.past import local_time
 
     session = get_session(context)
     times: dict[int, str] = {}
+    known: dict[int, Author] = {}
+    is_json = session.settings.write_out == "json"
+    shows_authors = authors or is_json or sys.stdout.isatty()  # scripts count a pipe's columns
     with session.admin() as client:
         events = deque(client.history(_keys(name, is_prefix=prefix)), maxlen=limit or None)
         with contextlib.suppress(TimesNotRecorded):  # etcd: the column stays empty
             found = client.revision_times(event.kv.mod_revision for event in events)
             times = {revision: local_time(time) for revision, time in found.items()}
+        if shows_authors:
+            with contextlib.suppress(AuthorsNotRecorded):  # etcd: all are unknown
+                known = client.revision_authors(event.kv for event in events)
     titles = ("revision", "time", "what", *(["key"] if prefix else []), "value")
     rows = [
         (
@@ -59,10 +69,14 @@ def history(context: click.Context, name: str, limit: int, *, prefix: bool) -> N
         )
         for event in events
     ]
-    if session.settings.write_out == "json":
-        for row in rows:
-            write(json.dumps(dict(zip(titles, row, strict=True))))
+    made_by = [known.get(event.kv.mod_revision) for event in events]
+    if is_json:
+        for row, author in zip(rows, made_by, strict=True):
+            write(json.dumps(dict(zip(titles, row, strict=True)) | author_fields(author)))
         return
+    if shows_authors:
+        titles += ("author",)
+        rows = [(*row, author_text(author)) for row, author in zip(rows, made_by, strict=True)]
     colors = {"created": "green", "deleted": "red"}
     show_table([title.upper() for title in titles], rows, [colors.get(row[2], "") for row in rows])
     if not rows:

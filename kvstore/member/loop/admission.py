@@ -116,7 +116,7 @@ class Admission:
         """Whether a quorum has space for a forwarded batch."""
         if self.quorum_bytes is None:
             return True
-        [(_, operations)] = decode_entry(encode_entry([batch]))
+        [(_, operations, _)] = decode_entry(encode_entry([batch]))
         return self._quorum_admits(operations)
 
     def admit_forwarded(self, backend: Backend, batch: bytes) -> bool:
@@ -126,7 +126,7 @@ class Admission:
             self._is_ample = backend.spare_bytes >= needed
         if self._is_ample:
             return True
-        [(batch_id, operations)] = decode_entry(encode_entry([batch]))
+        [(batch_id, operations, _)] = decode_entry(encode_entry([batch]))
         held = self._forwarded.setdefault(batch_id, [])
         for kind, payloads in operations:
             demand = Demand(kind, payloads)

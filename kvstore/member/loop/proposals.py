@@ -53,7 +53,9 @@ class BatchObserver(Protocol):
 class _Requests:
     """Requests of one kind that arrived together. They may be split across batches."""
 
-    __slots__ = ("bytes", "deadline", "done", "first", "kind", "leader_only", "payloads")
+    __slots__ = (
+        "addresses", "bytes", "deadline", "done", "first", "kind", "leader_only", "payloads",
+    )  # fmt: skip
 
     def __init__(  # noqa: PLR0913, PLR0917
         self,
@@ -63,6 +65,7 @@ class _Requests:
         first: int,
         deadline: float,
         leader_only: bool,  # noqa: FBT001
+        addresses: list[str] | None,
     ) -> None:
         """`first` is the position of `payloads[0]` among the requests that share `done`."""
         self.kind = kind
@@ -71,6 +74,8 @@ class _Requests:
         self.first = first
         self.deadline = deadline
         self.leader_only = leader_only
+        self.addresses = addresses
+        """The client's address for each of the requests that share `done`."""
         self.bytes = sum(map(len, payloads))
 
     def respond(self, outcomes: Sequence[Outcome]) -> None:
@@ -93,7 +98,9 @@ class _Requests:
         return self._part(payloads[:count], first), self._part(payloads[count:], first + count)
 
     def _part(self, payloads: list[bytes], first: int) -> "_Requests":
-        return _Requests(self.kind, payloads, self.done, first, self.deadline, self.leader_only)
+        return _Requests(
+            self.kind, payloads, self.done, first, self.deadline, self.leader_only, self.addresses
+        )
 
 
 def first_number(incarnation: int) -> int:
@@ -143,7 +150,7 @@ class Proposals:
         """The number of batches in flight."""
         return len(self._sent)
 
-    def add(
+    def add(  # noqa: PLR0913
         self,
         kind: int,
         payloads: list[bytes],
@@ -151,6 +158,7 @@ class Proposals:
         *,
         deadline: float,
         leader_only: bool = False,
+        addresses: list[str] | None = None,
     ) -> None:
         """Queue requests. `done` gets one outcome for each, by `deadline` at the latest.
 
@@ -159,7 +167,7 @@ class Proposals:
         """
         if self.waiting_bytes > self._limits.forwarded_bytes_max:
             raise TooManyRequests
-        requests = _Requests(kind, payloads, done, 0, deadline, leader_only)
+        requests = _Requests(kind, payloads, done, 0, deadline, leader_only, addresses)
         self._waiting.append(requests)
         self.waiting_bytes += requests.bytes
 
@@ -192,7 +200,7 @@ class Proposals:
         if self.observer is not None:
             self.observer.sent(self.sequence)
         batch_id = _new(BatchId, (self._member, self._incarnation, self.sequence))
-        return encode_batch(batch_id, _grouped(taken))
+        return encode_batch(batch_id, _grouped(taken), _addresses(taken))
 
     def is_own(self, batch_id: BatchId) -> bool:
         """Whether this incarnation of this member created the batch."""
@@ -313,6 +321,23 @@ def _fitting(requests: _Requests, most: int, capacity: int) -> int:
         if capacity < 0:
             return count
     return len(payloads)
+
+
+def _addresses(taken: list[_Requests]) -> list[str] | None:
+    """Return the address of each request, or None if none has any."""
+    for requests in taken:
+        if requests.addresses is not None:
+            break
+    else:
+        return None
+    addresses: list[str] = []
+    for requests in taken:
+        count = len(requests.payloads)
+        if requests.addresses is None:
+            addresses += [""] * count
+        else:
+            addresses += requests.addresses[requests.first : requests.first + count]
+    return addresses
 
 
 def _grouped(requests: Sequence[_Requests]) -> list[tuple[int, list[bytes]]]:

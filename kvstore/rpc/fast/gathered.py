@@ -6,13 +6,16 @@ different connections separately. Gathering them here makes them equally cheap.
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from typing import Final
 
+from kvstore.apply.command import OperationKind
 from kvstore.base.errors import RpcError
 from kvstore.member import Member
 from kvstore.member.failures import request_failed
 from kvstore.rpc.call import UnaryCall, UnaryCalls
 
 _NO_METADATA: Mapping[str, str] = {}
+_AS_USER: Final = int(OperationKind.AS_USER)
 
 
 class GatheredCalls:
@@ -43,8 +46,8 @@ class GatheredCalls:
             call.fail(code, text)
 
 
-Propose = Callable[[UnaryCalls, int, list[bytes], int], None]
-"""Proposes writes, given their calls, operation kind, payloads and the most keys they change."""
+Propose = Callable[[UnaryCalls, int, list[bytes], int, list[str] | None], None]
+"""Proposes writes, given their calls, kind, payloads, the most keys they change, and addresses."""
 
 
 class _Writes:
@@ -93,8 +96,10 @@ class GatheredWrites:
         groups, self._groups = self._groups, []
         for group in groups:
             calls = GatheredCalls(group.calls)
+            has_users = group.kind == _AS_USER
+            addresses = None if has_users else [call.origin.address for call in group.calls]
             try:
-                self._propose(calls, group.kind, group.payloads, group.changes)
+                self._propose(calls, group.kind, group.payloads, group.changes, addresses)
             except Exception as cause:  # an error fails these calls, not the member
                 failure = request_failed(cause)
                 calls.fail(failure.code, failure.message)

@@ -243,10 +243,12 @@ class FastKvService(KvService):
         self._writes.add(call, kind, raw, changes, adds_data=adds_data)
 
     def _propose_now(self, calls: UnaryCalls, kind: int, raw: list[bytes], changes: int) -> None:
-        if self._access.is_on:  # the calls share a connection and metadata, and so a caller
-            kind, raw = self._as_caller(calls.one(0), kind, raw)
+        caller = calls.one(0)  # the calls share a connection and metadata
+        if self._access.is_on:
+            kind, raw = self._as_caller(caller, kind, raw)
+        addresses = None if kind == OperationKind.AS_USER else [caller.origin.address] * len(raw)
         self._writes.flush()
-        self._propose_each(calls, kind, raw, changes)
+        self._propose_each(calls, kind, raw, changes, addresses)
 
     def _as_caller(self, call: UnaryCall, kind: int, raw: list[bytes]) -> tuple[int, list[bytes]]:
         """Return the kind and payloads that `AccessControl.propose` would put in the log."""
@@ -257,8 +259,16 @@ class FastKvService(KvService):
             kind = OperationKind.PUT  # released versions do not accept it inside AS_USER
         return OperationKind.AS_USER, [as_user(user, kind, request) for request in raw]
 
-    def _propose_each(self, calls: UnaryCalls, kind: int, raw: list[bytes], changes: int) -> None:
-        self._member.propose_each(kind, raw, partial(self._finish_each, calls), changes=changes)
+    def _propose_each(
+        self,
+        calls: UnaryCalls,
+        kind: int,
+        raw: list[bytes],
+        changes: int,
+        addresses: list[str] | None,
+    ) -> None:
+        done = partial(self._finish_each, calls)
+        self._member.propose_each(kind, raw, done, changes=changes, addresses=addresses)
 
     def _finish_each(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
         if isinstance(outcomes, PutReplies):

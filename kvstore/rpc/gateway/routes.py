@@ -77,8 +77,8 @@ _PATHS = {
     },
     "kvstorepb.RateLimits": {"Set": "kvstore/limit/set", "List": "kvstore/limit/list"},
     "kvstorepb.ReadReplicas": {"Add": "kvstore/replica/add", "Demote": "kvstore/replica/demote"},
-    "kvstorepb.Revisions": {"Times": "kvstore/times"},
     "kvstorepb.Usage": {"Largest": "kvstore/usage"},
+    "kvstorepb.Revisions": {"Times": "kvstore/times", "Authors": "kvstore/authors"},
     "v3lockpb.Lock": {"Lock": "lock/lock", "Unlock": "lock/unlock"},
     "v3electionpb.Election": {
         "Campaign": "election/campaign",

@@ -219,11 +219,7 @@ class KvService:
         finish: Callable[[UnaryCall, Outcome], None] | None = None,
     ) -> None:
         self._access.check_size(call, raw)
-        done = partial(finish or self._finish, call)
-        if self._keyspace.is_auth_enabled:
-            self._access.propose(call, kind, raw, done)
-        else:
-            self._member.propose(kind, raw, done)
+        self._access.propose(call, kind, raw, partial(finish or self._finish, call))
 
     def _finish(self, call: UnaryCall, outcome: Outcome) -> None:
         if not isinstance(outcome, Reply):

@@ -8,6 +8,7 @@ from kvstore.apply.snapshot import SnapshotBuilder
 from kvstore.auth.store import AuthStore
 from kvstore.backend.memory_backend import MemoryBackend, MemoryWriteTxn
 from kvstore.backend.schema import Tree
+from kvstore.mvcc import authors
 from kvstore.server.restore.bolt_file import BoltFile, is_bolt_file
 from kvstore.server.restore.etcd_backup import adopt_auth
 
@@ -16,7 +17,7 @@ class _AuthTxn(MemoryWriteTxn):
     """Drops the keys, so that memory does not grow with them."""
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
-        if tree in {Tree.AUTH, Tree.META}:
+        if tree is Tree.AUTH or (tree is Tree.META and not key.startswith(authors.PREFIX)):
             super().append(tree, key, value)
 
 

@@ -35,6 +35,7 @@ from kvstore.base.urls import Url, cluster_urls, url_texts, urls
 from kvstore.base.version import STORAGE_VERSION
 from kvstore.lease.standby import set_standby
 from kvstore.member.bootstrap import Identity, new_birth, store_identity
+from kvstore.mvcc import authors
 from kvstore.mvcc import meta as keyspace_meta
 from kvstore.mvcc.layout import ABRIDGED, LIVE
 from kvstore.mvcc.long_values import HEADS
@@ -420,7 +421,7 @@ class _SummaryTxn(MemoryWriteTxn):
     """Keeps only the metadata tree, and counts the live keys."""
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
-        if tree is Tree.META:
+        if tree is Tree.META and not key.startswith(authors.PREFIX):
             super().append(tree, key, value)
         elif tree in HEADS and value and value[0] in (LIVE, ABRIDGED):
             assert isinstance(self._backend, _SummaryBackend)

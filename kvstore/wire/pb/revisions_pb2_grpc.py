@@ -19,6 +19,11 @@ class RevisionsStub:
                 request_serializer=revisions__pb2.TimesRequest.SerializeToString,
                 response_deserializer=revisions__pb2.TimesResponse.FromString,
                 _registered_method=True)
+        self.Authors = channel.unary_unary(
+                '/kvstorepb.Revisions/Authors',
+                request_serializer=revisions__pb2.AuthorsRequest.SerializeToString,
+                response_deserializer=revisions__pb2.AuthorsResponse.FromString,
+                _registered_method=True)
 
 
 class RevisionsServicer:
@@ -31,6 +36,13 @@ class RevisionsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Authors(self, request, context):
+        """Tells who made changes. The caller must have the right to read each of the keys.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RevisionsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -38,6 +50,11 @@ def add_RevisionsServicer_to_server(servicer, server):
                     servicer.Times,
                     request_deserializer=revisions__pb2.TimesRequest.FromString,
                     response_serializer=revisions__pb2.TimesResponse.SerializeToString,
+            ),
+            'Authors': grpc.unary_unary_rpc_method_handler(
+                    servicer.Authors,
+                    request_deserializer=revisions__pb2.AuthorsRequest.FromString,
+                    response_serializer=revisions__pb2.AuthorsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -67,6 +84,33 @@ class Revisions:
             '/kvstorepb.Revisions/Times',
             revisions__pb2.TimesRequest.SerializeToString,
             revisions__pb2.TimesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Authors(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kvstorepb.Revisions/Authors',
+            revisions__pb2.AuthorsRequest.SerializeToString,
+            revisions__pb2.AuthorsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -33,12 +33,16 @@ class RevisionsStub:
     def __new__(cls, channel: _aio.Channel) -> RevisionsAsyncStub: ...
     Times: _grpc.UnaryUnaryMultiCallable[_revisions_pb2.TimesRequest, _revisions_pb2.TimesResponse]
     """Maps times to revisions and back. Any member responds, from its applied state."""
+    Authors: _grpc.UnaryUnaryMultiCallable[_revisions_pb2.AuthorsRequest, _revisions_pb2.AuthorsResponse]
+    """Tells who made changes. The caller must have the right to read each of the keys."""
 
 @_typing.type_check_only
 class RevisionsAsyncStub(RevisionsStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Times: _aio.UnaryUnaryMultiCallable[_revisions_pb2.TimesRequest, _revisions_pb2.TimesResponse]  # type: ignore[assignment]
     """Maps times to revisions and back. Any member responds, from its applied state."""
+    Authors: _aio.UnaryUnaryMultiCallable[_revisions_pb2.AuthorsRequest, _revisions_pb2.AuthorsResponse]  # type: ignore[assignment]
+    """Tells who made changes. The caller must have the right to read each of the keys."""
 
 class RevisionsServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -48,5 +52,13 @@ class RevisionsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_revisions_pb2.TimesResponse, _abc.Awaitable[_revisions_pb2.TimesResponse]]:
         """Maps times to revisions and back. Any member responds, from its applied state."""
+
+    @_abc_1.abstractmethod
+    def Authors(
+        self,
+        request: _revisions_pb2.AuthorsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_revisions_pb2.AuthorsResponse, _abc.Awaitable[_revisions_pb2.AuthorsResponse]]:
+        """Tells who made changes. The caller must have the right to read each of the keys."""
 
 def add_RevisionsServicer_to_server(servicer: RevisionsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

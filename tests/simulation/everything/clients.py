@@ -19,12 +19,14 @@ from kvstore.mvcc import RangeQuery
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.simulation.everything.histories import History, State
 from tests.simulation.everything.hosts import Host
-from tests.simulation.members.calls import CallResult, Status, StreamRequest, UnaryRequest
+from tests.simulation.members.calls import ROOT, CallResult, Status, StreamRequest, UnaryRequest
 
 PREFIX = b"secret/"
 CONFIDENTIAL = b"confidential"
 """Every value under `PREFIX` begins with this."""
 TIMEOUT_S = 4.0
+DEPUTY = "deputy"
+"""A second user with the role root, who sends some of the writes."""
 _KEYS = tuple(PREFIX + b"%d" % number for number in range(3))
 _EVERYTHING = {"key": PREFIX, "range_end": prefix_end(PREFIX)}
 
@@ -46,6 +48,8 @@ class Root:
         self._oracle = site.oracle
         self._numbers = count()
         self.snapshots: list[Snapshot] = []
+        self.senders: dict[bytes, str] = {}
+        """The user who sent each value, since authentication is on."""
 
     def begin(self, per_s: float = 4.0, weights: Sequence[int] = (8, 4, 20, 1)) -> None:
         """Send writes, reads, peeks and saves in the background from now on."""
@@ -69,7 +73,10 @@ class Root:
             rpc_pb2.PutRequest(key=self._site.rng.choice(_KEYS), value=value)
         )
         request.success.add().request_range.MergeFrom(rpc_pb2.RangeRequest(**_EVERYTHING))
-        return self._observe(host, "KV/Txn", request, is_linearizable=True)
+        if self._site.has_users:
+            self.senders[value] = self._site.rng.choice((ROOT, DEPUTY))
+        user = self.senders.get(value, ROOT)
+        return self._observe(host, "KV/Txn", request, is_linearizable=True, user=user)
 
     def read(self, host: Host) -> "asyncio.Future[bool]":
         request = rpc_pb2.RangeRequest(**_EVERYTHING)
@@ -116,12 +123,15 @@ class Root:
         history.observe(revision, state, what)
         return revision
 
-    def _send(self, host: Host, rpc: str, request: Message, done) -> None:
+    def _send(self, host: Host, rpc: str, request: Message, done, user: str = ROOT) -> None:
         path = rpc if rpc.startswith("/") else f"/etcdserverpb.{rpc}"
         message = request.SerializeToString()
-        UnaryRequest(self._site.wire, host, path, message, done, timeout_s=TIMEOUT_S)
+        call = UnaryRequest(self._site.wire, host, path, message, done, timeout_s=TIMEOUT_S)
+        call.client_name = user
 
-    def _observe(self, host: Host, rpc: str, request: Message, *, is_linearizable: bool):
+    def _observe(
+        self, host: Host, rpc: str, request: Message, *, is_linearizable: bool, user: str = ROOT
+    ):
         endpoint, began, oracle = host.endpoint, self._sim.now, self._oracle
         history, result = endpoint.history, self._site.loop.create_future()
         served, acknowledged = endpoint.revision, history.acknowledged
@@ -149,7 +159,7 @@ class Root:
             endpoint.revision = max(endpoint.revision, revision)
             history.observe(revision, _state(kvs), host)
 
-        self._send(host, rpc, request, done)
+        self._send(host, rpc, request, done, user)
         return result
 
 

@@ -16,6 +16,10 @@ class History:
         self._oracle = oracle
         self._states: dict[int, State] = {}
         self._writes: dict[int, tuple[bytes, bytes]] = {}
+        self._compacted = 0
+        """Only a restore with a bump compacts."""
+        self._kept: State = {}
+        """The state at that revision."""
         self.acknowledged = 0
         """The highest revision that a client has seen."""
         self.backed_up = 0
@@ -31,6 +35,15 @@ class History:
     def state_at(self, revision: int) -> State | None:
         return self._states.get(revision)
 
+    @property
+    def writes(self) -> list[tuple[int, bytes, bytes]]:
+        """The revision, key and value of each known write."""
+        return [(revision, *write) for revision, write in self._writes.items()]
+
+    def is_readable(self, key: bytes, revision: int) -> bool:
+        """Whether a write is not compacted, or was the key's last before the compaction."""
+        return revision >= self._compacted or self._kept[key][0] == revision
+
     def observe(self, revision: int, state: State, source: object) -> None:
         """Check a state against all others that were seen at its revision or that share a write."""
         self.acknowledged = max(self.acknowledged, revision)
@@ -45,12 +58,15 @@ class History:
         child = History(self._oracle)
         child._writes = {at: write for at, write in self._writes.items() if at <= revision}
         child.observe(bumped, self._states[revision], "the restore")
+        child._compacted = bumped if bumped > revision else self._compacted
+        child._kept = self._states[revision] if bumped > revision else self._kept
         return child
 
     def copy(self) -> "History":
         """Return the history of a cloned disk."""
         clone = History(self._oracle)
         clone._states, clone._writes = dict(self._states), dict(self._writes)
+        clone._compacted, clone._kept = self._compacted, self._kept
         return clone
 
     def verify(self) -> None:

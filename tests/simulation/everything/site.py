@@ -12,7 +12,8 @@ from kvstore.base.key_range import prefix_end
 from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.simulation.everything import rate_limits
-from tests.simulation.everything.clients import CONFIDENTIAL, Root
+from tests.simulation.everything.authors import ask_for_authors
+from tests.simulation.everything.clients import CONFIDENTIAL, DEPUTY, Root
 from tests.simulation.everything.histories import History
 from tests.simulation.everything.hosts import Host
 from tests.simulation.everything.runtime import Loop
@@ -32,6 +33,8 @@ _SETUP = (
     ("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="root")),
     ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")),
     ("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name=NARROW, password=PASSWORD)),
+    ("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name=DEPUTY, password=PASSWORD)),
+    ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user=DEPUTY, role="root")),
     ("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name=NARROW)),
     ("Auth/RoleGrantPermission", rpc_pb2.AuthRoleGrantPermissionRequest(name=NARROW, perm=_PUBLIC)),
     ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user=NARROW, role=NARROW)),
@@ -98,6 +101,7 @@ class Site:
         self.root.begin()
         measure_now_and_then(self)
         self._strangers.begin()
+        ask_for_authors(self)
         self._follow_backup()
         await self.settle()
 

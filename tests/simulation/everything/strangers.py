@@ -58,7 +58,7 @@ _VALUES = {
     (FieldDescriptor.TYPE_ENUM, "alarm"): rpc_pb2.NOSPACE,
 }
 _EITHER_WAY = {"serializable", "linearizable", "isLearner", "prev_kv"}
-_NESTED = {"create_request", "perm", "leader", "success"}
+_NESTED = {"create_request", "perm", "leader", "success", "changes"}
 _OPERATIONS = ("request_range", "request_put", "request_delete_range")
 _VARIANTS = 6
 _HTTP_PATHS = {route.method: path for path, route in ROUTES.items()}

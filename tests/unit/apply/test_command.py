@@ -1,3 +1,5 @@
+import contextlib
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -42,7 +44,7 @@ operations = st.lists(
 def test_an_entry_decodes_to_its_batches_in_order(batches: list[tuple[BatchId, list]]) -> None:
     entry = encode_entry([encode_batch(batch_id, content) for batch_id, content in batches])
 
-    assert list(decode_entry(entry)) == [Batch(*batch) for batch in batches]
+    assert list(decode_entry(entry)) == [Batch(*batch, []) for batch in batches]
 
 
 @pytest.mark.slow
@@ -73,6 +75,28 @@ def test_bytes_from_a_peer_are_a_whole_batch_or_refused(received: bytes) -> None
     except ValueError:
         return
     assert [batch.id for batch in decode_entry(encode_entry([received]))] == [batch_id_of(received)]
+
+
+@pytest.mark.parametrize(
+    ("addresses", "decoded"),
+    [
+        (["a:1", "a:1", "a:1"], ["a:1"]),
+        (["a:1", "", "[::1]:2"], ["a:1", "", "[::1]:2"]),
+        (["a:1", "x" * 300, "a:1"], ["a:1", "", "a:1"]),
+    ],
+)
+def test_a_batch_keeps_the_addresses_of_its_clients(addresses, decoded) -> None:
+    content = [(1, [b"x", b"y"]), (2, [b"z"])]
+    encoded = encode_batch(BatchId(MemberId(1), 2, 3), content, addresses)
+
+    assert list(decode_entry(encode_entry([encoded]))) == [(check_batch(encoded), content, decoded)]
+    for position in range(32, len(encoded)):
+        for byte in (0, 2, 127, 255):
+            damaged = encoded[:position] + bytes([byte]) + encoded[position + 1 :]
+            with contextlib.suppress(ValueError):
+                check_batch(damaged)
+                (batch,) = decode_entry(encode_entry([damaged]))
+                assert len(batch.addresses) in {0, 1, 3}
 
 
 def test_an_entry_of_an_unknown_format_stops_the_member() -> None:

@@ -22,6 +22,7 @@ _GATEWAY_ROUTES = {
     "kvstore/limit/",
     "kvstore/replica/",
     "kvstore/times",
+    "kvstore/authors",
     "kvstore/version/",
 }
 _LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")

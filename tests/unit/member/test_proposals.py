@@ -58,7 +58,7 @@ def test_queued_requests_form_one_batch_and_get_their_responses_in_order() -> No
 
     assert encoded is not None
     (batch,) = decode_entry(encode_entry([encoded]))
-    assert batch == (BatchId(ME, 5, 1), [(1, [b"a", b"b"])])
+    assert batch == (BatchId(ME, 5, 1), [(1, [b"a", b"b"])], [])
     proposals.applied(batch.id, [[Reply(2, b""), Reply(3, b"")]])
     assert callers.outcomes == {"a": Reply(2, b""), "b": Reply(3, b"")}
 
@@ -99,7 +99,7 @@ def test_a_refused_batch_is_resent_first_with_a_new_sequence() -> None:
 
     assert second is not None
     (batch,) = decode_entry(encode_entry([second]))
-    assert batch == (BatchId(ME, 5, 2), [(1, [b"a", b"b"])])
+    assert batch == (BatchId(ME, 5, 2), [(1, [b"a", b"b"])], [])
 
 
 def test_a_refusal_for_an_earlier_incarnation_causes_no_resend() -> None:
@@ -265,3 +265,15 @@ def test_the_queued_part_of_split_requests_keeps_its_deadline() -> None:
 
     assert received == [(0, Reply), (1, Reply), (2, ProposalTimedOut)]
     assert not proposals.has_waiting
+
+
+def test_addresses_stay_with_their_requests_when_these_are_split_across_batches() -> None:
+    proposals, callers = proposals_and_callers()
+    callers.submit("without")
+    payloads, addresses = [b"x" * 100] * 3, ["a:1", "b:2", "c:3"]
+    proposals.add(1, payloads, lambda *_: None, deadline=1e9, addresses=addresses)
+
+    encoded = [proposals.take_batch(LEADER, capacity=capacity) for capacity in (200, 1000)]
+
+    batches = decode_entry(encode_entry(encoded))
+    assert [batch.addresses for batch in batches] == [["", "a:1"], ["b:2", "c:3"]]

@@ -1,0 +1,104 @@
+"""`Revisions/Authors`, an extension of etcd's API: tells who changed a key."""
+
+from collections import deque
+from functools import partial
+from typing import Final
+
+from kvstore.base.errors import RpcError, TooManyChanges
+from kvstore.base.fair_queue import Requester
+from kvstore.base.key_range import KeyRange
+from kvstore.member import Member
+from kvstore.mvcc import authors
+from kvstore.mvcc.author_search import AuthorSearch
+from kvstore.rpc.access import AccessControl, Need
+from kvstore.rpc.call import Method, UnaryCall
+from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.list_reply import fail_call
+from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.step_queue import StepQueue
+from kvstore.rpc.steps import run_step
+from kvstore.wire.pb import revisions_pb2
+
+_CHANGES_MAX: Final = 1000
+"""The error message states it too."""
+_SEARCHES_PER_STEP: Final = 16
+_KINDS: Final = {
+    authors.UNKNOWN: revisions_pb2.Author.UNKNOWN,
+    authors.USER: revisions_pb2.Author.USER,
+    authors.ADDRESS: revisions_pb2.Author.ADDRESS,
+    authors.LEASE_EXPIRY: revisions_pb2.Author.LEASE_EXPIRY,
+}
+
+
+class _Lookup:
+    """One call in progress."""
+
+    def __init__(
+        self, call: UnaryCall, requester: Requester, request: revisions_pb2.AuthorsRequest
+    ) -> None:
+        self.call = call
+        self.requester = requester
+        self.failed = partial(fail_call, call)
+        self.pending = deque(
+            (change.key, AuthorSearch(change.key, change.revision)) for change in request.changes
+        )
+        self.response = revisions_pb2.AuthorsResponse()
+
+
+class AuthorsService:
+    """The handler of `/kvstorepb.Revisions/Authors`."""
+
+    def __init__(
+        self,
+        member: Member,
+        headers: ResponseHeaders,
+        pipeline: Pipeline,
+        access: AccessControl,
+        queue: StepQueue,
+    ) -> None:
+        self._member = member
+        self._headers = headers
+        self._pipeline = pipeline
+        self._access = access
+        self._queue = queue
+
+    def methods(self) -> dict[str, Method]:
+        """Return the routes of this service."""
+        method = self._pipeline.unary(self._authors, on_learner=True, needs=Need.IDENTITY)
+        return {"/kvstorepb.Revisions/Authors": method}
+
+    def _authors(self, call: UnaryCall, raw: bytes) -> None:
+        request = decoded(revisions_pb2.AuthorsRequest, raw)
+        if len(request.changes) > _CHANGES_MAX:
+            raise TooManyChanges
+        lookup = _Lookup(call, self._access.requester(call), request)
+        newest = max((change.revision for change in request.changes), default=0)
+        if newest <= self._member.keyspace.revision:
+            self._start(lookup, None)
+        else:  # the client may have seen it on another member
+            self._member.read(
+                lambda error: run_step(partial(self._start, lookup, error), lookup.failed)
+            )
+
+    def _start(self, lookup: _Lookup, read_error: RpcError | None) -> None:
+        if read_error is not None:
+            raise read_error
+        self._queue.start(lookup.requester, partial(self._step, lookup), lookup.failed)
+
+    def _step(self, lookup: _Lookup) -> None:
+        call, pending, keyspace = lookup.call, lookup.pending, self._member.keyspace
+        if not call.is_open:
+            return
+        for _ in range(min(len(pending), _SEARCHES_PER_STEP)):
+            key, search = pending[0]
+            self._access.check_range(call, KeyRange.single(key))
+            author = search.step(keyspace.trees(), keyspace.compact_revision)
+            if author is None:
+                break
+            pending.popleft()
+            lookup.response.authors.add(kind=_KINDS[author[:1]], name=author[1:])
+        if pending:
+            self._queue.soon(lookup.requester, partial(self._step, lookup), lookup.failed)
+            return
+        header = self._headers.field(keyspace.revision, self._member.consensus.term)
+        call.reply(header + lookup.response.SerializeToString())
