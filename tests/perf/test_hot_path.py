@@ -71,7 +71,7 @@ PUT = Shape(
 ALONE = Shape(
     PUT.path,
     PUT.message,
-    calls=761,
+    calls=885,
     allocated_bytes=9350,
     system_calls_max=1,
     batch=1,
