@@ -187,14 +187,16 @@ async def revoke(context: ServerContext, binding: JsonObject) -> None:
     """Remove a binding's subjects from the stored one, unless its autoupdate annotation is off."""
 
     async def without(live: JsonObject) -> JsonObject:
-        kept = [one for one in list_at(live, "subjects") if one not in binding["subjects"]]
+        kept = [
+            subject for subject in list_at(live, "subjects") if subject not in binding["subjects"]
+        ]
         return live | {"subjects": kept}
 
     call = _call(context, binding) if _is_served(context, binding) else None
     if call is None or (entry := context.cache.get(call.key)) is None:
         return
     stored = entry.decoded()
-    is_bound = any(one in binding["subjects"] for one in list_at(stored, "subjects"))
+    is_bound = any(subject in binding["subjects"] for subject in list_at(stored, "subjects"))
     if is_bound and string_at(stored, "metadata", "annotations", AUTOUPDATE) == "true":
         await _if_admitted(writing.update(call, without))
 
@@ -204,7 +206,7 @@ def _missing_items(wanted: JsonObject, live: JsonObject) -> JsonObject:
     if string_at(live, "metadata", "annotations", AUTOUPDATE) != "true":
         return {}
     lacking = {
-        part: [one for one in list_at(wanted, part) if one not in list_at(live, part)]
+        part: [item for item in list_at(wanted, part) if item not in list_at(live, part)]
         for part in ("rules", "subjects")
     }
     return {part: missing for part, missing in lacking.items() if missing}
@@ -260,9 +262,9 @@ async def advertise(context: ServerContext, host: str, port: int) -> None:
 async def write(context: ServerContext, wanted: Sequence[JsonObject]) -> None:
     """Create the objects, or replace everything but their metadata."""
     await ensure(context, wanted)
-    for one in wanted:
-        if _is_served(context, one):
-            await _if_admitted(_replace(context, one))
+    for obj in wanted:
+        if _is_served(context, obj):
+            await _if_admitted(_replace(context, obj))
 
 
 async def _replace(context: ServerContext, wanted: JsonObject) -> None:
@@ -275,7 +277,7 @@ async def _replace(context: ServerContext, wanted: JsonObject) -> None:
 async def remove_stale_api_services(context: ServerContext) -> None:
     """Delete the built-in APIServices of group versions that are no longer served."""
     resource = catalogue.BY_PLURAL["apiregistration.k8s.io", "v1", "apiservices"]
-    wanted = {one["metadata"]["name"] for one in api_services()}
+    wanted = {service["metadata"]["name"] for service in api_services()}
     for entry in list(context.cache.range(context.prefix(resource))):
         if entry.labels == _API_SERVICE_LABELS and entry.key.rpartition("/")[2] not in wanted:
             with suppress(Modified):  # another server has dealt with it
@@ -284,7 +286,9 @@ async def remove_stale_api_services(context: ServerContext) -> None:
 
 def api_services() -> Iterator[JsonObject]:
     """Yield an APIService for each built-in group version, except that of APIServices."""
-    for group, version in dict.fromkeys((one.group, one.version) for one in catalogue.served()):
+    for group, version in dict.fromkeys(
+        (resource.group, resource.version) for resource in catalogue.served()
+    ):
         if group in _GROUP_PRIORITIES:
             yield _api_service(group, version, _GROUP_PRIORITIES[group])
 

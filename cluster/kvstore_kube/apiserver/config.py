@@ -203,7 +203,9 @@ def _usable(
     kept: dict[str, bool] = {}
     # One at a time, and again from the start, since a setting may depend on a later one.
     while more := next(
-        (one for one in wanted if one not in kept and passes(kept | {one: wanted[one]})), None
+        (name for name in wanted if name not in kept and passes(kept | {name: wanted[name]})), None
     ):
         kept[more] = wanted[more]
-    return {one: on for one, on in wanted.items() if one in kept or not is_known(one, FORMER_MINOR)}
+    return {
+        name: on for name, on in wanted.items() if name in kept or not is_known(name, FORMER_MINOR)
+    }

@@ -56,7 +56,9 @@ class Resources:
 
     def fallbacks(self) -> Iterator[Resource]:
         """Yield the unstored resources that we serve while no APIService or CRD has their group."""
-        return (r for r in self._fallbacks if all(one.group != r.group for one in self._custom))
+        return (
+            r for r in self._fallbacks if all(custom.group != r.group for custom in self._custom)
+        )
 
     def fallback(self, *place: str) -> Resource | None:
         """Return the fallback with this group, version and plural name."""

@@ -76,7 +76,7 @@ class CustomResources:
     async def refresh(self) -> None:
         """Serve established CRDs, establish new ones, and finalize deleted ones."""
         self._is_unfinished = False
-        definitions = [one.content for one in self._definitions()]
+        definitions = [definition.content for definition in self._definitions()]
         if any(map(_is_terminating, definitions)):
             self._serve()  # first, so that no new objects are created
         for index, definition in enumerate(definitions):
@@ -93,8 +93,14 @@ class CustomResources:
 
     def _serve(self) -> None:
         context, before = self._context, self._served
-        self._served = {one.entry.key: one for one in self._definitions() if one.served}
-        context.resources.set_custom([r for one in self._served.values() for r in one.served])
+        self._served = {
+            definition.entry.key: definition
+            for definition in self._definitions()
+            if definition.served
+        }
+        context.resources.set_custom(
+            [r for definition in self._served.values() for r in definition.served]
+        )
         for key, old in before.items():
             new, resource = self._served.get(key), old.served[0]
             is_stale = new is None or (new is not old and new.identity != old.identity)
@@ -115,7 +121,7 @@ class CustomResources:
 
     async def _establish(self, definition: JsonObject, others: list[JsonObject]) -> JsonObject:
         now = self._context.now()
-        return await self._set_status(definition, lambda one: established(one, others, now))
+        return await self._set_status(definition, lambda live: established(live, others, now))
 
     async def _set_status(
         self, definition: JsonObject, changed: Callable[[JsonObject], JsonObject]
@@ -153,16 +159,20 @@ class CustomResources:
         if CLEANUP_FINALIZER not in list_at(definition, "metadata", "finalizers"):
             return
         # All versions share their objects, and the storage version needs no webhook.
-        stored = next((one for one in custom_resources(definition) if one.is_stored), None)
+        stored = next(
+            (version for version in custom_resources(definition) if version.is_stored), None
+        )
         if stored is not None and not await self._delete_objects(stored):
             self._is_unfinished = True  # some have finalizers: `run` retries until they are gone
             now = self._context.now()
-            await self._set_status(definition, lambda one: with_condition(one, _DELETING, now))
+            await self._set_status(definition, lambda live: with_condition(live, _DELETING, now))
             return
 
         async def change(live: JsonObject) -> JsonObject:
             kept = [
-                one for one in list_at(live, "metadata", "finalizers") if one != CLEANUP_FINALIZER
+                finalizer
+                for finalizer in list_at(live, "metadata", "finalizers")
+                if finalizer != CLEANUP_FINALIZER
             ]
             live["metadata"]["finalizers"] = kept
             return live

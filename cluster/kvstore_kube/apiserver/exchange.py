@@ -81,8 +81,8 @@ async def filtered(
     exchange: Exchange, filters: Sequence[Filter], handler: Handler
 ) -> web.StreamResponse:
     """Run `handler` inside the filters, of which the first is the outermost."""
-    for one in reversed(filters):
-        handler = partial(one.around, handler)
+    for request_filter in reversed(filters):
+        handler = partial(request_filter.around, handler)
     token = _current.set(exchange)
     try:
         return await handler(exchange)

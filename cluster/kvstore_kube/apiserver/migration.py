@@ -77,7 +77,7 @@ def _with_current_template(revision: JsonObject) -> JsonObject:
     owners = list_at(revision, "metadata", "ownerReferences")
     template = dict(object_at(revision, "data", "spec", "template"))
     if template.pop("$patch", None) != "replace" or not any(
-        (one.get("apiVersion"), one.get("kind")) in _OWNERS for one in owners
+        (owner.get("apiVersion"), owner.get("kind")) in _OWNERS for owner in owners
     ):
         return revision
     holder, dropped = rules.shape(_TEMPLATES)({"template": template})

@@ -289,8 +289,8 @@ class ApiServer:
             flow.update(headers)
             if not self.config.is_open:
                 self._rbac.check(user, action_of(info))
-            for one in () if info.is_resource else self.filters:
-                if (response := await one.serve(exchange)) is not None:
+            for request_filter in () if info.is_resource else self.filters:
+                if (response := await request_filter.serve(exchange)) is not None:
                     return response
             async with offloading.scope(self._bulk):
                 return await self._serve(exchange.http, info, user, flow)

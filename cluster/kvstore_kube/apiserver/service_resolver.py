@@ -38,7 +38,7 @@ def backend(find: Find, namespace: str, name: str, port: int) -> tuple[str, int]
         why = f"{shown} is not present"
         raise NoBackend(f'service "{name}" not found', reason="ServiceNotFound", condition=why)
     ports = list_at(service.decoded(), "spec", "ports")
-    wanted = next((one for one in ports if one.get("port") == port), None)
+    wanted = next((declared for declared in ports if declared.get("port") == port), None)
     if wanted is None:
         text = f'no service port {port} found for service "{name}"'
         why = f"{shown} is not listening on port {port}"
@@ -46,9 +46,9 @@ def backend(find: Find, namespace: str, name: str, port: int) -> tuple[str, int]
     entry = find(_ENDPOINTS, namespace, name)
     for subset in list_at(entry.decoded(), "subsets") if entry is not None else ():
         for address in list_at(subset, "addresses"):
-            for one in list_at(subset, "ports"):
-                if string_at(one, "name") == string_at(wanted, "name"):
-                    return string_at(address, "ip"), int(one["port"])
+            for endpoint_port in list_at(subset, "ports"):
+                if string_at(endpoint_port, "name") == string_at(wanted, "name"):
+                    return string_at(address, "ip"), int(endpoint_port["port"])
     text = f'no endpoints available for service "{name}"'
     why = f'endpoints for {shown} have no addresses with port name "{string_at(wanted, "name")}"'
     raise NoBackend(text, reason="MissingEndpoints", condition=why)

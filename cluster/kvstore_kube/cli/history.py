@@ -104,7 +104,9 @@ def history(versions: list[object_history.Version], *, limit: int) -> None:
             continue
         metadata = obj["metadata"]
         managers: list[JsonObject] = metadata.get("managedFields") or []
-        last: JsonObject = max(managers, key=lambda one: str(one.get("time", "")), default={})
+        last: JsonObject = max(
+            managers, key=lambda manager: str(manager.get("time", "")), default={}
+        )
         columns = (f"generation {metadata.get('generation', '-')}", last.get("manager", "-"))
         click.echo("\t".join((str(moment.revision), last.get("time", "-"), *columns)))
 
@@ -118,7 +120,7 @@ def history(versions: list[object_history.Version], *, limit: int) -> None:
 def diff(versions: list[object_history.Version], *, revision: int | None) -> None:
     """Diff an object against its previous revision."""
     if revision is not None:
-        versions = [one for one in versions if one.revision <= revision]
+        versions = [version for version in versions if version.revision <= revision]
     if not versions:
         raise click.ClickException("the revision does not exist or has been compacted")
     older = versions[1] if len(versions) > 1 else object_history.Version(0, None)

@@ -69,12 +69,12 @@ async def key_of(store: Store, resource: str, namespace: str, name: str) -> str:
     Raises:
         UnknownResource: there is no such resource.
     """
-    found = next((one for one in BUILT_IN if resource.lower() in _names(one)), None)
+    found = next((built_in for built_in in BUILT_IN if resource.lower() in _names(built_in)), None)
     if found is not None:
         prefix, is_namespaced = found.key_prefix, found.is_namespaced
     else:
         known = await versions(store, f"{_DEFINITIONS}{resource}")
-        definition = next((one.obj for one in known if one.obj is not None), None)
+        definition = next((version.obj for version in known if version.obj is not None), None)
         if definition is None:
             raise UnknownResource(resource)
         plural, _, group = resource.partition(".")

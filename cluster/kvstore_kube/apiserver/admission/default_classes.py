@@ -39,8 +39,12 @@ class _DefaultClass(Plugin):
         """Return the default class: if there are several, the newest, then the first by name."""
         entries = self._context.cache.range(self._context.prefix(self.classes))
         found = [object_at(entry.decoded(), "metadata") for entry in entries]
-        defaults = sorted(filter(self._is_default, found), key=lambda one: string_at(one, "name"))
-        newest = max(defaults, key=lambda one: string_at(one, "creationTimestamp"), default=None)
+        defaults = sorted(
+            filter(self._is_default, found), key=lambda metadata: string_at(metadata, "name")
+        )
+        newest = max(
+            defaults, key=lambda metadata: string_at(metadata, "creationTimestamp"), default=None
+        )
         return string_at(newest, "name")
 
     def _is_default(self, metadata: JsonObject) -> bool:

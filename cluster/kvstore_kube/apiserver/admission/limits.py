@@ -118,7 +118,7 @@ class ResourceQuota(Plugin):
                 return
             quota = decode(stored.value)
             counted = {
-                name: one for name, one in requested.items() if name in quotas.hard_of(quota)
+                name: amount for name, amount in requested.items() if name in quotas.hard_of(quota)
             }
             if not counted:
                 return

@@ -32,11 +32,19 @@ class MutatingPolicies(PolicyPlugin):
         if not release.enabled("MutatingAdmissionPolicy"):
             return
         invocations = list(self._invocations(attributes))
-        failures = [(one, one.problem) for one in invocations if one.problem]
-        for one in invocations:
-            if not one.problem and (not attributes.is_reinvocation or _repeats(one, attributes)):
-                failures += [(one, why) for why in await self._invoke(one, attributes)]
-        failures = [(one, why) for one, why in failures if not one.ignores_failures]
+        failures = [
+            (invocation, invocation.problem) for invocation in invocations if invocation.problem
+        ]
+        for invocation in invocations:
+            if not invocation.problem and (
+                not attributes.is_reinvocation or _repeats(invocation, attributes)
+            ):
+                failures += [
+                    (invocation, why) for why in await self._invoke(invocation, attributes)
+                ]
+        failures = [
+            (invocation, why) for invocation, why in failures if not invocation.ignores_failures
+        ]
         if failures:
             request, messages = request_of(self._context, attributes), list(map(_message, failures))
             raise refusal(request, messages, is_misconfigured=bool(failures[0][0].problem))
@@ -59,7 +67,7 @@ class MutatingPolicies(PolicyPlugin):
 
 
 def _key(invocation: Invocation) -> str:
-    params = (string_at(invocation.params, "metadata", one) for one in ("namespace", "name"))
+    params = (string_at(invocation.params, "metadata", part) for part in ("namespace", "name"))
     return "/".join(("policy", *invocation.names, *params))
 
 
@@ -90,7 +98,7 @@ def _target(resource: Resource, subresource: str) -> Target | None:
         except ApiError as error:
             raise internal(error.message.rpartition(f"handled as a {kind.kind}: ")[2]) from None
         if unknown and not (is_own and resource.is_custom):
-            fields = ", ".join(f"unknown field {quoted(one)}" for one in unknown)
+            fields = ", ".join(f"unknown field {quoted(path)}" for path in unknown)
             raise internal(f"strict decoding error: {fields}")
         return rules.defaulted(resource, typed) if is_own else typed
 

@@ -147,8 +147,10 @@ class NodeRestriction(Plugin):
             claim = self._find("persistentvolumeclaims", pod["metadata"]["namespace"], name)
             bound = self._find("persistentvolumes", "", string_at(claim, "spec", "volumeName"))
             volumes.append(object_at(bound, "spec"))
-        for one in volumes:
-            driver = self._find("csidrivers", "", string_at(one, "csi", "driver"), "storage.k8s.io")
+        for volume in volumes:
+            driver = self._find(
+                "csidrivers", "", string_at(volume, "csi", "driver"), "storage.k8s.io"
+            )
             for wanted in list_at(driver, "spec", "tokenRequests"):
                 yield string_at(wanted, "audience")
 

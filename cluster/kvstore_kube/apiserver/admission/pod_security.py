@@ -112,7 +112,7 @@ class PodSecurity(Plugin):
         for count, entry in enumerate(entries[:PODS_CHECKED_MAX], 1):
             pod = entry.decoded()
             if not self._is_exempt(namespace, pod) and (broken := violations(pod, standard)):
-                reasons = ", ".join(one.reason for one in broken)
+                reasons = ", ".join(violation.reason for violation in broken)
                 by_reason.setdefault(reasons, []).append(string_at(pod, "metadata", "name"))
             if count % _PODS_PER_YIELD == 0:
                 await asyncio.sleep(0)

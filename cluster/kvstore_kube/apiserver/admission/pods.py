@@ -56,7 +56,7 @@ class DefaultTolerationSeconds(PodPlugin):
         spec = object_at(attributes.obj, "spec")
         tolerations = list_at(spec, "tolerations")
         for key in ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"):
-            if not any(_tolerates(one, key) for one in tolerations):
+            if not any(_tolerates(toleration, key) for toleration in tolerations):
                 added = {"key": key, "operator": "Exists", "effect": "NoExecute"}
                 tolerations = [*tolerations, added | {"tolerationSeconds": TOLERATION_S}]
         spec["tolerations"] = tolerations
@@ -107,8 +107,8 @@ class Priority(PodPlugin):
         classes = (
             entry.decoded() for entry in self.context.cache.range(self.context.prefix(_CLASSES))
         )
-        defaults = [one for one in classes if one.get("globalDefault") is True]
-        return min(defaults, key=lambda one: one.get("value", 0), default=None)
+        defaults = [candidate for candidate in classes if candidate.get("globalDefault") is True]
+        return min(defaults, key=lambda candidate: candidate.get("value", 0), default=None)
 
 
 class PodTopologyLabels(PodPlugin):

@@ -67,7 +67,9 @@ class PolicyPlugin(Plugin):
         request = request_of(self._context, attributes)
         for policy in self._all("policies"):
             name = string_at(policy, "metadata", "name")
-            own = [one for one in bindings if string_at(one, "spec", "policyName") == name]
+            own = [
+                binding for binding in bindings if string_at(binding, "spec", "policyName") == name
+            ]
             resource = applied_to(object_at(policy, "spec", "matchConstraints"), request)
             if own and resource is not None:
                 yield from self._bound(policy, own, request, resource)
@@ -130,7 +132,7 @@ class PolicyPlugin(Plugin):
             return [] if entry is None else [entry.decoded()]
         selector = label_selector(reference.get("selector"))
         prefix = self._context.prefix(resource, namespace if resource.is_namespaced else "")
-        return [one.decoded() for one in cache.range(prefix) if selector.matches(one.labels)]
+        return [entry.decoded() for entry in cache.range(prefix) if selector.matches(entry.labels)]
 
     def _inputs(
         self, invocation: Invocation, request: Request, attributes: Attributes

@@ -43,7 +43,7 @@ class RbacEscalation(Plugin):
             return
         if _changes_only_gc_fields(attributes):
             return
-        self._check(attributes, [rule_of(one) for one in list_at(role, "rules")])
+        self._check(attributes, [rule_of(rule) for rule in list_at(role, "rules")])
         if (_aggregates(role) or _aggregates(attributes.old)) and escalation(
             self._rbac, attributes.user, _EVERYTHING, attributes.namespace
         ):
@@ -79,7 +79,7 @@ class RbacEscalation(Plugin):
         if missing:
             user = attributes.user
             groups = " ".join(quoted(group) for group in user.groups)
-            shown = "\n".join(sorted({str(one) for one in missing}))
+            shown = "\n".join(sorted({str(rule) for rule in missing}))
             why = (
                 f"user {quoted(user.name)} (groups=[{groups}]) is attempting to grant RBAC"
                 f" permissions not currently held:\n{shown}"

@@ -49,9 +49,10 @@ def _equivalents(context: ServerContext, attributes: Attributes) -> list[Resourc
     """Return the resource's other versions that have the requested subresource."""
     own, part = attributes.resource, attributes.subresource
     return [
-        one
-        for one in context.resources.versions(own)
-        if one.api_version != own.api_version and (not part or one.subresource(part) is not None)
+        version
+        for version in context.resources.versions(own)
+        if version.api_version != own.api_version
+        and (not part or version.subresource(part) is not None)
     ]
 
 

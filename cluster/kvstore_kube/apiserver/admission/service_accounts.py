@@ -75,7 +75,7 @@ class ServiceAccount(PodPlugin):
         if not without:
             return
         # A pod that was copied from another one has the volume already.
-        volume = next((one for one in _names(spec, "volumes") if one.startswith(ACCESS)), "")
+        volume = next((name for name in _names(spec, "volumes") if name.startswith(ACCESS)), "")
         if not volume:
             volume = self.context.generated_name(ACCESS)
             spec["volumes"] = [*list_at(spec, "volumes"), _token_volume(volume)]
@@ -89,7 +89,7 @@ def _refused(attributes: Attributes, why: str) -> ApiError:
 
 
 def _names(obj: JsonObject, part: str) -> list[str]:
-    return [string_at(one, "name") for one in list_at(obj, part)]
+    return [string_at(item, "name") for item in list_at(obj, part)]
 
 
 def _token_volume(name: str) -> JsonObject:
@@ -113,7 +113,7 @@ def _check_mirror(attributes: Attributes, spec: JsonObject) -> None:
         (spec.get("serviceAccountName"), "reference service accounts"),
         (secrets_of(spec), "reference secrets"),
         (
-            any("serviceAccountToken" in one for one in projections_of(spec)),
+            any("serviceAccountToken" in projection for projection in projections_of(spec)),
             "use ServiceAccountToken volume projections",
         ),
     ):

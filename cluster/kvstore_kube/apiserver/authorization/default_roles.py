@@ -69,7 +69,7 @@ def _rows(table: str, *, of_controllers: bool) -> Iterator[tuple[str, str]]:
 
 
 def _rules(text: str) -> list[JsonObject]:
-    return [_rule(one) for one in text.split("; ")]
+    return [_rule(rule_text) for rule_text in text.split("; ")]
 
 
 def _rule(text: str) -> JsonObject:

@@ -31,7 +31,7 @@ class NodeAuthorizer:
     def __init__(self, cache: WatchCache, *, root: str) -> None:
         self._cache = cache
         self._root = root
-        self._rules = [rule_of(one) for one in (*default_roles.node_rules(), _SLICES)]
+        self._rules = [rule_of(rule) for rule in (*default_roles.node_rules(), _SLICES)]
 
     def allows(self, user: User, action: Action) -> bool:
         """Whether the user is a node, and the action concerns that node."""
@@ -76,7 +76,7 @@ class NodeAuthorizer:
         )
 
     def _mounts(self, node: str, volume: JsonObject) -> bool:
-        claim = (string_at(volume, "spec", "claimRef", one) for one in ("namespace", "name"))
+        claim = (string_at(volume, "spec", "claimRef", part) for part in ("namespace", "name"))
         return self._uses(node, _CLAIMS, *claim)
 
     def _uses(self, node: str, resource: str, namespace: str, name: str) -> bool:
@@ -93,7 +93,7 @@ class NodeAuthorizer:
         """Yield the objects whose JSON has all the names: searching is cheaper than decoding."""
         wanted = [f'"{name}"'.encode(errors="replace") for name in names]
         for entry in self._cache.range(self._root + prefix):
-            if all(one in entry.value for one in wanted):
+            if all(text in entry.value for text in wanted):
                 yield entry.decoded()
 
     def _object(self, action: Action) -> JsonObject:

@@ -56,7 +56,7 @@ class Rule:
             return any(_path_matches(path, action.path) for path in self.paths)
         return (
             (action.group in self.groups or "*" in self.groups)
-            and any(_resource_matches(one, action) for one in self.resources)
+            and any(_resource_matches(pattern, action) for pattern in self.resources)
             and (not self.names or action.name in self.names)
         )
 
@@ -242,7 +242,7 @@ class Rbac:
                     if name not in united:
                         united[name] = other
                         waiting.append(other)
-        policies = (policy for one in united.values() for policy in list_at(one, "rules"))
+        policies = (policy for part in united.values() for policy in list_at(part, "rules"))
         return list(dict.fromkeys(rule_of(policy) for policy in policies))
 
 
@@ -288,12 +288,12 @@ def escalation(rbac: Rbac, user: User, rules: Iterable[Rule], namespace: str) ->
         return []
     own = list(rbac.rules(user, namespace))
     missing: dict[Rule, Rule] = {}
-    for one in (single for rule in rules for single in singles(rule)):
-        if not _covered(own, one):
-            about = one if one.paths else replace(one, verbs=())
+    for wanted in (single for rule in rules for single in singles(rule)):
+        if not _covered(own, wanted):
+            about = wanted if wanted.paths else replace(wanted, verbs=())
             known = missing.get(about)
-            verbs = one.verbs if known is None else (*known.verbs, *one.verbs)
-            missing[about] = replace(one, verbs=tuple(dict.fromkeys(verbs)))
+            verbs = wanted.verbs if known is None else (*known.verbs, *wanted.verbs)
+            missing[about] = replace(wanted, verbs=tuple(dict.fromkeys(verbs)))
     return list(missing.values())
 
 
@@ -324,7 +324,7 @@ def _covers(rule: Rule, wanted: Rule) -> bool:
         has(rule.groups, wanted.groups)
         and (
             has(rule.resources, wanted.resources)
-            or all(_covers_part(rule, one) for one in wanted.resources)
+            or all(_covers_part(rule, resource) for resource in wanted.resources)
         )
         and (not rule.names or (bool(wanted.names) and set(wanted.names) <= set(rule.names)))
     )

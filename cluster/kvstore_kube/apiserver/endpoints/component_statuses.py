@@ -31,7 +31,7 @@ class ComponentStatuses:
 
     def __init__(self, context: ServerContext, endpoints: str, tls: Tls | None) -> None:
         self._context = context
-        self._endpoints = {f"etcd-{n}": one for n, one in enumerate(endpoints.split(","))}
+        self._endpoints = {f"etcd-{n}": endpoint for n, endpoint in enumerate(endpoints.split(","))}
         self._tls = tls
 
     async def serve(self, request: ResourceRequest) -> web.StreamResponse:
@@ -51,7 +51,7 @@ class ComponentStatuses:
         else:
             wanted = list_options(request.http.query, is_watch=False)
             chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
-            names = [one for one in (*_PORTS, *self._endpoints) if _selects(chosen, one)]
+            names = [name for name in (*_PORTS, *self._endpoints) if _selects(chosen, name)]
             shown = presenter.shown_list(await asyncio.gather(*map(self._status, names)))
         return object_response(request.http, shown, form=request.form)
 
@@ -106,4 +106,4 @@ class ComponentStatuses:
 def _selects(chosen: Selection, name: str) -> bool:
     """Whether the selectors match a status, which has no labels and no field but its name."""
     fields = {METADATA_NAME: name}
-    return chosen.labels.matches({}) and chosen.fields.matches(lambda one: fields.get(one, ""))
+    return chosen.labels.matches({}) and chosen.fields.matches(lambda field: fields.get(field, ""))

@@ -45,7 +45,11 @@ def aggregated(resources: Iterable[Resource], version: str, *, is_core: bool) ->
                 "versions": [
                     {
                         "version": name,
-                        "resources": [_aggregated_resource(one) for one in members if one.plural],
+                        "resources": [
+                            _aggregated_resource(resource)
+                            for resource in members
+                            if resource.plural
+                        ],
                         "freshness": "Current",
                     }
                     for name, members in versions.items()
@@ -194,7 +198,7 @@ def _storage_version_hash(resource: Resource) -> str:
         return catalogue.storage_version_hash(resource)
     # An aggregated resource has no definition of ours either, and no known versions.
     versions = resource.versions.values() if isinstance(resource, CustomResource) else ()
-    stored = next((one for one in versions if one.is_stored), resource)
+    stored = next((version for version in versions if version.is_stored), resource)
     text = f"{stored.api_version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 

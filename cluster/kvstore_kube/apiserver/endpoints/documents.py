@@ -165,8 +165,8 @@ class Documents:
 
     def _make(self, key: tuple[str, ...], resources: Sequence[Resource]) -> bytes:
         if key[0] == "v2":
-            custom = [one for one in resources if isinstance(one, CustomResource)]
-            document = openapi.document_v2(custom, [one.open_api for one in custom])
+            custom = [resource for resource in resources if isinstance(resource, CustomResource)]
+            document = openapi.document_v2(custom, [resource.open_api for resource in custom])
             return encode(document) if len(key) == 1 else openapi_protobuf.encoded(document)
         if key == ("index",):
             paths = {}

@@ -171,7 +171,7 @@ class Presenter:
 
 def _untyped(obj: JsonObject) -> JsonObject:
     """Return an object without kind and apiVersion, as it is in a list of its kind."""
-    return {name: one for name, one in obj.items() if name not in {"apiVersion", "kind"}}
+    return {name: value for name, value in obj.items() if name not in {"apiVersion", "kind"}}
 
 
 def _line(event: str, obj: bytes) -> bytes:

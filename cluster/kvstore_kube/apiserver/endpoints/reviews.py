@@ -75,7 +75,7 @@ class Reviews:
 
     def _token(self, _: ResourceRequest, review: JsonObject) -> JsonObject:
         token = string_at(review, "spec", "token")
-        audiences = [str(one) for one in list_at(review, "spec", "audiences")]
+        audiences = [str(audience) for audience in list_at(review, "spec", "audiences")]
         if not token:
             problem = "token is required for TokenReview in authentication"
             raise bad_request(problem)
@@ -138,8 +138,8 @@ def _action(spec: JsonObject) -> Action:
 
 
 def _selected_node(selector: JsonObject) -> str:
-    for one in list_at(selector, "requirements"):
-        match one:
+    for requirement in list_at(selector, "requirements"):
+        match requirement:
             case {"key": key, "operator": "In", "values": [str(node)]} if key == NODE_NAME:
                 return node
     return selected(string_at(selector, "rawSelector"), NODE_NAME)

@@ -110,7 +110,9 @@ def _sizes(spec: JsonObject, sent: JsonObject) -> JsonObject:
     }
     for name in ("containers", "initContainers"):
         stored, given = list_at(spec, name), list_at(sent, name)
-        if [one.get("name") for one in stored] != [one.get("name") for one in given]:
+        if [container.get("name") for container in stored] != [
+            container.get("name") for container in given
+        ]:
             resized[name] = sent.get(name)  # for validation to refuse
         elif stored:
             resized[name] = [

@@ -22,7 +22,11 @@ def is_web_socket(request: web.BaseRequest) -> bool:
 def offered_protocols(request: web.BaseRequest) -> list[str]:
     """Return the subprotocols that the client offers, except the one that carries its token."""
     offered = ",".join(request.headers.getall(_PROTOCOLS, [])).split(",")
-    return [one for one in map(str.strip, offered) if one and not one.startswith(_BEARER)]
+    return [
+        protocol
+        for protocol in map(str.strip, offered)
+        if protocol and not protocol.startswith(_BEARER)
+    ]
 
 
 class NoTransport:
@@ -46,7 +50,7 @@ async def send_events(request: web.BaseRequest, chunks: AsyncIterator[bytes]) ->
 async def send_log(request: web.BaseRequest, chunks: AsyncIterator[bytes]) -> web.StreamResponse:
     """Send an empty message, then the bytes; in base64 if the client wants only text."""
     offered = offered_protocols(request)
-    protocol = next((one for one in offered if one in (_BINARY, _BASE64)), "")
+    protocol = next((name for name in offered if name in (_BINARY, _BASE64)), "")
 
     async def messages() -> AsyncIterator[bytes | str]:
         yield b"" if protocol != _BASE64 else ""

@@ -260,8 +260,8 @@ def _outcome(response: web.StreamResponse, rule: Rule, *, is_resource: bool = Fa
 def _without_managed_fields(value: JsonValue) -> JsonValue:
     """Remove them in place: from an object, or from the objects of a list or table."""
     rows = [object_at(row, "object") for row in list_at(value, "rows")]
-    for one in (value, *list_at(value, "items"), *rows):
-        object_at(one, "metadata").pop("managedFields", None)
+    for obj in (value, *list_at(value, "items"), *rows):
+        object_at(obj, "metadata").pop("managedFields", None)
     return value
 
 

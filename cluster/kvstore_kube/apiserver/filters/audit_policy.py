@@ -57,7 +57,7 @@ class Rule(msgspec.Struct, rename="camel", frozen=True):
         if any(wanted and set(wanted).isdisjoint(actual) for wanted, actual in conditions):
             return False
         if self.resources:
-            return bool(action.resource) and any(one.matches(action) for one in self.resources)
+            return bool(action.resource) and any(group.matches(action) for group in self.resources)
         return not self.paths or (
             not action.resource and any(_covers(path, action.path) for path in self.paths)
         )
@@ -78,7 +78,7 @@ class Policy(msgspec.Struct, rename="camel", frozen=True):
 
     def decide(self, user: User | None, action: Action) -> Rule:
         """Return the level and the omissions for a request, with the policy's own filled in."""
-        rule = next((one for one in self.rules if one.matches(user, action)), Rule("None"))
+        rule = next((rule for rule in self.rules if rule.matches(user, action)), Rule("None"))
         own = rule.omit_managed_fields
         return Rule(
             rule.level,
@@ -113,8 +113,8 @@ def _problems(rule: Rule) -> Iterator[str]:
             yield f"{where} rules must begin with a '/' character"
         if "*" in path[:-1]:
             yield f"{where} wildcards '*' must be the final character of the rule"
-    for one in rule.resources:
-        if one.group not in ("", "*"):
-            yield from (f"resources.group: {problem}" for problem in dns_subdomain(one.group))
-        if one.resource_names and not one.resources:
+    for group in rule.resources:
+        if group.group not in ("", "*"):
+            yield from (f"resources.group: {problem}" for problem in dns_subdomain(group.group))
+        if group.resource_names and not group.resources:
             yield "resources.resourceNames: using resourceNames requires at least one resource"

@@ -116,7 +116,7 @@ class Faults(Filter):
     async def _add(self, exchange: Exchange) -> web.Response:
         spec = self._checked(await read_body(exchange.http))
         if len(self._faults) >= FAULTS_MAX:
-            spent = next((one for one in self._faults if one.is_spent), None)
+            spent = next((fault for fault in self._faults if fault.is_spent), None)
             if spent is None:
                 raise bad_request(f"there are {FAULTS_MAX} faults: remove some")
             self._remove(spent)
@@ -143,8 +143,9 @@ class Faults(Filter):
         # A misspelled resource would hit nothing, and the test would pass for no reason.
         part = spec.resource.partition("/")[2]
         if not any(
-            spec.names_resource(one.group, one.plural) and (not part or one.subresource(part))
-            for one in self._context.resources.discovered()
+            spec.names_resource(resource.group, resource.plural)
+            and (not part or resource.subresource(part))
+            for resource in self._context.resources.discovered()
         ):
             raise bad_request(f"invalid fault: resource: {spec.resource} is not served")
         return spec
@@ -161,8 +162,8 @@ class Faults(Filter):
         )
 
     def _hitting(self, exchange: Exchange, kinds: tuple[str, ...]) -> Fault | None:
-        faults: Iterator[Fault] = (one for one in self._faults if one.spec.kind in kinds)
-        found = next((one for one in faults if self._is_hit(one, exchange)), None)
+        faults: Iterator[Fault] = (fault for fault in self._faults if fault.spec.kind in kinds)
+        found = next((fault for fault in faults if self._is_hit(fault, exchange)), None)
         if found is not None:
             exchange.annotations[FAULT_ANNOTATION] = found.spec.kind
         return found

@@ -108,9 +108,9 @@ def _changed(old: Any, new: Any, path: str, depth: int) -> Iterator[str]:
 def _members(value: Any, path: str) -> dict[str, Any] | None:
     """Return the members of an object, or of a list of named items such as conditions, by path."""
     if isinstance(value, dict):
-        return {f"{path}.{key}" if path else key: one for key, one in value.items()}
+        return {f"{path}.{key}" if path else key: field for key, field in value.items()}
     if isinstance(value, list):
-        names = [string_at(one, "name") or string_at(one, "type") for one in value]
+        names = [string_at(item, "name") or string_at(item, "type") for item in value]
         if all(names) and len(set(names)) == len(names):
-            return {f"{path}[{name}]": one for name, one in zip(names, value, strict=True)}
+            return {f"{path}[{name}]": item for name, item in zip(names, value, strict=True)}
     return None

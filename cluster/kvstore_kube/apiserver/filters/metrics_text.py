@@ -131,9 +131,9 @@ def _admissions(measured: Measurements) -> Iterator[Metric]:
 
 def _storage(context: ServerContext, store_bytes: int | None) -> Iterator[Metric]:
     counts = {
-        (one.group, one.plural): context.cache.count(context.prefix(one))
-        for one in context.resources
-        if "list" in one.verbs and one.plural not in _NOT_STORED
+        (resource.group, resource.plural): context.cache.count(context.prefix(resource))
+        for resource in context.resources
+        if "list" in resource.verbs and resource.plural not in _NOT_STORED
     }
     yield _gauge(
         "apiserver_storage_objects",

@@ -49,7 +49,7 @@ class RbacUsage:
             return
         usage = self._users.setdefault(name, _Usage())
         # Roles that everyone has, such as the one for discovery, are not the user's to trim.
-        own = replace(user, groups=tuple(one for one in user.groups if one not in _EVERYONE))
+        own = replace(user, groups=tuple(group for group in user.groups if group not in _EVERYONE))
         for grant in self._rbac.grants(own):
             if grant.role not in usage.held and not self._has_room():
                 continue
@@ -75,7 +75,11 @@ class RbacUsage:
         found = []
         for name, usage in sorted(self._users.items()):
             unused = {
-                role: [one for one in _singles(rules) if one not in usage.used.get(role, ())]
+                role: [
+                    permission
+                    for permission in _singles(rules)
+                    if permission not in usage.used.get(role, ())
+                ]
                 for role, rules in usage.held.items()
             }
             parts = {

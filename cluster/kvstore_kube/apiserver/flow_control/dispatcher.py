@@ -49,7 +49,7 @@ class FlowControl:
         """
         self._refresh()
         digest = _digest(user, info)
-        schema = next((one for one in self._schemas if one.matches(digest)), None)
+        schema = next((schema for schema in self._schemas if schema.matches(digest)), None)
         if schema is None or info.subresource in CONNECTING:
             yield {}
             return
@@ -77,7 +77,7 @@ class FlowControl:
         A lender never waits for its seats to come back, so the total may be exceeded for a while.
         """
         level, own = self._levels.get(name), self._queues[name]
-        if level is None or sum(one.taken for one in self._queues.values()) >= self._seats:
+        if level is None or sum(queue.taken for queue in self._queues.values()) >= self._seats:
             return False
         percent_max = level.borrowing_percent_max
         if percent_max is not None and own.taken >= own.seats * (1 + percent_max / 100):
@@ -94,20 +94,22 @@ class FlowControl:
             return
         self._seen = seen
         found, configured = (
-            [one.decoded() for one in self._cache.range(f"{self._root}{partition}/")]
+            [entry.decoded() for entry in self._cache.range(f"{self._root}{partition}/")]
             for partition in _PARTITIONS
         )
         # The catch-all schema is the last default that bootstrap creates.
-        if _LAST_DEFAULT not in {one["metadata"]["name"] for one in found}:
+        if _LAST_DEFAULT not in {obj["metadata"]["name"] for obj in found}:
             result = list(default_levels.objects())
             found, configured = _of(result, "FlowSchema"), _of(result, "PriorityLevelConfiguration")
         self._levels = flow_control.levels(configured)
-        self._schemas = [one for one in flow_control.schemas(found) if one.level in self._levels]
+        self._schemas = [
+            schema for schema in flow_control.schemas(found) if schema.level in self._levels
+        ]
         self._resize()
 
     def _resize(self) -> None:
         """Recompute each level's seats. Running and queued requests are not affected."""
-        shares = sum(one.shares for one in self._levels.values() if not one.is_exempt)
+        shares = sum(level.shares for level in self._levels.values() if not level.is_exempt)
         for level in self._levels.values():
             empty = FairQueue(0, waiting_max=0, may_borrow=partial(self._may_borrow, level.name))
             queue = self._queues.setdefault(level.name, empty)
@@ -116,7 +118,7 @@ class FlowControl:
 
 
 def _of(objects: list[JsonObject], kind: str) -> list[JsonObject]:
-    return [one for one in objects if one["kind"] == kind]
+    return [obj for obj in objects if obj["kind"] == kind]
 
 
 def _digest(user: User, info: RequestInfo) -> RequestAttributes:

@@ -156,8 +156,8 @@ class Aggregation:
         self._settle_fallbacks(self._remote_services())
 
     def _settle_fallbacks(self, services: list[Entry]) -> None:
-        taken = {string_at(one.decoded(), "spec", "group") for one in services}
-        kept = tuple(one for one in self._fallbacks if one.group not in taken)
+        taken = {string_at(entry.decoded(), "spec", "group") for entry in services}
+        kept = tuple(resource for resource in self._fallbacks if resource.group not in taken)
         self._context.resources.set_fallbacks(kept)
 
     def _remote_services(self) -> list[Entry]:
@@ -243,12 +243,14 @@ class Aggregation:
 
         async def change(live: JsonObject) -> JsonObject:
             present = list_at(live, "status", "conditions")
-            before: JsonObject = next((one for one in present if one["type"] == "Available"), {})
+            before: JsonObject = next(
+                (condition for condition in present if condition["type"] == "Available"), {}
+            )
             if before.items() >= wanted.items():
                 return live
             since = before.get("lastTransitionTime") if before.get("status") == status else None
             condition = wanted | {"lastTransitionTime": since or self._context.now()}
-            others = [one for one in present if one.get("type") != "Available"]
+            others = [condition for condition in present if condition.get("type") != "Available"]
             status_now = object_at(live, "status") | {"conditions": [condition, *others]}
             return rules.owned_by_update(call, live | {"status": status_now}, live)
 
@@ -326,25 +328,25 @@ def _resources(group: str, version: str, document: JsonObject) -> Iterator[Resou
     listed: list[JsonObject] = list_at(document, "resources") or [{}]
     parents: dict[str, JsonObject] = {}
     parts: dict[str, list[Subresource]] = {}
-    for one in listed:
-        plural, _, part = string_at(one, "name").partition("/")
+    for described in listed:
+        plural, _, part = string_at(described, "name").partition("/")
         if part:
-            kind = _kind(group, version, one)
-            parts.setdefault(plural, []).append(Subresource(part, _texts(one, "verbs"), kind))
-            parents.setdefault(plural, {"namespaced": one.get("namespaced")})
+            kind = _kind(group, version, described)
+            parts.setdefault(plural, []).append(Subresource(part, _texts(described, "verbs"), kind))
+            parents.setdefault(plural, {"namespaced": described.get("namespaced")})
         else:
-            parents[plural] = one
-    for plural, one in parents.items():
+            parents[plural] = described
+    for plural, described in parents.items():
         yield Resource(
             group=group,
             version=version,
-            kind=string_at(one, "kind"),
+            kind=string_at(described, "kind"),
             plural=plural,
-            singular=string_at(one, "singularName"),
-            is_namespaced=one.get("namespaced") is True,
-            verbs=_texts(one, "verbs"),
-            short_names=_texts(one, "shortNames"),
-            categories=_texts(one, "categories"),
+            singular=string_at(described, "singularName"),
+            is_namespaced=described.get("namespaced") is True,
+            verbs=_texts(described, "verbs"),
+            short_names=_texts(described, "shortNames"),
+            categories=_texts(described, "categories"),
             subresources=tuple(parts.get(plural, ())),
         )
 

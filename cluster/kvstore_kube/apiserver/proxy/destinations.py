@@ -32,9 +32,11 @@ def is_allowed(
         return False
     has_ranges = False
     for node in nodes:
-        ranges = [one for one in _pod_ranges(node) if one.network_address.is_loopback]
-        own = [_address(string_at(one, "address")) for one in list_at(node, "status", "addresses")]
-        if address in own or any(address in one for one in ranges):
+        ranges = [network for network in _pod_ranges(node) if network.network_address.is_loopback]
+        own = [
+            _address(string_at(entry, "address")) for entry in list_at(node, "status", "addresses")
+        ]
+        if address in own or any(address in network for network in ranges):
             return True
         has_ranges = has_ranges or bool(ranges)
     return not has_ranges

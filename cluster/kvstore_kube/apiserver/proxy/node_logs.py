@@ -62,7 +62,9 @@ def chosen_container(pod: JsonObject, wanted: str) -> str:
     """
     name = string_at(pod, "metadata", "name")
     kinds = ("initContainers", "containers", "ephemeralContainers")
-    present = [string_at(one, "name") for kind in kinds for one in list_at(pod, "spec", kind)]
+    present = [
+        string_at(container, "name") for kind in kinds for container in list_at(pod, "spec", kind)
+    ]
     if wanted:
         if wanted not in present:
             raise bad_request(f"container {wanted} is not valid for pod {name}")
@@ -79,9 +81,11 @@ def why_waiting(pod: JsonObject, container: str) -> str:
     statuses: Sequence[JsonObject] = list_at(pod, "status", "containerStatuses")
     statuses = [*statuses, *list_at(pod, "status", "initContainerStatuses")]
     statuses += list_at(pod, "status", "ephemeralContainerStatuses")
-    for one in statuses:
-        if string_at(one, "name") == container and not object_at(one, "lastState", "terminated"):
-            return string_at(one, "state", "waiting", "reason")
+    for status in statuses:
+        if string_at(status, "name") == container and not object_at(
+            status, "lastState", "terminated"
+        ):
+            return string_at(status, "state", "waiting", "reason")
     return ""
 
 
@@ -106,8 +110,8 @@ def kubelet_address(node: JsonObject) -> tuple[str, int]:
     """Return the host and port of a node's kubelet, using the most preferred address type."""
     port = integer_at(node, "status", "daemonEndpoints", "kubeletEndpoint", "Port", default=10250)
     by_kind = {
-        string_at(one, "type"): string_at(one, "address")
-        for one in reversed(list_at(node, "status", "addresses"))
+        string_at(address, "type"): string_at(address, "address")
+        for address in reversed(list_at(node, "status", "addresses"))
     }
     return next((by_kind[kind] for kind in _ADDRESS_ORDER if by_kind.get(kind)), ""), port
 

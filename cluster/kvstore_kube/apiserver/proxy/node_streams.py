@@ -44,7 +44,7 @@ async def run_command(request: ResourceRequest) -> web.StreamResponse:
     Raises:
         ApiError: 400, 404, or the kubelet's error.
     """
-    commands = [("command", one) for one in request.http.query.getall("command", [])]
+    commands = [("command", word) for word in request.http.query.getall("command", [])]
     pod = await _pod(request)
     if not commands:
         raise bad_request("you must specify at least one command for the container")

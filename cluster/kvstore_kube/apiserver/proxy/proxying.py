@@ -126,15 +126,15 @@ async def _resolved(host: str) -> list[str]:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, ValueError) as error:
         raise bad_request(f"lookup {host}: {error}") from None
-    return [str(one[4][0]) for one in found]
+    return [str(address_info[4][0]) for address_info in found]
 
 
 def _pod_address(pod: JsonObject, port: str) -> tuple[str, int]:
     """Return a pod's IP and port; the port defaults to its first container port, or 80."""
     ports = [
-        integer_at(one, "containerPort")
+        integer_at(declared, "containerPort")
         for container in list_at(pod, "spec", "containers")
-        for one in list_at(container, "ports")
+        for declared in list_at(container, "ports")
     ]
     number = _port_number(pod, port) if port else (ports[0] if ports else 80)
     return string_at(pod, "status", "podIP"), number
@@ -149,9 +149,9 @@ def _port_number(pod: JsonObject, port: str) -> int:
     if re.fullmatch("[0-9]{1,5}", port) and int(port) <= _PORT_MAX:
         return int(port)
     for container in list_at(pod, "spec", "containers"):
-        for one in list_at(container, "ports"):
-            if one.get("name") == port:
-                return integer_at(one, "containerPort")
+        for declared in list_at(container, "ports"):
+            if declared.get("name") == port:
+                return integer_at(declared, "containerPort")
     try:
         return socket.getservbyname(port, "tcp")
     except (OSError, ValueError):
@@ -180,9 +180,9 @@ def _service_address(
     name = string_at(service, "metadata", "name")
     ports = list_at(service, "spec", "ports")
     named = [
-        string_at(one, "name")
-        for one in ports
-        if wanted in (string_at(one, "name"), str(integer_at(one, "port")))
+        string_at(declared, "name")
+        for declared in ports
+        if wanted in (string_at(declared, "name"), str(integer_at(declared, "port")))
         or (not wanted and len(ports) == 1)
     ]
     if not named:
@@ -201,7 +201,7 @@ def _is_pod(context: ServerContext, namespace: str, address: JsonObject) -> bool
         return False
     entry = context.find(_PODS, namespace, string_at(address, "targetRef", "name"))
     status = {} if entry is None else object_at(entry.decoded(), "status")
-    own = [status.get("podIP"), *(one.get("ip") for one in list_at(status, "podIPs"))]
+    own = [status.get("podIP"), *(pod_ip.get("ip") for pod_ip in list_at(status, "podIPs"))]
     return string_at(address, "ip") in own
 
 

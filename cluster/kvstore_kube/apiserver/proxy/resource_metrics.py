@@ -78,18 +78,18 @@ class ResourceMetrics:
         is_pod = resource.is_namespaced
         path = ("spec", "nodeName") if is_pod else ("metadata", "name")
         self._nodes = {k: v for k, v in self._nodes.items() if self._context.find(_NODES, "", k)}
-        nodes = sorted({string_at(one, *path) for one in objects})
+        nodes = sorted({string_at(obj, *path) for obj in objects})
         by_node = dict(zip(nodes, await asyncio.gather(*map(self._usages, nodes)), strict=True))
         head = {"kind": resource.kind, "apiVersion": resource.api_version}
         items = []
-        for one in objects:
-            usages = by_node[string_at(one, *path)]
+        for obj in objects:
+            usages = by_node[string_at(obj, *path)]
             if is_pod:
-                fields = resource_metrics.pod_metrics(one, usages)
+                fields = resource_metrics.pod_metrics(obj, usages)
             else:
                 fields = resource_metrics.node_metrics(usages)
             if fields is not None:
-                metadata = {k: v for k, v in one["metadata"].items() if k in _SHOWN}
+                metadata = {k: v for k, v in obj["metadata"].items() if k in _SHOWN}
                 metadata["creationTimestamp"] = self._context.now()
                 items.append(head | {"metadata": metadata} | fields)
         return items
@@ -104,7 +104,7 @@ class ResourceMetrics:
         wanted = list_options(request.http.query, is_watch=False)
         chosen = selection(stored, wanted.label_selector, wanted.field_selector)
         entries = context.cache.range(context.prefix(stored, info.namespace))
-        return [one.decoded() for one in entries if chosen.selects(one)]
+        return [entry.decoded() for entry in entries if chosen.selects(entry)]
 
     async def _usages(self, name: str) -> dict[Key, Usage]:
         entry = self._context.find(_NODES, "", name)
@@ -123,8 +123,8 @@ class ResourceMetrics:
             last.at, last.readings = self._context.clock.monotonic(), now
             last.usages = {
                 key: usage
-                for key, one in now.items()
-                if (usage := resource_metrics.usage(before.get(key), one))
+                for key, reading in now.items()
+                if (usage := resource_metrics.usage(before.get(key), reading))
             }
             return last.usages
 
@@ -137,9 +137,9 @@ class ResourceMetrics:
         try:
             text, now = await self._read(url), self._context.clock.unix()
             return resource_metrics.readings(
-                (one.name, one.labels, one.value, float(one.timestamp or now))
+                (sample.name, sample.labels, sample.value, float(sample.timestamp or now))
                 for family in text_string_to_metric_families(text)
-                for one in family.samples
+                for sample in family.samples
             )
         except (aiohttp.ClientError, OSError, ValueError, IndexError, OverflowError) as error:
             why = str(error) or type(error).__name__

@@ -38,7 +38,9 @@ def conversion_of(resource: Resource) -> Conversion | None:
     """Return the conversion of a resource; None if it is stored as it is served."""
     if "beta" in resource.version and not resource.is_custom:  # served only with v1's schema
         versions = (f"{resource.group}/v1", resource.api_version)
-        return Conversion(*(partial(_renamed, names={}, api_version=one) for one in versions))
+        return Conversion(
+            *(partial(_renamed, names={}, api_version=version) for version in versions)
+        )
     return _CONVERSIONS.get((resource.group, resource.version, resource.plural))
 
 
@@ -54,7 +56,7 @@ def _event_to_stored(event: JsonObject) -> JsonObject:
 
 def _event_to_served(event: JsonObject) -> JsonObject:
     names = {stored: served for served, stored in _EVENT_FIELDS.items()}
-    event = {name: one for name, one in event.items() if one or name not in _ALWAYS_IN_CORE}
+    event = {name: value for name, value in event.items() if value or name not in _ALWAYS_IN_CORE}
     return _renamed(event, names, "events.k8s.io/v1")
 
 

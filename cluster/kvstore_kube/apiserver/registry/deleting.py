@@ -181,7 +181,7 @@ async def delete_collection(
     listed = await list_objects(call, listing, selection)
     for entry in listed.entries:
         obj = entry.decoded()
-        one = RegistryCall(
+        object_call = RegistryCall(
             context=call.context,
             resource=call.resource,
             user=call.user,
@@ -192,7 +192,7 @@ async def delete_collection(
             warnings=call.warnings,
         )
         try:
-            await delete(one, options)
+            await delete(object_call, options)
         except ApiError as error:
             if error.reason != "NotFound":
                 raise  # NotFound is fine: the object was deleted concurrently

@@ -81,7 +81,7 @@ async def _marked(call: RegistryCall, options: DeleteOptions) -> DeleteOptions:
     async def change(pod: JsonObject) -> JsonObject:
         deleting.check_preconditions(call, options, pod)
         conditions = list_at(pod, "status", "conditions")
-        if not any(one.get("type") == condition["type"] for one in conditions):
+        if not any(present.get("type") == condition["type"] for present in conditions):
             pod["status"] = object_at(pod, "status") | {"conditions": [*conditions, condition]}
         return pod
 
@@ -94,8 +94,8 @@ async def _marked(call: RegistryCall, options: DeleteOptions) -> DeleteOptions:
 def _is_free(pod: JsonObject, budget: JsonObject) -> bool:
     """Whether the eviction bypasses the budget: the pod is not ready, and the policy allows it."""
     if any(
-        one.get("type") == "Ready" and one.get("status") == "True"
-        for one in list_at(pod, "status", "conditions")
+        condition.get("type") == "Ready" and condition.get("status") == "True"
+        for condition in list_at(pod, "status", "conditions")
     ):
         return False
     if string_at(budget, "spec", "unhealthyPodEvictionPolicy") == "AlwaysAllow":
@@ -138,7 +138,7 @@ async def _take(call: RegistryCall, name: str) -> None:
         }
         return budget
 
-    one = RegistryCall(
+    budget_call = RegistryCall(
         context=call.context,
         resource=BUDGETS,
         user=call.user,
@@ -148,7 +148,7 @@ async def _take(call: RegistryCall, name: str) -> None:
         options=call.options,
     )
     try:
-        await writing.modify(one, change)
+        await writing.modify(budget_call, change)
     except ApiError as error:
         if error.reason != "NotFound":
             raise  # a budget that was deleted meanwhile does not matter

@@ -70,7 +70,9 @@ def _built_in(
     call: RegistryCall, obj: JsonObject, api_version: str
 ) -> tuple[JsonObject, Schema] | None:
     _check_syntax(api_version)
-    versions = {one.api_version: one for one in call.context.resources.versions(call.resource)}
+    versions = {
+        version.api_version: version for version in call.context.resources.versions(call.resource)
+    }
     if api_version not in versions:
         return None
     conversion = conversion_of(versions.get(obj["apiVersion"], call.resource))
@@ -88,7 +90,7 @@ def owned_by_create(call: RegistryCall, new: JsonObject, old: JsonObject | None)
             return obj, rules.schema(call.resource)
         _check_syntax(api_version)
         versions = call.context.resources.versions(call.resource)
-        is_known = any(one.api_version == api_version for one in versions)
+        is_known = any(version.api_version == api_version for version in versions)
         return (obj, rules.schema(call.resource)) if is_known else None
 
     return rules.owned_by_update(call, new, old, convert)

@@ -57,10 +57,10 @@ class Selection:
     @property
     def wanted(self) -> IndexFilter:
         """The first equality requirement on a kind-specific field, used to index watchers."""
-        for one in self.fields.requirements:
-            if not one.negated and one.field in self.resource.fields:
-                name = f"{self.resource.api_version} {one.field}"
-                return IndexFilter(name, one.value, partial(self._field, one.field))
+        for requirement in self.fields.requirements:
+            if not requirement.negated and requirement.field in self.resource.fields:
+                name = f"{self.resource.api_version} {requirement.field}"
+                return IndexFilter(name, requirement.value, partial(self._field, requirement.field))
         return NO_FILTER
 
     def _field(self, name: str, entry: Entry) -> str:
@@ -104,7 +104,10 @@ def field_values(resource: Resource, stored: JsonObject) -> dict[str, str]:
         METADATA_NAMESPACE: string_at(obj, "metadata", "namespace"),
     }
     for name, path in resource.fields.items():
-        found = (_text(member(obj, *one.split(".")), one) for one in path.split("|"))
+        found = (
+            _text(member(obj, *alternative.split(".")), alternative)
+            for alternative in path.split("|")
+        )
         values[name] = next(filter(None, found), "")
     return values
 
@@ -113,7 +116,7 @@ def _text(value: object, path: str) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, list):  # status.podIPs
-        return ",".join(string_at(one, "ip") for one in value)
+        return ",".join(string_at(address, "ip") for address in value)
     if value is None:
         return _ZEROS.get(path, "")
     return str(value)

@@ -36,7 +36,9 @@ def fixed_metadata(resource: Resource) -> frozenset[str]:
 def with_status_of(resource: Resource, new: JsonObject, old: JsonObject) -> JsonObject:
     """Return `old` with the parts of `new` that a write through `status` may change."""
     fixed = fixed_metadata(resource)
-    metadata = {name: one for name, one in new["metadata"].items() if name not in fixed}
-    metadata |= {name: one for name, one in old["metadata"].items() if name in fixed}
-    result = {name: one for name, one in old.items() if name != "status"} | {"metadata": metadata}
+    metadata = {name: value for name, value in new["metadata"].items() if name not in fixed}
+    metadata |= {name: value for name, value in old["metadata"].items() if name in fixed}
+    result = {name: value for name, value in old.items() if name != "status"} | {
+        "metadata": metadata
+    }
     return result if new.get("status") is None else result | {"status": new["status"]}

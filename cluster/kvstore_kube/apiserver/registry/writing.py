@@ -266,7 +266,7 @@ async def _updated(
     new = owns(call, new, old) if owns else await field_managers.owned_by_update(call, new, old)
     await strategy.prepare_update(call, new, old)
     is_scale = call.subresource == "scale"  # admission then sees the Scale
-    seen = [scale_of(resource, one) if is_scale else one for one in (new, old)]
+    seen = [scale_of(resource, obj) if is_scale else obj for obj in (new, old)]
     attributes = call.attributes(Operation.UPDATE, *seen)
     await context.mutate(attributes)
     if is_scale:

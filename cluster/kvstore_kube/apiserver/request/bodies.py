@@ -149,17 +149,17 @@ def _check_yaml(value: Any) -> None:
     """Reject YAML that JSON cannot express."""
     waiting = [value]
     while waiting:
-        one = waiting.pop()
-        if isinstance(one, dict):
-            if not all(isinstance(key, str) for key in one):
+        node = waiting.pop()
+        if isinstance(node, dict):
+            if not all(isinstance(key, str) for key in node):
                 raise bad_request("error converting YAML to JSON: a key is not a string")
-            waiting += one.values()
-        elif isinstance(one, list):
-            waiting += one
-        elif isinstance(one, float) and not math.isfinite(one):
-            raise bad_request(f"error converting YAML to JSON: json: unsupported value: {one}")
-        elif not (one is None or isinstance(one, str | int | float | bool)):
-            raise bad_request(f"error converting YAML to JSON: unsupported {type(one).__name__}")
+            waiting += node.values()
+        elif isinstance(node, list):
+            waiting += node
+        elif isinstance(node, float) and not math.isfinite(node):
+            raise bad_request(f"error converting YAML to JSON: json: unsupported value: {node}")
+        elif not (node is None or isinstance(node, str | int | float | bool)):
+            raise bad_request(f"error converting YAML to JSON: unsupported {type(node).__name__}")
 
 
 def _from_protobuf(body: bytes, kind: Kind) -> JsonObject:

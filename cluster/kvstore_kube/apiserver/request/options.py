@@ -107,7 +107,9 @@ def delete_options(
         given = dict(query)
         if "gracePeriodSeconds" in given:
             given["gracePeriodSeconds"] = integer("gracePeriodSeconds", given["gracePeriodSeconds"])
-        given |= {one: is_true(given[one]) for one in ("orphanDependents", UNSAFE) if one in given}
+        given |= {
+            name: is_true(given[name]) for name in ("orphanDependents", UNSAFE) if name in given
+        }
     errors = _dry_run_errors(dry_run)
     propagation = given.get("propagationPolicy") or ""
     orphans = given.get("orphanDependents")

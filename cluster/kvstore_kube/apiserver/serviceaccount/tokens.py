@@ -116,7 +116,7 @@ class TokenSigner:
             raise BadToken("the token has an unknown issuer")
         self._check_time(claims)
         given = claims["aud"] if isinstance(claims["aud"], list) else [claims["aud"]]
-        return _account(claims), [one for one in wanted if one in given]
+        return _account(claims), [audience for audience in wanted if audience in given]
 
     def _key_of(self, header: Mapping[str, Any]) -> VerificationKey:
         """Return the key that the `kid` header names; without one, the signing key."""

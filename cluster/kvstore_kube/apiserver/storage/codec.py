@@ -14,7 +14,9 @@ from kvstore_kube.kube_api.objects import JsonObject
 
 _METADATA = b'"metadata":{'
 _HEAD_BYTES_MAX = 512
-_ESCAPED_BY_GO = tuple((one.encode(), b"\\u%04x" % ord(one)) for one in "<>&\u2028\u2029")
+_ESCAPED_BY_GO = tuple(
+    (character.encode(), b"\\u%04x" % ord(character)) for character in "<>&\u2028\u2029"
+)
 """Escaped as in Go, because clients compare DaemonSet and revision templates byte by byte."""
 _decode = msgspec.json.Decoder().decode
 

@@ -267,7 +267,7 @@ class Watchers:
     def concerned(self, change: Change) -> list[Watcher]:
         """Return the watchers whose filter matches the object before or after the change."""
         found: list[Watcher] = []
-        entries = [one for one in (change.previous, change.entry) if one is not None]
+        entries = [entry for entry in (change.previous, change.entry) if entry is not None]
         for value_of, by_value in self._fields.values():
             try:
                 values = {value_of(entry): None for entry in entries}

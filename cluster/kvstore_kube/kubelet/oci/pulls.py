@@ -93,7 +93,7 @@ class Pulls:
 
     def forget(self, pod_uid: str, container: str = "") -> None:
         """Cancel the pulls of a pod, or of one of its containers."""
-        for key in [one for one in self._tasks if one[0] == pod_uid and container in ("", one[1])]:
+        for key in [key for key in self._tasks if key[0] == pod_uid and container in ("", key[1])]:
             self._tasks.pop(key).cancel()
 
     async def run(self) -> None:
@@ -145,7 +145,7 @@ class Pulls:
 
     async def _logins(self, pod: JsonObject) -> list[JsonObject]:
         found, namespace = [], string_at(pod, "metadata", "namespace")
-        names = (string_at(one, "name") for one in list_at(pod, "spec", "imagePullSecrets"))
+        names = (string_at(secret, "name") for secret in list_at(pod, "spec", "imagePullSecrets"))
         for name in filter(None, names):
             try:
                 found.append(logins_of(await self._api.get(Ref(SECRETS, namespace, name))))

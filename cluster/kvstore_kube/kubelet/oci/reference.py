@@ -45,7 +45,7 @@ class Reference(NamedTuple):
         if len(key) > _NAME_CHARACTERS_MAX:
             return False
         own, wanted = (
-            re.split("([.:])", _ALIASES.get(one, one)) for one in (self.registry, registry)
+            re.split("([.:])", _ALIASES.get(host, host)) for host in (self.registry, registry)
         )
         is_host = own == wanted or (len(own) == len(wanted) and all(map(fnmatchcase, own, wanted)))
         return is_host and self.repository.startswith(re.sub(r"^v[12](/|$)", "", path))

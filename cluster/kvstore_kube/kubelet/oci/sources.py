@@ -58,14 +58,14 @@ async def pull(
                 tools.run, *prefix, directory=draft, check=check, descriptors=[file.fileno()]
             )
             manifest = await run(
-                "skopeo", "inspect", "--raw", *(f"--{one}" for one in flags), f"docker://{name}"
+                "skopeo", "inspect", "--raw", *(f"--{flag}" for flag in flags), f"docker://{name}"
             )
             digest = f"sha256:{hashlib.sha256(manifest).hexdigest()}"
             if name.digest not in ("", digest):
                 raise ImageError(f"the registry sent a manifest with the digest {digest}")
             if not store.has(digest):
                 source = f"docker://{name._replace(digest=digest)}"  # the tag may move meanwhile
-                await run(*_COPY, *(f"--src-{one}" for one in flags), source, f"oci:{_LAYOUT}")
+                await run(*_COPY, *(f"--src-{flag}" for flag in flags), source, f"oci:{_LAYOUT}")
                 await _unpack(store, draft, digest)
         return store.name(name, digest, is_loaded=False)
 
@@ -121,7 +121,7 @@ def _describe(archive: Path) -> tuple[JsonObject, list[str], list[str]]:
         text = "it is neither an ELF program nor a complete image archive (tar, gzip, bzip2 or xz)"
         raise ImageError(text) from error
     docker, oci = list_at(indexes, "manifest.json"), list_at(indexes, "index.json", "manifests")
-    count = len(docker or {string_at(one, "digest") for one in oci})
+    count = len(docker or {string_at(entry, "digest") for entry in oci})
     if count != 1:
         raise ImageError(f"expected an archive of one image, found {count} images")
     digests = list(_digests(oci, indexes))
@@ -154,7 +154,7 @@ def _digests(entries: list[JsonObject], manifests: JsonObject) -> Iterator[str]:
 def _name_of(entry: JsonObject) -> str:
     keys = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
     names = (string_at(entry, "annotations", key) for key in keys)
-    return next((one for one in names if ":" in one), "")  # others are only tags
+    return next((name for name in names if ":" in name), "")  # others are only tags
 
 
 async def _unpack(store: ImageStore, draft: Path, digest: str) -> None:
@@ -176,9 +176,12 @@ async def load_program(store: ImageStore, program: Path, name: str, user: str = 
         raise ImageError(
             f"the program is for another architecture; build it for linux/{architecture()}"
         )
-    files = {f"/{program.name}": program, **{one: Path(one) for one in libraries_of(program)}}
+    files = {
+        f"/{program.name}": program,
+        **{library: Path(library) for library in libraries_of(program)},
+    }
     # The image has no ld.so.cache, so the loader knows only its built-in directories.
-    folders = sorted({str(Path(one).parent) for one in files})
+    folders = sorted({str(Path(path).parent) for path in files})
     env = ["PATH=/", f"LD_LIBRARY_PATH={':'.join(folders)}"]
     config = {"Entrypoint": [f"/{program.name}"], "Env": env, "User": user}
     contents = hashlib.sha256(json.dumps(config).encode())

@@ -62,12 +62,12 @@ class ImageStore:
     def _pinned(self, name: Reference) -> JsonObject | None:
         """Return the entry of a tag in the same repository that has this name's digest."""
         found = [
-            one
-            for one in (self._entries().values() if name.digest else ())
-            if name.digest in (one["digest"], *one.get("other_digests", ()))
-            and one["name"].startswith(f"{name.registry}/{name.repository}:")
+            entry
+            for entry in (self._entries().values() if name.digest else ())
+            if name.digest in (entry["digest"], *entry.get("other_digests", ()))
+            and entry["name"].startswith(f"{name.registry}/{name.repository}:")
         ]
-        return max(found, key=lambda one: one["is_loaded"], default=None)
+        return max(found, key=lambda entry: entry["is_loaded"], default=None)
 
     def _entries(self) -> dict[Path, JsonObject]:
         found = {}
@@ -157,7 +157,9 @@ class ImageStore:
         entries = self._entries()
         is_short = shutil.disk_usage(self.directory).free < _SHORT_BELOW_BYTES
         for image in self.directory.glob("unpacked/*"):
-            names = [file for file, one in entries.items() if one["digest"].endswith(image.name)]
+            names = [
+                file for file, entry in entries.items() if entry["digest"].endswith(image.name)
+            ]
             users = image / "users"
             for link in users.iterdir():
                 if not link.exists():

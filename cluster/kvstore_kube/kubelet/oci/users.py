@@ -30,8 +30,8 @@ def with_user(pod: JsonObject, container: JsonObject, rootfs: Path, default: str
         text = f"container has runAsNonRoot and image has non-numeric user ({user}); set runAsUser"
         raise CannotStart("CreateContainerConfigError", text)
     uid = _number("user", user or "0", users)
-    entries = (one for one in users if int(one[1]) == uid)  # several names may share a UID
-    name, _, primary = min(entries, key=lambda one: one[0] != user, default=(None, "", "0"))
+    entries = (entry for entry in users if int(entry[1]) == uid)  # several names may share a UID
+    name, _, primary = min(entries, key=lambda entry: entry[0] != user, default=(None, "", "0"))
     gid = _number("group", str(context.get("runAsGroup", group or primary)), groups)
     more = [gid, *list_at(context, "supplementalGroups")]
     if context.get("supplementalGroupsPolicy") != "Strict":
@@ -43,7 +43,7 @@ def with_user(pod: JsonObject, container: JsonObject, rootfs: Path, default: str
 def _number(kind: str, wanted: str, entries: list[tuple[str, str, str]]) -> int:
     number = wanted
     if not re.fullmatch(_NUMBER, wanted):
-        number = ({"root": "0"} | {name: one for name, one, _ in entries}).get(wanted, "")
+        number = ({"root": "0"} | {name: number for name, number, _ in entries}).get(wanted, "")
     if not number or int(number) > _ID_MAX:
         raise CannotStart("CreateContainerError", f'the image has no {kind} "{wanted}"')
     return int(number)

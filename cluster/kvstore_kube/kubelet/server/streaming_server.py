@@ -152,6 +152,6 @@ def _spdy_protocol(request: web.Request, served: str) -> str:
     if not request.headers.get("Upgrade", "").upper().startswith("SPDY/3.1"):
         raise web.HTTPBadRequest(text="Upgrade request required")
     offered = ",".join(request.headers.getall("X-Stream-Protocol-Version", [])).split(",")
-    if served not in [one.strip() for one in offered]:
+    if served not in [protocol.strip() for protocol in offered]:
         raise web.HTTPForbidden(text=f"unable to upgrade: the supported protocol is {served}")
     return served

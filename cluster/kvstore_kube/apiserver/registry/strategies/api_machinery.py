@@ -49,9 +49,9 @@ class FlowControlStrategy(Strategy):
         if name not in ("exempt", "catch-all"):
             return []
         fixed = next(
-            one["spec"]
-            for one in default_levels.objects()
-            if (one["kind"], one["metadata"]["name"]) == (call.resource.kind, name)
+            default["spec"]
+            for default in default_levels.objects()
+            if (default["kind"], default["metadata"]["name"]) == (call.resource.kind, name)
         )
         if same(without_member(spec, ("exempt",)), without_member(fixed, ("exempt",))):
             return []
@@ -83,11 +83,11 @@ class FlowSchemaStrategy(FlowControlStrategy):
         else:
             found = ("False", "Found", f"{what} and it exists")
         others = list_at(obj, "status", "conditions")
-        for one in others:
-            if one.get("type") == _DANGLING:
-                if tuple(one.get(part) for part in ("status", "reason", "message")) == found:
+        for condition in others:
+            if condition.get("type") == _DANGLING:
+                if tuple(condition.get(part) for part in ("status", "reason", "message")) == found:
                     return
-                others = [other for other in others if other is not one]
+                others = [other for other in others if other is not condition]
         conditions = [*others, _condition(call, _DANGLING, *found)]
         obj["status"] = object_at(obj, "status") | {"conditions": conditions}
         _own_condition(call, obj, _DANGLING, "api-priority-and-fairness-config-consumer-v1")
@@ -113,8 +113,10 @@ def _own_condition(call: RegistryCall, obj: JsonObject, kind: str, manager: str)
     owners = readable(obj["metadata"].get("managedFields"))
     if not owners:
         return
-    condition = next(one for one in obj["status"]["conditions"] if one.get("type") == kind)
-    fields: JsonObject = {".": {}} | {f"f:{name}": {} for name, one in condition.items() if one}
+    condition = next(
+        condition for condition in obj["status"]["conditions"] if condition.get("type") == kind
+    )
+    fields: JsonObject = {".": {}} | {f"f:{name}": {} for name, value in condition.items() if value}
     paths = paths_of({"f:status": {"f:conditions": {f"k:{compact({'type': kind})}": fields}}})
     owned = Owned(paths, call.context.now(), call.resource.api_version)
     owners[Manager(manager, APPLY, "", "status")] = owned

@@ -64,21 +64,28 @@ class CertificateRequestStrategy(Strategy):
         new["spec"] = old.get("spec", {})
         if not call.subresource:
             return
-        conditions = [dict(one) for one in list_at(new, "status", "conditions")]
-        before = {string_at(one, "type"): one for one in list_at(old, "status", "conditions")}
+        conditions = [dict(condition) for condition in list_at(new, "status", "conditions")]
+        before = {
+            string_at(condition, "type"): condition
+            for condition in list_at(old, "status", "conditions")
+        }
         if call.subresource == "approval":
             new["status"] = dict(object_at(old, "status"))
         else:
             conditions = [
-                dict(before.get(string_at(one, "type"), one)) if _decides(one) else one
-                for one in conditions
+                dict(before.get(string_at(condition, "type"), condition))
+                if _decides(condition)
+                else condition
+                for condition in conditions
             ]
         now = call.context.now()
-        for one in conditions:
-            one["lastUpdateTime"] = one.get("lastUpdateTime") or now
-            last = before.get(string_at(one, "type"), {})
-            unchanged = last.get("lastTransitionTime") if _same_status(one, last) else None
-            one["lastTransitionTime"] = one.get("lastTransitionTime") or unchanged or now
+        for condition in conditions:
+            condition["lastUpdateTime"] = condition.get("lastUpdateTime") or now
+            last = before.get(string_at(condition, "type"), {})
+            unchanged = last.get("lastTransitionTime") if _same_status(condition, last) else None
+            condition["lastTransitionTime"] = (
+                condition.get("lastTransitionTime") or unchanged or now
+            )
         if conditions:
             new["status"] = object_at(new, "status") | {"conditions": conditions}
         else:
@@ -110,18 +117,20 @@ class CertificateRequestStrategy(Strategy):
         before, after = _types(old), _types(new)
         problems = _condition_errors(new)
         problems += [
-            forbidden(_CONDITIONS, f'updates may not remove a condition of type "{one}"')
-            for one in _FINAL
-            if one in before and one not in after
+            forbidden(_CONDITIONS, f'updates may not remove a condition of type "{kind}"')
+            for kind in _FINAL
+            if kind in before and kind not in after
         ]
         if call.subresource == "approval":
             return problems
         problems += [
-            forbidden(_CONDITIONS, f'updates may not add a condition of type "{one}"')
-            for one in DECISIONS
-            if one in after and one not in before
+            forbidden(_CONDITIONS, f'updates may not add a condition of type "{kind}"')
+            for kind in DECISIONS
+            if kind in after and kind not in before
         ]
-        issued, certificate = (string_at(one, "status", "certificate") for one in (old, new))
+        issued, certificate = (
+            string_at(request, "status", "certificate") for request in (old, new)
+        )
         if issued and issued != certificate:
             why = "updates may not modify existing certificate content"
             problems.append(forbidden("status.certificate", why))
@@ -168,14 +177,15 @@ def organizations(request: str) -> list[str]:
     """
     subject = parsed(request).subject
     return [
-        str(one.value) for one in subject.get_attributes_for_oid(x509.oid.NameOID.ORGANIZATION_NAME)
+        str(attribute.value)
+        for attribute in subject.get_attributes_for_oid(x509.oid.NameOID.ORGANIZATION_NAME)
     ]
 
 
 def common_names(request: str) -> list[str]:
     """Like `organizations`, for the common names."""
     found = parsed(request).subject.get_attributes_for_oid(x509.oid.NameOID.COMMON_NAME)
-    return [str(one.value) for one in found]
+    return [str(attribute.value) for attribute in found]
 
 
 def _usage_errors(usages: list[JsonValue]) -> list[FieldError]:
@@ -224,12 +234,12 @@ def _decides(condition: JsonObject) -> bool:
     return condition.get("type") in DECISIONS
 
 
-def _same_status(one: JsonObject, other: JsonObject) -> bool:
-    return one.get("status") == other.get("status")
+def _same_status(condition: JsonObject, other: JsonObject) -> bool:
+    return condition.get("status") == other.get("status")
 
 
 def _types(obj: JsonObject) -> list[str]:
-    return [string_at(one, "type") for one in list_at(obj, "status", "conditions")]
+    return [string_at(condition, "type") for condition in list_at(obj, "status", "conditions")]
 
 
 def _condition_errors(obj: JsonObject) -> list[FieldError]:

@@ -121,7 +121,9 @@ class ServiceAccountStrategy(Strategy):
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Drop the other fields of the references."""
         if secrets := new.get("secrets"):
-            new["secrets"] = [{"name": one["name"]} if "name" in one else {} for one in secrets]
+            new["secrets"] = [
+                {"name": secret["name"]} if "name" in secret else {} for secret in secrets
+            ]
 
 
 class LimitRangeStrategy(Strategy):

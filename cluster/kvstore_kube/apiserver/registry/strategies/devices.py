@@ -26,7 +26,7 @@ class ClaimTemplateStrategy(Strategy):
     async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Check the namespace of a request for admin access."""
         spec = obj["spec"].get("spec", obj["spec"])
-        requests = [one.get("exactly") for one in list_at(spec, "devices", "requests")]
+        requests = [request.get("exactly") for request in list_at(spec, "devices", "requests")]
         return await _admin_errors(call, requests, "spec.devices.requests")
 
 
@@ -37,7 +37,7 @@ class ClaimStrategy(ClaimTemplateStrategy):
         """Drop the reports on devices that this update deallocates."""
         released = set(map(device_id, _results(old))) - set(map(device_id, _results(new)))
         reports = new["status"].pop("devices", ())
-        if kept := [one for one in reports if device_id(one) not in released]:
+        if kept := [report for report in reports if device_id(report) not in released]:
             new["status"]["devices"] = kept
 
     async def update_errors(
@@ -45,7 +45,7 @@ class ClaimStrategy(ClaimTemplateStrategy):
     ) -> list[FieldError]:
         """Check a new allocation with admin access, and the user's permissions."""
         errors = []
-        if not any(one.get("adminAccess") for one in _results(old)):
+        if not any(result.get("adminAccess") for result in _results(old)):
             errors += await _admin_errors(call, _results(new), "status.allocation.devices.results")
         if release.enabled("DRAResourceClaimGranularStatusAuthorization"):
             errors += _permission_errors(call, new["status"], object_at(old, "status"))
@@ -57,7 +57,7 @@ def _results(claim: JsonObject) -> list[JsonObject]:
 
 
 async def _admin_errors(call: RegistryCall, uses: list[JsonObject], path: str) -> list[FieldError]:
-    first = next((index for index, one in enumerate(uses) if member(one, "adminAccess")), None)
+    first = next((index for index, use in enumerate(uses) if member(use, "adminAccess")), None)
     if first is None:
         return []
     stored = await call.context.store.get(call.context.key(_NAMESPACES, "", call.namespace))
@@ -90,7 +90,7 @@ def _permission_errors(
     verbs = [f"{reach}:{verb}" for reach in reaches]
     for driver in _changed_drivers(new, old):
         reporting = replace(binding, subresource="driver", namespace=call.namespace, name=driver)
-        actions = [replace(reporting, verb=one) for one in verbs]
+        actions = [replace(reporting, verb=verb) for verb in verbs]
         if not any(rbac.allows(user, action) for action in actions):
             why = (
                 'changing status.devices requires resource="resourceclaims/driver",'
@@ -100,7 +100,9 @@ def _permission_errors(
 
 
 def _changed_drivers(new: JsonObject, old: JsonObject) -> list[str]:
-    after, before = ({device_id(one): one for one in each(side, "devices")} for side in (new, old))
+    after, before = (
+        {device_id(device): device for device in each(side, "devices")} for side in (new, old)
+    )
     return sorted({key[0] for key in after | before if not same(after.get(key), before.get(key))})
 
 

@@ -23,7 +23,7 @@ class EndpointSliceStrategy(Strategy):
 
 def _drop_unwritable(new: JsonObject, old: JsonObject | None) -> None:
     has_node_hints = release.enabled("PreferSameTrafficDistribution") or any(
-        member(one, "hints", "forNodes") for one in list_at(old, "endpoints")
+        member(endpoint, "hints", "forNodes") for endpoint in list_at(old, "endpoints")
     )
     for endpoint in list_at(new, "endpoints"):
         endpoint.pop("deprecatedTopology", None)

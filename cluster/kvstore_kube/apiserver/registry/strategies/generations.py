@@ -19,6 +19,6 @@ class EmptinessStrategy(Strategy):
 
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Raise the generation if the update has an empty value outside its metadata."""
-        sent = {place: one for place, one in call.empties.items() if place[0] != "metadata"}
+        sent = {place: empty for place, empty in call.empties.items() if place[0] != "metadata"}
         if empties.restored(new, sent) is not new:
             begin_generation(new, old)

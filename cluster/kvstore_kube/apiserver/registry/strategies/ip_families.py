@@ -38,10 +38,10 @@ def set_families(service: JsonObject, old: JsonObject | None) -> list[FieldError
 
 def _check_counts(spec: Field, before: Field) -> None:
     policy = spec["ipFamilyPolicy"]
-    for name, (one, several) in _LISTS.items():
+    for name, (singular, several) in _LISTS.items():
         if policy.text != _SINGLE:
             if 0 < len(spec[name]) < len(before[name]):
-                policy.invalid(f"must be '{_SINGLE}' to release the secondary {one}")
+                policy.invalid(f"must be '{_SINGLE}' to release the secondary {singular}")
         elif spec[name] and spec[name].value == before[name].value:
             spec.value[name] = spec[name].items[:1]
         elif len(spec[name]) > 1:

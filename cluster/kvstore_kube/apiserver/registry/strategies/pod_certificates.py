@@ -139,7 +139,7 @@ def _conditions(conditions: Field) -> None:
 def _decision(request: Field, before: Field, now: float) -> None:
     """Check a changed status, which has at most one condition: its outcome."""
     status = request["status"]
-    outcome = next((one["type"].text for one in status["conditions"]), "")
+    outcome = next((condition["type"].text for condition in status["conditions"]), "")
     if before["status"]["conditions"]:
         status.inconsistent("immutable after PodCertificateRequest is issued, denied, or failed")
     elif not outcome:

@@ -46,7 +46,7 @@ class PodStrategy(Strategy):
         """Preserve the fields that an older client omits because it does not know them."""
         if call.subresource == "status":
             former = object_at(old, "status").items()
-            kept = {name: one for name, one in former if ("status", name) not in call.empties}
+            kept = {name: value for name, value in former if ("status", name) not in call.empties}
             _keep_status(new.setdefault("status", {}), kept)
         elif release.enabled("PodLevelResourcesFixDefaulting"):
             if "resources" not in new["spec"] and "resources" in old["spec"]:
@@ -89,7 +89,7 @@ def compare_label_keys(pod: JsonObject) -> None:
     for kind in ("podAffinity", "podAntiAffinity"):
         affinity = object_at(spec, "affinity", kind)
         terms += list_at(affinity, HARD)
-        terms += [object_at(one, "podAffinityTerm") for one in list_at(affinity, SOFT)]
+        terms += [object_at(weighted, "podAffinityTerm") for weighted in list_at(affinity, SOFT)]
     for term in terms:
         more = [
             {"key": key, "operator": operator, "values": [labels[key]]}

@@ -67,12 +67,14 @@ def _name_rule(signer: str) -> names.NameRule:
 
 def _anchors(bundle: Field) -> None:
     blocks = list(pem_blocks(bundle.text))
-    problems = [f"entry {at} {why}" for at, one in enumerate(blocks) if (why := _unfit(one))]
+    problems = [f"entry {at} {why}" for at, block in enumerate(blocks) if (why := _unfit(block))]
     places: dict[bytes, list[int]] = {}
     for at, block in enumerate(blocks):
         places.setdefault(block.der, []).append(at)
     problems = problems or [
-        f"duplicate trust anchor (indices {go_printed(one)})" for one in places.values() if one[1:]
+        f"duplicate trust anchor (indices {go_printed(indices)})"
+        for indices in places.values()
+        if indices[1:]
     ]
     for problem in problems if blocks else ["at least one trust anchor must be provided"]:
         bundle.invalid(problem, _OMITTED)
@@ -87,6 +89,6 @@ def _unfit(block: PemBlock) -> str:
     certificate = block.certificate()
     if certificate is None:
         return "does not parse as X.509"
-    values = (one.value for one in certificate.extensions)
-    is_authority = any(isinstance(one, x509.BasicConstraints) and one.ca for one in values)
+    values = (extension.value for extension in certificate.extensions)
+    is_authority = any(isinstance(value, x509.BasicConstraints) and value.ca for value in values)
     return "" if is_authority else "does not have the CA bit set"

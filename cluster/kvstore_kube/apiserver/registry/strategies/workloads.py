@@ -16,7 +16,7 @@ class DeploymentStrategy(Strategy):
 
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Raise the generation if the annotations change."""
-        wanted, had = (object_at(one, "metadata", "annotations") for one in (new, old))
+        wanted, had = (object_at(obj, "metadata", "annotations") for obj in (new, old))
         if wanted != had and not call.subresource:
             begin_generation(new, old)
 
@@ -30,7 +30,7 @@ class DaemonSetStrategy(Strategy):
 
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Count a new template, whatever annotation the client has sent."""
-        wanted, had = (object_at(one, "spec", "template") for one in (new, old))
+        wanted, had = (object_at(obj, "spec", "template") for obj in (new, old))
         _set_template_generation(new, _template_generation(old) + (not same(wanted, had)))
 
 
@@ -105,6 +105,6 @@ class AutoscalerStrategy(Strategy):
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Raise the generation if the spec changes, in fields or in annotations."""
         is_v1 = call.resource.version == "v1"
-        wanted, had = (autoscalers.to_stored(one) if is_v1 else one for one in (new, old))
+        wanted, had = (autoscalers.to_stored(obj) if is_v1 else obj for obj in (new, old))
         if release.enabled("HPAGeneration") and not same(wanted["spec"], had["spec"]):
             begin_generation(new, old)
