@@ -47,7 +47,7 @@ class Release:
             assert self.sh(pod, "wget -qO- 192.0.2.1:81") == ["configured"]
             journal.append(mark)
             assert self.sh(pod, f"echo {mark} >> /data/journal; cat /data/journal") == journal
-        fetch = ("exec", "web-0", "-c", "web", "--", "wget", "-T5", "-qO-", "web")
+        fetch = ("exec", "web-0", "-c", "web", "--", "sh", "-c", "timeout 5 wget -qO- web")
         until("the Service works", lambda: self.kubectl.run(*fetch).stdout == "configured\n")
         assert "BackOff" not in self.kubectl("get", "events")
 
