@@ -26,6 +26,9 @@ class Load:
     prefix: bytes
     """The key prefix or key with the most loop time; empty if no request had a key."""
     prefix_share: float
+    total_slowed: int = 0
+    """Requests that waited for the user's rate limit, and pauses of its streams."""
+    total_refused: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,4 +110,6 @@ def _load(load: client_load_pb2.Load) -> Load:
         method_share=load.method_share,
         prefix=load.prefix,
         prefix_share=load.prefix_share,
+        total_slowed=load.total_slowed,
+        total_refused=load.total_refused,
     )

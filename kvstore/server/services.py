@@ -126,7 +126,7 @@ class Services:
         }
         routes |= ReflectionService(routes, partial(self.gate, on_learner=True)).methods()
         self._large_writes = LargeWrites(member)
-        self._throttle = Throttle(member, pipeline, access)
+        self._throttle = Throttle(member, pipeline, access, self._accounting)
         routes = {
             path: self._throttle.guarded(path, self._large_writes.guarded(path, method))
             for path, method in routes.items()

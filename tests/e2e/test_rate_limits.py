@@ -102,6 +102,7 @@ def test_the_life_of_a_limit(tmp_path):
         assert as_root(replica, "limit", "list") == said
         go_into_debt(replica, tls)
         check_every_way_in(replica)
+        assert "noisy has slowed 5 and refused 5" in as_root(voter, "top", "--clients", "--once")
         with Client(voter.endpoint, **NOISY) as noisy:
             assert noisy.get("large"), "each member has its own budget"
         as_root(voter, "snapshot", "save", str(backup))

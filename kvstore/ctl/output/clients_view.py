@@ -30,6 +30,12 @@ def notes(top: TopClients) -> list[str]:
         f"The clients of {_text(name)} are missing: {_text(problem)}."
         for name, problem in top.missing_members.items()
     ]
+    lines += [
+        f"The rate limit of {_text(client.user)} has slowed {client.load.total_slowed:,} and "
+        f"refused {client.load.total_refused:,} requests from {_text(client.host)}."
+        for client in top.clients
+        if client.load.total_slowed or client.load.total_refused
+    ]
     if top.omitted_clients:
         lines.append(f"(others) includes {top.omitted_clients:,} lighter clients.")
     if top.forgotten_clients:

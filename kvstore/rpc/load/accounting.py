@@ -14,7 +14,7 @@ from kvstore.rpc.load.prefixes import add_weight, shortened
 from kvstore.rpc.load.report import Report
 from kvstore.rpc.load.request_keys import keys_of
 from kvstore.wire.meters import Meter, Meters
-from kvstore.wire.origin import Client
+from kvstore.wire.origin import Client, Origin
 
 _INTERVAL_S: Final = 1.0
 _BYTES_PER_OPERATION: Final = 8192
@@ -78,6 +78,16 @@ class Accounting:
             report.add_watchers(client, address, watchers)
         report.others, report.forgotten = ledger.others(now), ledger.forgotten
         return report
+
+    def count_slowed(self, user: str, origin: Origin) -> None:
+        """Count a request that waits, or a stream that pauses, because of a rate limit."""
+        self._metrics.slowed_requests += 1
+        self._ledger.costs_of(Client(user, origin.host), origin.address).slowed += 1
+
+    def count_refused(self, user: str, origin: Origin) -> None:
+        """Count a request that fails because of a rate limit."""
+        self._metrics.refused_requests += 1
+        self._ledger.costs_of(Client(user, origin.host), origin.address).refused += 1
 
     def _shared_s(self) -> float:
         return self._metrics.apply.sum + self._metrics.watch_s

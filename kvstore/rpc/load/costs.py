@@ -16,6 +16,8 @@ class Costs:
         self.received_bytes = 0.0
         self.sent_bytes = 0.0
         self.loop_s = 0.0
+        self.slowed = 0.0
+        self.refused = 0.0
         self.methods: dict[str, float] = {}
         self.prefixes: Weights = {}
 
@@ -31,6 +33,8 @@ class Costs:
         self.received_bytes += other.received_bytes * factor
         self.sent_bytes += other.sent_bytes * factor
         self.loop_s += other.loop_s * factor
+        self.slowed += other.slowed * factor
+        self.refused += other.refused * factor
         for method, seconds in other.methods.items():
             self.methods[method] = self.methods.get(method, 0.0) + seconds * factor
         for key, seconds in other.prefixes.items():

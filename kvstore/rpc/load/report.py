@@ -104,6 +104,8 @@ def _message(load: Load) -> client_load_pb2.Load:
         total_received_bytes=round(total.received_bytes),
         total_sent_bytes=round(total.sent_bytes),
         total_loop_seconds=total.loop_s,
+        total_slowed=round(total.slowed),
+        total_refused=round(total.refused),
     )
     costs = rates if rates.loop_s else total
     if costs.loop_s and costs.methods:
@@ -129,6 +131,8 @@ def _load(message: client_load_pb2.Load) -> Load:
     total.received_bytes = float(message.total_received_bytes)
     total.sent_bytes = float(message.total_sent_bytes)
     total.loop_s = message.total_loop_seconds
+    total.slowed = float(message.total_slowed)
+    total.refused = float(message.total_refused)
     costs = rates if rates.loop_s else total
     if message.method:
         costs.methods[message.method] = message.method_share * costs.loop_s

@@ -17,6 +17,7 @@ from kvstore.rpc.call import (
 )
 from kvstore.rpc.clients import Caller
 from kvstore.rpc.list_reply import fail_call
+from kvstore.rpc.load.accounting import Accounting
 from kvstore.rpc.metered_calls import MeteredCall
 from kvstore.rpc.pipeline import Handler, Pipeline
 from kvstore.rpc.recovery_gate import PROBE_SERVICES
@@ -45,7 +46,10 @@ _WATCH: Final = "/etcdserverpb.Watch/Watch"
 class Throttle:
     """The budgets of a member. Without any, a call or a batch costs one check."""
 
-    def __init__(self, member: Member, pipeline: Pipeline, access: AccessControl) -> None:
+    def __init__(
+        self, member: Member, pipeline: Pipeline, access: AccessControl, accounting: Accounting
+    ) -> None:
+        self._accounting = accounting
         self._member = member
         self._pipeline = pipeline
         self._access = access
@@ -97,19 +101,13 @@ class Throttle:
 
         return UnaryMethod(checked, checked_each if handle_each else None, method.only_reads)
 
-    def slowed(self, caller: Caller) -> None:
-        """Count a request that has to wait, or a stream that has to pause."""
-        self._member.metrics.slowed_requests += 1
-
-    def refused(self, caller: Caller) -> None:
-        """Count a request that fails because of a limit."""
-        self._member.metrics.refused_requests += 1
-
     def _open(self, path: str, method: StreamMethod, call: StreamCall) -> StreamHandler:
         user = self._access.clients.of(call).user
         if not user:
             return method.open(call)
-        stream = ThrottledStream(call, user, self._budgets, self, is_patient=path == _WATCH)
+        stream = ThrottledStream(
+            call, user, self._budgets, self._accounting, is_patient=path == _WATCH
+        )
         stream.open(method.open)
         return stream
 
@@ -132,17 +130,18 @@ class Throttle:
             fail_call(call, error)
 
     def _admit(self, path: str, handle: Handler, call: UnaryCall, raw: bytes) -> None:
-        budget = self._budgets.get(self._access.clients.of(call).user)
+        user = self._access.clients.of(call).user
+        budget = self._budgets.get(user)
         if budget is None:
             handle(call, raw)
         elif budget.is_available:
             _serve(budget, path, handle, call, raw)
         else:
-            self._hold(budget, path, handle, call, raw)
+            self._hold(user, path, handle, call, raw)
 
-    def _hold(
-        self, budget: Budget, path: str, handle: Handler, call: UnaryCall, raw: bytes
-    ) -> None:
+    def _hold(self, user: str, path: str, handle: Handler, call: UnaryCall, raw: bytes) -> None:
+        budget, accounting = self._budgets[user], self._accounting
+
         def proceed() -> None:
             budget.drop(len(raw))
             if call.is_open:
@@ -151,15 +150,15 @@ class Throttle:
         def failed(error: RpcError) -> None:
             budget.drop(len(raw))
             if call.is_open and isinstance(error, TooManyRequests):
-                self.refused(call)
+                accounting.count_refused(user, call.origin)
             fail_call(call, error)
 
         try:
             budget.hold(len(raw))
         except TooManyRequests:
-            self.refused(call)
+            accounting.count_refused(user, call.origin)
             raise
-        self.slowed(call)
+        accounting.count_slowed(user, call.origin)
         budget.wait(Waiter(proceed, failed))
 
 

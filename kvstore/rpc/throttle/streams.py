@@ -2,26 +2,18 @@
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from typing import Final, Protocol
+from typing import Final
 
 from kvstore.base.errors import RpcError, TooManyRequests
 from kvstore.base.limits import MIB
 from kvstore.rpc.access import IGNORED_STREAM
 from kvstore.rpc.call import StreamCall, StreamHandler
-from kvstore.rpc.clients import Caller
+from kvstore.rpc.load.accounting import Accounting
 from kvstore.rpc.throttle.budget import Budget, Waiter
 from kvstore.wire.origin import Origin
 
 _FULL_BYTES: Final = 8 * MIB
 """With this much unsent, every handler stops sending until `drained`."""
-
-
-class Counts(Protocol):
-    """Counts what limits do to requests."""
-
-    def slowed(self, caller: Caller) -> None: ...
-
-    def refused(self, caller: Caller) -> None: ...
 
 
 class ThrottledStream:
@@ -36,7 +28,7 @@ class ThrottledStream:
         call: StreamCall,
         user: str,
         budgets: dict[str, Budget],
-        counts: Counts,
+        accounting: Accounting,
         *,
         is_patient: bool,
     ) -> None:
@@ -44,7 +36,7 @@ class ThrottledStream:
         self._call = call
         self._user = user
         self._budgets = budgets
-        self._counts = counts
+        self._accounting = accounting
         self._is_patient = is_patient
         self._handler: StreamHandler = IGNORED_STREAM
         self._held: deque[bytes] | None = None
@@ -93,7 +85,7 @@ class ThrottledStream:
             return unsent
         if not self._is_blocked:
             self._is_blocked = True
-            self._counts.slowed(self._call)
+            self._accounting.count_slowed(self._user, self.origin)
             budget.wait(Waiter(lambda: self._unblock(budget), self._fail, is_patient=True))
         return unsent + _FULL_BYTES + owed  # it must change, or the client would seem stalled
 
@@ -133,7 +125,7 @@ class ThrottledStream:
         except TooManyRequests as refusal:
             self._fail(refusal)
             return
-        self._counts.slowed(self._call)
+        self._accounting.count_slowed(self._user, self.origin)
         if self._held is None:
             self._held = deque()
             self._wait(budget)
@@ -194,5 +186,5 @@ class ThrottledStream:
         self.closed()
         if self._call.is_open:
             if isinstance(error, TooManyRequests):
-                self._counts.refused(self._call)
+                self._accounting.count_refused(self._user, self.origin)
             self._call.finish(error.code, error.message)

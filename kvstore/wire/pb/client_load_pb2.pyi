@@ -55,6 +55,8 @@ class Load(_message.Message):
     METHOD_SHARE_FIELD_NUMBER: _builtins.int
     PREFIX_FIELD_NUMBER: _builtins.int
     PREFIX_SHARE_FIELD_NUMBER: _builtins.int
+    TOTAL_SLOWED_FIELD_NUMBER: _builtins.int
+    TOTAL_REFUSED_FIELD_NUMBER: _builtins.int
     requests_per_second: _builtins.float
     received_bytes_per_second: _builtins.float
     sent_bytes_per_second: _builtins.float
@@ -72,6 +74,9 @@ class Load(_message.Message):
     prefix: _builtins.bytes
     """The key prefix or key with the most loop time, from a sample of requests; at most 128 bytes."""
     prefix_share: _builtins.float
+    total_slowed: _builtins.int
+    """Requests that waited for the user's rate limit, with pauses of streams, and those it refused."""
+    total_refused: _builtins.int
     def __init__(
         self,
         *,
@@ -88,10 +93,12 @@ class Load(_message.Message):
         method_share: _builtins.float = ...,
         prefix: _builtins.bytes = ...,
         prefix_share: _builtins.float = ...,
+        total_slowed: _builtins.int = ...,
+        total_refused: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["loop_share", b"loop_share", "method", b"method", "method_share", b"method_share", "prefix", b"prefix", "prefix_share", b"prefix_share", "received_bytes_per_second", b"received_bytes_per_second", "requests_per_second", b"requests_per_second", "sent_bytes_per_second", b"sent_bytes_per_second", "total_loop_seconds", b"total_loop_seconds", "total_received_bytes", b"total_received_bytes", "total_requests", b"total_requests", "total_sent_bytes", b"total_sent_bytes", "watchers", b"watchers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["loop_share", b"loop_share", "method", b"method", "method_share", b"method_share", "prefix", b"prefix", "prefix_share", b"prefix_share", "received_bytes_per_second", b"received_bytes_per_second", "requests_per_second", b"requests_per_second", "sent_bytes_per_second", b"sent_bytes_per_second", "total_loop_seconds", b"total_loop_seconds", "total_received_bytes", b"total_received_bytes", "total_refused", b"total_refused", "total_requests", b"total_requests", "total_sent_bytes", b"total_sent_bytes", "total_slowed", b"total_slowed", "watchers", b"watchers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
