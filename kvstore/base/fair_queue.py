@@ -6,6 +6,7 @@ one in each round.
 """
 
 from collections import OrderedDict, deque
+from collections.abc import Hashable
 from typing import Final, Generic, NamedTuple, TypeVar
 
 _Item = TypeVar("_Item")
@@ -15,10 +16,10 @@ _DEBT_TURNS_MAX: Final = 16.0
 
 
 class Requester(NamedTuple):
-    """For whom work is done. Both parts are only hashed and compared."""
+    """For whom work is done."""
 
-    client: object
-    connection: object
+    client: Hashable
+    connection: Hashable
     """Tells apart the programs of one client, such as those on a host without authentication."""
 
 
@@ -34,7 +35,7 @@ class _Account:
     def __init__(self) -> None:
         self.debt = 0.0
         self.size = 0
-        self.connections: OrderedDict[object, _Account] = OrderedDict()
+        self.connections: OrderedDict[Hashable, _Account] = OrderedDict()
 
     def charge(self, turns: float) -> None:
         self.debt = min(self.debt + turns, _DEBT_TURNS_MAX)
@@ -44,7 +45,7 @@ class FairQueue(Generic[_Item]):
     """The items of one requester keep their order. Idle requesters are forgotten as others pop."""
 
     def __init__(self) -> None:
-        self._clients: OrderedDict[object, _Account] = OrderedDict()
+        self._clients: OrderedDict[Hashable, _Account] = OrderedDict()
         self._items: dict[Requester, deque[_Item]] = {}
         self._size = 0
 
@@ -97,14 +98,14 @@ class FairQueue(Generic[_Item]):
                 connection.charge(turns)
 
 
-def _account(ring: "OrderedDict[object, _Account]", key: object) -> _Account:
+def _account(ring: "OrderedDict[Hashable, _Account]", key: Hashable) -> _Account:
     account = ring.get(key)
     if account is None:
         account = ring[key] = _Account()
     return account
 
 
-def _next(ring: "OrderedDict[object, _Account]") -> tuple[object, _Account]:
+def _next(ring: "OrderedDict[Hashable, _Account]") -> tuple[Hashable, _Account]:
     """Rotate the ring until its first account has items and owes less than a turn."""
     while True:
         key = next(iter(ring))
