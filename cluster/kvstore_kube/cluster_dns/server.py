@@ -116,7 +116,7 @@ def _resolve(zone: Zone, question: dns.rrset.RRset, response: dns.message.Messag
             response.set_rcode(dns.rcode.NXDOMAIN)
             break
         _put(response, name, found)
-        aliases = [one.data for one in found if one.kind == "CNAME"]
+        aliases = [record.data for record in found if record.kind == "CNAME"]
         if not aliases or kind in ("CNAME", "ANY"):
             break
         name = aliases[0]
@@ -131,17 +131,17 @@ def _resolve(zone: Zone, question: dns.rrset.RRset, response: dns.message.Messag
 
 
 def _put(response: dns.message.Message, name: str, found: list[Record]) -> None:
-    for kind in sorted({one.kind for one in found}):
-        texts = [one.data for one in found if one.kind == kind]
+    for kind in sorted({record.kind for record in found}):
+        texts = [record.data for record in found if record.kind == kind]
         response.answer.append(dns.rrset.from_text(name, TTL_S, "IN", kind, *texts))
 
 
 def _add_targets(zone: Zone, response: dns.message.Message) -> None:
     """Add the addresses of SRV targets to the additional section, saving clients a query."""
-    targets = sorted({one.target.to_text() for rrset in response.answer for one in rrset})
+    targets = sorted({record.target.to_text() for rrset in response.answer for record in rrset})
     for target in targets:
         for kind in ("A", "AAAA"):
-            texts = [one.data for one in zone.find(target, kind) or () if one.kind == kind]
+            texts = [record.data for record in zone.find(target, kind) or () if record.kind == kind]
             if texts:
                 response.additional.append(dns.rrset.from_text(target, TTL_S, "IN", kind, *texts))
 

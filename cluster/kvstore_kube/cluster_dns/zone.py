@@ -49,7 +49,7 @@ class Zone:
         found = self.records.get(name.lower()) or self._pod_records(name.lower())
         if not found and name.lower() not in self.names:
             return None
-        return sorted(one for one in found if one.kind in (kind, "CNAME") or kind == "ANY")
+        return sorted(record for record in found if record.kind in (kind, "CNAME") or kind == "ANY")
 
     def _pod_records(self, name: str) -> set[Record]:
         """Synthesize the address record for a name such as `10-1-0-2.NAMESPACE.pod`."""
@@ -79,10 +79,10 @@ def zone_of(services: Iterable[JsonObject], slices: Iterable[JsonObject], domain
     zone.add(domain, "NS", f"ns.dns.{domain}")
     zone.add(f"dns-version.{domain}", "TXT", f'"{SCHEMA_VERSION}"')
     by_service: dict[str, list[JsonObject]] = {}
-    for one in slices:
-        name = object_at(one, "metadata", "labels").get(SERVICE_NAME, "")
-        key = f"{string_at(one, 'metadata', 'namespace')}/{name}"
-        by_service.setdefault(key, []).append(one)
+    for endpoint_slice in slices:
+        name = object_at(endpoint_slice, "metadata", "labels").get(SERVICE_NAME, "")
+        key = f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{name}"
+        by_service.setdefault(key, []).append(endpoint_slice)
     for service in services:
         metadata = object_at(service, "metadata")
         name = f"{string_at(metadata, 'name')}.{string_at(metadata, 'namespace')}.svc.{domain}"
@@ -118,18 +118,18 @@ def _is_address(text: str) -> bool:
 
 
 def _add_headless(zone: Zone, name: str, slices: list[JsonObject]) -> None:
-    for one in slices:
-        for endpoint in _ready(one):
+    for endpoint_slice in slices:
+        for endpoint in _ready(endpoint_slice):
             host = f"{endpoint.host}.{name}"
             _add_address(zone, name, endpoint.address)
             _add_address(zone, host, endpoint.address)
             zone.add(reverse_of(endpoint.address), "PTR", host)
-            for port in list_at(one, "ports"):
+            for port in list_at(endpoint_slice, "ports"):
                 _add_srv(zone, name, port, host)
 
 
-def _ready(one: JsonObject) -> Iterator[Endpoint]:
-    for endpoint in list_at(one, "endpoints"):
+def _ready(endpoint_slice: JsonObject) -> Iterator[Endpoint]:
+    for endpoint in list_at(endpoint_slice, "endpoints"):
         if member(endpoint, "conditions", "ready") is False:
             continue
         for address in list_at(endpoint, "addresses"):

@@ -57,10 +57,10 @@ def plan(service: JsonObject, group: _Group) -> SlicePlan:
     Existing endpoints stay in their slice. New ones fill the free capacity first, then new slices.
     A Service without endpoints keeps one empty placeholder slice.
     """
-    by_target = {_identity(one): one for one in group.wanted}
+    by_target = {_identity(endpoint): endpoint for endpoint in group.wanted}
     contents: list[list[JsonObject]] = []
-    for one in group.slices:
-        present = [_identity(old) for old in list_at(one, "endpoints")]
+    for endpoint_slice in group.slices:
+        present = [_identity(old) for old in list_at(endpoint_slice, "endpoints")]
         contents.append([by_target.pop(identity) for identity in present if identity in by_target])
     rest = list(by_target.values())
     for content in contents:
@@ -72,11 +72,11 @@ def plan(service: JsonObject, group: _Group) -> SlicePlan:
         new = [[]]
     keeps_first = not new and not any(contents)
     result = SlicePlan()
-    for index, (one, content) in enumerate(zip(group.slices, contents, strict=True)):
-        changed = {**one, **_body(service, one, content, group.ports)}
+    for index, (endpoint_slice, content) in enumerate(zip(group.slices, contents, strict=True)):
+        changed = {**endpoint_slice, **_body(service, endpoint_slice, content, group.ports)}
         if not content and not (keeps_first and index == 0):
-            result.delete.append(one)
-        elif not same(changed, one):
+            result.delete.append(endpoint_slice)
+        elif not same(changed, endpoint_slice):
             result.update.append(changed)
     for content in new:
         result.create.append(
@@ -96,7 +96,10 @@ def _identity(endpoint: JsonObject) -> tuple[str, str]:
 
 
 def _body(
-    service: JsonObject, one: JsonObject, content: list[JsonObject], ports: Sequence[JsonObject]
+    service: JsonObject,
+    endpoint_slice: JsonObject,
+    content: list[JsonObject],
+    ports: Sequence[JsonObject],
 ) -> JsonObject:
     name = string_at(service, "metadata", "name")
     labels = {
@@ -106,7 +109,7 @@ def _body(
     }
     if is_headless(service):
         labels[HEADLESS] = ""
-    metadata = object_at(one, "metadata") or {
+    metadata = object_at(endpoint_slice, "metadata") or {
         "generateName": f"{name}-",
         "namespace": string_at(service, "metadata", "namespace"),
         "ownerReferences": [controller_ref(service)],
@@ -118,24 +121,24 @@ def _body(
     }
 
 
-def endpoint_json(one: Endpoint, nodes: Store) -> JsonObject:
+def endpoint_json(endpoint: Endpoint, nodes: Store) -> JsonObject:
     """Return an endpoint as JSON for a slice."""
     found: JsonObject = {
-        "addresses": [one.address],
+        "addresses": [endpoint.address],
         "conditions": {
-            "ready": one.is_ready,
-            "serving": one.is_serving,
-            "terminating": one.is_terminating,
+            "ready": endpoint.is_ready,
+            "serving": endpoint.is_serving,
+            "terminating": endpoint.is_terminating,
         },
-        "targetRef": one.target(),
+        "targetRef": endpoint.target(),
     }
-    if node_name := string_at(one.pod, "spec", "nodeName"):
+    if node_name := string_at(endpoint.pod, "spec", "nodeName"):
         found["nodeName"] = node_name
         node = nodes.get(node_name)
         if node is not None and (zone := object_at(node, "metadata", "labels").get(ZONE)):
             found["zone"] = zone
-    if one.hostname:
-        found["hostname"] = one.hostname
+    if endpoint.hostname:
+        found["hostname"] = endpoint.hostname
     return found
 
 
@@ -179,8 +182,8 @@ class EndpointSliceController(Controller):
         present = self._slices.by_index("service", key)
         if service is None:
             self._expectations.forget(key)
-            for one in present:
-                await self._delete(one)
+            for endpoint_slice in present:
+                await self._delete(endpoint_slice)
             return
         if not has_selector(service) or is_deleting(service):
             return
@@ -189,12 +192,14 @@ class EndpointSliceController(Controller):
             self.queue.add_at(key, self._expectations.check_at(key))
             return
         steps = self._plans(service, present)
-        await self._create(key, service, [one for step in steps for one in step.create])
+        await self._create(
+            key, service, [endpoint_slice for step in steps for endpoint_slice in step.create]
+        )
         for step in steps:
-            for one in step.update:
-                await self._api.update(ENDPOINT_SLICES, one)
-            for one in step.delete:
-                await self._delete(one)
+            for endpoint_slice in step.update:
+                await self._api.update(ENDPOINT_SLICES, endpoint_slice)
+            for endpoint_slice in step.delete:
+                await self._delete(endpoint_slice)
 
     async def _check_overdue(self, key: str) -> None:
         """Stop waiting for new slices if the cache has all that the API server has."""
@@ -218,16 +223,17 @@ class EndpointSliceController(Controller):
             families = list_at(service, "spec", "ipFamilies") or ["IPv4"]
             groups = {(str(family), ()): [] for family in families}
         plans: list[SlicePlan] = []
-        left = {uid_of(one): one for one in present}
+        left = {uid_of(endpoint_slice): endpoint_slice for endpoint_slice in present}
         for (family, ports), wanted in sorted(groups.items(), key=lambda item: item[0]):
             as_json = [_port_json(port) for port in ports]
             own = [
-                one
-                for one in left.values()
-                if string_at(one, "addressType") == family and list_at(one, "ports") == as_json
+                endpoint_slice
+                for endpoint_slice in left.values()
+                if string_at(endpoint_slice, "addressType") == family
+                and list_at(endpoint_slice, "ports") == as_json
             ]
-            for one in own:
-                del left[uid_of(one)]
+            for endpoint_slice in own:
+                del left[uid_of(endpoint_slice)]
             plans.append(plan(service, _Group(family, as_json, wanted, own)))
         return [*plans, SlicePlan(delete=list(left.values()))]
 
@@ -237,9 +243,9 @@ class EndpointSliceController(Controller):
         self._expectations.expect(key, self.clock.monotonic(), creations=len(slices))
         left = len(slices)
         try:
-            for one in slices:
+            for endpoint_slice in slices:
                 left -= 1
-                await self._api.create(ENDPOINT_SLICES, one)
+                await self._api.create(ENDPOINT_SLICES, endpoint_slice)
         except ApiError as error:
             self._expectations.creation_seen(key)
             if is_namespace_terminating(error):
@@ -251,9 +257,9 @@ class EndpointSliceController(Controller):
             for _ in range(left):  # never requested
                 self._expectations.creation_seen(key)
 
-    async def _delete(self, one: JsonObject) -> None:
-        ref = ref_to(ENDPOINT_SLICES, one)
-        await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(one)))
+    async def _delete(self, endpoint_slice: JsonObject) -> None:
+        ref = ref_to(ENDPOINT_SLICES, endpoint_slice)
+        await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(endpoint_slice)))
 
     def _pod_changed(self, change: Change) -> None:
         for key in sorted(services_of(change, self._services)):
@@ -266,9 +272,9 @@ class EndpointSliceController(Controller):
             self.enqueue(key)
 
 
-def _service_keys(one: JsonObject) -> list[str]:
+def _service_keys(endpoint_slice: JsonObject) -> list[str]:
     """Index function: the key of a slice's Service, if this controller manages the slice."""
-    labels = object_at(one, "metadata", "labels")
+    labels = object_at(endpoint_slice, "metadata", "labels")
     if labels.get(MANAGED_BY) != CONTROLLER or not labels.get(SERVICE_NAME):
         return []
-    return [f"{string_at(one, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]
+    return [f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]

@@ -35,15 +35,15 @@ HEADLESS = "service.kubernetes.io/headless"
 def subsets(service: JsonObject, found: Iterable[Endpoint]) -> list[JsonObject]:
     """Group the addresses into subsets by the ports that they serve."""
     groups: dict[tuple[Port, ...], list[Endpoint]] = {}
-    for one in found:
-        is_shown = one.is_published or not one.is_terminating
-        if is_shown and (one.ports or is_headless(service)):
-            groups.setdefault(tuple(sorted(one.ports)), []).append(one)
+    for endpoint in found:
+        is_shown = endpoint.is_published or not endpoint.is_terminating
+        if is_shown and (endpoint.ports or is_headless(service)):
+            groups.setdefault(tuple(sorted(endpoint.ports)), []).append(endpoint)
     result: list[JsonObject] = []
     for ports in sorted(groups):
         subset: JsonObject = {}
-        ready = [_address(one) for one in groups[ports] if one.is_ready]
-        others = [_address(one) for one in groups[ports] if not one.is_ready]
+        ready = [_address(endpoint) for endpoint in groups[ports] if endpoint.is_ready]
+        others = [_address(endpoint) for endpoint in groups[ports] if not endpoint.is_ready]
         if ready:
             subset["addresses"] = ready
         if others:
@@ -71,12 +71,12 @@ def capped(found: Sequence[JsonObject]) -> tuple[list[JsonObject], bool]:
     return result, is_cut
 
 
-def _address(one: Endpoint) -> JsonObject:
-    address: JsonObject = {"ip": one.address, "targetRef": one.target()}
-    if node := string_at(one.pod, "spec", "nodeName"):
+def _address(endpoint: Endpoint) -> JsonObject:
+    address: JsonObject = {"ip": endpoint.address, "targetRef": endpoint.target()}
+    if node := string_at(endpoint.pod, "spec", "nodeName"):
         address["nodeName"] = node
-    if one.hostname:
-        address["hostname"] = one.hostname
+    if endpoint.hostname:
+        address["hostname"] = endpoint.hostname
     return address
 
 

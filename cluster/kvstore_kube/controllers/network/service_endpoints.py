@@ -78,7 +78,7 @@ def endpoints(service: JsonObject, pods: Iterable[JsonObject]) -> list[Endpoint]
         and not is_finished(pod)
         and (address := string_at(pod, "status", "podIP"))
     ]
-    return sorted(found, key=lambda one: (one.address, uid_of(one.pod)))
+    return sorted(found, key=lambda endpoint: (endpoint.address, uid_of(endpoint.pod)))
 
 
 def _hostname(service: JsonObject, pod: JsonObject) -> str:
@@ -103,9 +103,9 @@ def _number(target: JsonValue, protocol: str, pod: JsonObject) -> int | None:
     if isinstance(target, int):
         return target
     containers = [
-        one
-        for one in list_at(pod, "spec", "initContainers")
-        if string_at(one, "restartPolicy") == "Always"
+        container
+        for container in list_at(pod, "spec", "initContainers")
+        if string_at(container, "restartPolicy") == "Always"
     ] + list_at(pod, "spec", "containers")
     for container in containers:
         for port in list_at(container, "ports"):

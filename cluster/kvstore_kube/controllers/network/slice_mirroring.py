@@ -44,7 +44,9 @@ def slices_of(endpoints: JsonObject) -> list[JsonObject]:
                 family = family_of(string_at(address, "ip"))
                 by_family.setdefault(family, []).append(_endpoint(address, is_ready=is_ready))
         ports = [_port(port) for port in list_at(subset, "ports")]
-        found += [_slice(endpoints, family, ports, ones) for family, ones in by_family.items()]
+        found += [
+            _slice(endpoints, family, ports, members) for family, members in by_family.items()
+        ]
     return found
 
 
@@ -108,12 +110,15 @@ class SliceMirroringController(Controller):
         if service is not None and endpoints is not None and not has_selector(service):
             is_terminating = is_deleting(service) or is_deleting(endpoints)
             wanted = slices_of(endpoints) if is_mirrored(endpoints) and not is_terminating else ()
-        present = {one["metadata"]["name"]: one for one in self._slices.by_index("mirrored", key)}
-        for one in wanted:
-            await self._write(one, present.pop(one["metadata"]["name"], None))
-        for one in present.values():
-            ref = ref_to(ENDPOINT_SLICES, one)
-            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(one)))
+        present = {
+            endpoint_slice["metadata"]["name"]: endpoint_slice
+            for endpoint_slice in self._slices.by_index("mirrored", key)
+        }
+        for endpoint_slice in wanted:
+            await self._write(endpoint_slice, present.pop(endpoint_slice["metadata"]["name"], None))
+        for endpoint_slice in present.values():
+            ref = ref_to(ENDPOINT_SLICES, endpoint_slice)
+            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(endpoint_slice)))
 
     async def _write(self, wanted: JsonObject, present: JsonObject | None) -> None:
         if present is None:
@@ -137,9 +142,9 @@ class SliceMirroringController(Controller):
             self.enqueue(key)
 
 
-def _mirrored_key(one: JsonObject) -> list[str]:
+def _mirrored_key(endpoint_slice: JsonObject) -> list[str]:
     """Index function: the key of the Service whose Endpoints a slice mirrors."""
-    labels = object_at(one, "metadata", "labels")
+    labels = object_at(endpoint_slice, "metadata", "labels")
     if labels.get(MANAGED_BY) != CONTROLLER or not labels.get(SERVICE_NAME):
         return []
-    return [f"{string_at(one, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]
+    return [f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]
