@@ -5,10 +5,9 @@ import re
 import subprocess
 
 import pytest
-from hypothesis import given, settings
 
 from kvstore_kube.kube_proxy.network_policy.ruleset import Ruleset, cleanup, closed, update
-from tests.support.network_policies import NODES, clusters
+from tests.support.network_policies import NODES, random_cluster
 from tests.support.pod_networks import need_nftables
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
@@ -34,9 +33,8 @@ def table_after(*rulesets):
     )
 
 
-@settings(max_examples=15)
-@given(clusters(), clusters())
-def test_an_update_leaves_the_same_table_as_a_first_installation(first, second):
-    old, new = first.ruleset(NODES[0]), second.ruleset(NODES[0])
+@pytest.mark.parametrize("seed", range(12))
+def test_an_update_leaves_the_same_table_as_a_first_installation(seed):
+    old, new = (random_cluster(number).ruleset(NODES[0]) for number in (seed, seed + 1))
     assert table_after(closed(NODES[0]), old, new) == table_after(new)
     assert table_after(new, Ruleset()) == table_after(Ruleset())

@@ -6,10 +6,10 @@ from ipaddress import ip_address, ip_network
 from itertools import product
 
 import pytest
-from hypothesis import given
 
 from kvstore_kube.kube_proxy.network_policy.peers import current_pods, dns_pod
 from kvstore_kube.kube_proxy.network_policy.ruleset import closed, compiled
+from tests.conftest import FULL
 from tests.support.network_policies import (
     NODES,
     OUTSIDE,
@@ -18,8 +18,8 @@ from tests.support.network_policies import (
     PROTOCOLS,
     Cluster,
     Connection,
-    clusters,
     is_allowed,
+    random_cluster,
 )
 
 KEY = r"(?:ip saddr|ip daddr|th dport|meta l4proto|ct state)"
@@ -40,11 +40,16 @@ def is_within(value, pattern):
     return value in pattern.split(",")
 
 
+@cache
+def parsed(rule):
+    return MATCH.findall(rule), MATCH.sub("", rule)
+
+
 def verdict(ruleset, chain, packet):
     """Run a packet through a chain as the kernel does; None if the chain ends without a verdict."""
     for rule in ruleset.chains.get(chain, ()):
-        action = MATCH.sub("", rule)
-        for keys, operator, pattern in MATCH.findall(rule):
+        matches, action = parsed(rule)
+        for keys, operator, pattern in matches:
             value = " . ".join(packet[key] for key in keys.split(" . "))
             if operator == "vmap ":
                 actions = dict(element.split(" : ") for element in ruleset.sets[pattern[1:]])
@@ -84,8 +89,9 @@ def pod(address, *, namespace="x", metadata=(), spec=(), phase="Running", **labe
 
 
 @pytest.mark.slow
-@given(clusters())
-def test_the_nodes_pass_exactly_what_the_policies_allow(cluster):
+@pytest.mark.parametrize("seed", range(2000 if FULL else 150))
+def test_the_nodes_pass_exactly_what_the_policies_allow(seed):
+    cluster = random_cluster(seed)
     rulesets = [cluster.ruleset(node) for node in NODES]
     addresses = (*POD_ADDRESSES, OUTSIDE)
     for connection in map(Connection._make, product(addresses, addresses, PROTOCOLS, PORTS)):

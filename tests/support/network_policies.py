@@ -1,9 +1,8 @@
 """Generated clusters with NetworkPolicies, and the specification's verdict on a connection."""
 
 from ipaddress import IPv4Network, ip_address, ip_network
+from random import Random
 from typing import NamedTuple
-
-from hypothesis import strategies as st
 
 from kvstore_kube.kube_proxy.network_policy.peers import current_pods
 from kvstore_kube.kube_proxy.network_policy.ruleset import compiled
@@ -14,6 +13,15 @@ OUTSIDE = "10.8.0.1"
 PROTOCOLS = ("TCP", "UDP", "SCTP")
 PORTS = (80, 81, 82)
 _NAMESPACES = ("x", "y")
+_PORT_NAMES = ("web", "admin")
+_SELECTOR_FIELDS = ("podSelector", "namespaceSelector")
+_SELECTORS = (
+    {"matchLabels": {"a": "1"}},
+    {"matchLabels": {"a": "1"}, "matchExpressions": [{"key": "b", "operator": "Exists"}]},
+    {"matchExpressions": [{"key": "b", "operator": "DoesNotExist"}]},
+    {"matchExpressions": [{"key": "a", "operator": "In", "values": ["1", "2"]}]},
+    {"matchExpressions": [{"key": "b", "operator": "NotIn", "values": ["1"]}]},
+)
 _BLOCKS = (
     {"cidr": "0.0.0.0/0"},
     {"cidr": "0.0.0.0/0", "except": ["10.9.0.0/16", "10.9.1.0/24"]},
@@ -40,71 +48,51 @@ class Cluster(NamedTuple):
         return compiled(self.policies, current_pods(self.pods), self.namespaces, node)
 
 
-def _optional(**fields):
-    return st.fixed_dictionaries({}, optional=fields)
+def random_cluster(seed):
+    """Return a cluster whose policies overlap, and draw on few selectors and ports."""
+    rng = Random(seed)
 
+    def labels():
+        return {key: rng.choice("12") for key in "ab" if rng.random() < 0.8}
 
-_keys, _values = st.sampled_from("ab"), st.sampled_from("12")
-_labels = st.dictionaries(_keys, _values)
-_expressions = st.fixed_dictionaries(
-    {"key": _keys, "operator": st.sampled_from(["Exists", "DoesNotExist"])}
-) | st.fixed_dictionaries(
-    {
-        "key": _keys,
-        "operator": st.sampled_from(["In", "NotIn"]),
-        "values": st.lists(_values, min_size=1, max_size=2),
-    }
-)
-_selectors = _optional(matchLabels=_labels, matchExpressions=st.lists(_expressions, max_size=1))
-_peers = st.one_of(
-    st.fixed_dictionaries({"podSelector": _selectors}),
-    st.fixed_dictionaries({"namespaceSelector": _selectors}, optional={"podSelector": _selectors}),
-    st.fixed_dictionaries({"ipBlock": st.sampled_from(_BLOCKS)}),
-)
-_protocols, _numbers, _names = map(st.sampled_from, (PROTOCOLS, PORTS, ("web", "admin")))
-_ports = st.fixed_dictionaries(
-    {"protocol": _protocols}, optional={"port": _numbers | _names}
-) | st.fixed_dictionaries(
-    {"protocol": _protocols, "port": st.sampled_from([80, 81]), "endPort": st.just(81)}
-)
+    def some(make):
+        return [make() for _ in range(rng.choice([0, 1, 1, 1, 2, 2]))]
 
+    def peer():
+        pods, namespaces = ({field: rng.choice(selectors)} for field in _SELECTOR_FIELDS)
+        return rng.choice(
+            [pods, pods, namespaces, pods | namespaces, {"ipBlock": rng.choice(_BLOCKS)}]
+        )
 
-def _rules(peers_field):
-    fields = {peers_field: st.lists(_peers, max_size=2), "ports": st.lists(_ports, max_size=2)}
-    return st.lists(_optional(**fields), max_size=2)
+    def port():
+        numbers = [{}, {"port": rng.choice(PORTS)}, {"port": 80, "endPort": 81}]
+        names = [{"port": name} for name in _PORT_NAMES]
+        return {"protocol": rng.choice(PROTOCOLS), **rng.choice(numbers + names)}
 
+    def policy():
+        spec = {
+            "podSelector": rng.choice(selectors),
+            "policyTypes": rng.choice([["Ingress"], ["Egress"], ["Ingress", "Egress"]]),
+            "ingress": some(lambda: {"from": some(peer), "ports": some(port)}),
+            "egress": some(lambda: {"to": some(peer), "ports": some(port)}),
+        }
+        return {"metadata": {"namespace": rng.choice(_NAMESPACES)}, "spec": spec}
 
-_policies = st.fixed_dictionaries(
-    {
-        "metadata": st.fixed_dictionaries({"namespace": st.sampled_from(_NAMESPACES)}),
-        "spec": st.fixed_dictionaries(
-            {
-                "policyTypes": st.sampled_from([["Ingress"], ["Egress"], ["Ingress", "Egress"]]),
-                "ingress": _rules("from"),
-                "egress": _rules("to"),
-            },
-            optional={"podSelector": _selectors},
-        ),
-    }
-)
-_container_ports = st.lists(
-    st.fixed_dictionaries({"name": _names, "protocol": _protocols, "containerPort": _numbers}),
-    max_size=3,
-)
-
-
-@st.composite
-def clusters(draw):
-    pods = [
-        {
-            "metadata": {"namespace": draw(st.sampled_from(_NAMESPACES)), "labels": draw(_labels)},
-            "spec": {"containers": [{"ports": draw(_container_ports)}]},
+    def pod(address):
+        ports = [
+            {"name": name, "protocol": rng.choice(PROTOCOLS), "containerPort": rng.choice(PORTS)}
+            for name in _PORT_NAMES
+        ]
+        return {
+            "metadata": {"namespace": rng.choice(_NAMESPACES), "labels": labels()},
+            "spec": {"containers": [{"ports": ports}]},
             "status": {"podIP": address},
         }
-        for address in POD_ADDRESSES
-    ]
-    namespaces = [{"metadata": {"name": name, "labels": draw(_labels)}} for name in _NAMESPACES]
-    return Cluster(draw(st.lists(_policies, min_size=1, max_size=4)), pods, namespaces)
+
+    selectors = [{}, rng.choice(_SELECTORS)]
+    namespaces = [{"metadata": {"name": name, "labels": labels()}} for name in _NAMESPACES]
+    policies = [policy() for _ in range(rng.randint(1, 6))]
+    return Cluster(policies, list(map(pod, POD_ADDRESSES)), namespaces)
 
 
 def is_allowed(cluster, connection):
