@@ -1,11 +1,12 @@
 """The table, the goal and the publication of the flood benchmark."""
 
 import pytest
+from click.testing import CliRunner
 
 from bench import publishing
 from kvstore_bench.floods.catalog import FLOODS, NO_FLOOD, POLITE
-from kvstore_bench.floods.command import MEMBERS, SECONDS
-from kvstore_bench.floods.table import FloodLoad, Latency, Row, Table, json_line
+from kvstore_bench.floods.command import MEMBERS, SECONDS, floods
+from kvstore_bench.floods.table import FloodLoad, Latency, Row, Table, json_line, read_rows
 
 CONTEXT = {"reference": "etcd 3.7.4", "cpus": 2, "cpu": "a CPU", "file_system": "ext4"}
 CONTEXT |= {"python": "3.11", "seconds": SECONDS, "members": MEMBERS}
@@ -43,3 +44,17 @@ def test_only_a_complete_run_is_published(tmp_path):
     publishing.publish_floods(file, tmp_path)
 
     assert "| 10 MB lists | kvstore, limit | 2.00 / 50.0 (2.0x) |" in page.read_text()
+
+
+@pytest.mark.slow
+def test_a_short_run_measures_both_clients_without_and_with_a_limit(tmp_path):
+    options = ["--no-etcd", "--members=1", "--seconds=0.2", f"--out={tmp_path}"]
+    ended = CliRunner().invoke(floods, ["puts", *options, f"--directory={tmp_path}"])
+    assert ended.exit_code == 0, ended.output
+
+    measured, _ = read_rows(next(tmp_path.glob("*.jsonl")))
+    assert [(row.flood, row.is_limited) for row in measured] == [
+        (name, is_limited) for is_limited in (False, True) for name in (NO_FLOOD, "puts")
+    ]
+    assert all(row.load.bytes_per_s > 0 for row in measured[1::2])
+    assert not any(latency.failures for row in measured for latency in row.latencies.values())
