@@ -20,6 +20,8 @@ PROBES = (
     "snapshot saved",
     "member replaced",
     "usage measured",
+    "clients of all",
+    "clients of some members",
     "anonymous: refused",
     "anonymous: served",
     "narrow: denied",

@@ -14,6 +14,8 @@ from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.simulation.everything import rate_limits
 from tests.simulation.everything.authors import ask_for_authors
 from tests.simulation.everything.clients import CONFIDENTIAL, DEPUTY, Root
+from tests.simulation.everything.client_load import ask_now_and_then
+from tests.simulation.everything.clients import CONFIDENTIAL, Root
 from tests.simulation.everything.histories import History
 from tests.simulation.everything.hosts import Host
 from tests.simulation.everything.runtime import Loop
@@ -100,6 +102,7 @@ class Site:
         await rate_limits.set_limit(self)
         self.root.begin()
         measure_now_and_then(self)
+        ask_now_and_then(self)
         self._strangers.begin()
         ask_for_authors(self)
         self._follow_backup()
