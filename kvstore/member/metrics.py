@@ -93,3 +93,7 @@ class MemberMetrics:
     removed_unix_s: float = 0.0
     """When the last removal finished; 0 if none has."""
     lost_links: Counter[MemberId] = field(default_factory=Counter)
+
+    def shared_s(self) -> float:
+        """Return the loop time so far of apply and watchers, which any read may trigger."""
+        return self.apply.sum + self.watch_s

@@ -40,6 +40,10 @@ class UnaryCall(Protocol):
         """Whether a response can still reach the client."""
         ...
 
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call outside its handler."""
+        ...
+
     def reply(self, message: bytes) -> None:
         """Complete the call with status OK and `message`."""
         ...
@@ -148,6 +152,10 @@ class StreamCall(Protocol):
     @property
     def unsent_bytes(self) -> int:
         """Bytes passed to `send` that are held back by flow control or by a full socket."""
+        ...
+
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call outside its handler."""
         ...
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:

@@ -107,7 +107,7 @@ class ListReplies:
         """
         requester = self._access.requester(call)
         step = partial(self._begin_read, call, requester, authorize, read, short_slices)
-        self._queue.start(requester, step, partial(fail_call, call))
+        self._queue.start(requester, self._queue.paid_by(call, step), partial(fail_call, call))
 
     def finish_write(self, call: UnaryCall, reply: Reply) -> None:
         """Respond to a write that has deferred reads.
@@ -140,7 +140,9 @@ class ListReplies:
             pinned = _PinnedView(self._queue, requester, is_for_read=True)
         except TooManyRequests:
             step = partial(self._begin_read, call, requester, authorize, read, 0)
-            self._queue.when_reader_is_free(requester, step, partial(fail_call, call))
+            self._queue.when_reader_is_free(
+                requester, self._queue.paid_by(call, step), partial(fail_call, call)
+            )
             return
         self._reply_long(call, requester, read, pinned)
 
@@ -253,7 +255,9 @@ class _LongReply:
         """Queue the first step; each step schedules the next."""
         assert self._pinned is not None
         self._measuring = _measure(read, self._pinned.view, self._measured)
-        self._queue.soon(self._requester, self._measure, self._fail)
+        self._queue.soon(
+            self._requester, self._queue.paid_by(self._call, self._measure), self._fail
+        )
 
     def _measure(self) -> None:
         """Measure one slice, or several empty ones; start sending after the last."""
@@ -274,7 +278,8 @@ class _LongReply:
         self._continue(self._measure)
 
     def _continue(self, step: Callable[[], None]) -> None:
-        resume = partial(self._queue.soon, self._requester, step, self._fail)
+        paid = self._queue.paid_by(self._call, step)
+        resume = partial(self._queue.soon, self._requester, paid, self._fail)
         self._member.scans.then(self._handoff, resume, self._requester)
 
     def _begin_sending(self, revision: int) -> None:

@@ -37,6 +37,8 @@ class Client(Protocol):
     @property
     def is_open(self) -> bool: ...
 
+    def charge(self, seconds: float) -> None: ...
+
 
 class CallFailed(RequestRefused):
     """The error status of a local call; its message is passed on to the client."""
@@ -122,6 +124,9 @@ class _UnaryCall:
         # Stays open even if the client has left, because work done for it may need undoing.
         return self._done is not None
 
+    def charge(self, seconds: float) -> None:
+        self._client.charge(seconds)
+
     def reply(self, message: bytes) -> None:
         self._complete(message)
 
@@ -177,6 +182,9 @@ class _StreamCall:
     @property
     def is_open(self) -> bool:
         return self._is_open
+
+    def charge(self, seconds: float) -> None:
+        self._client.charge(seconds)
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
         for head in heads:

@@ -40,6 +40,10 @@ class MeteredCall:
         """Whether a response can still reach the client."""
         return self._call.is_open
 
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call outside its handler."""
+        self._call.charge(seconds)
+
     def reply(self, message: bytes) -> None:
         """Complete the call with status OK and `message`."""
         self._report(len(message))

@@ -5,12 +5,14 @@ all. So a client's large ranges slow each other down, but delay other clients' r
 writes and single-key reads no more than one range would.
 """
 
+from functools import partial
 from typing import Final
 
 from kvstore.base.errors import TooManyRequests
 from kvstore.base.fair_queue import FairQueue, Requester
 from kvstore.base.limits import MIB
 from kvstore.member import Member
+from kvstore.rpc.call import StreamCall, UnaryCall
 from kvstore.rpc.reader_slots import ReaderSlots
 from kvstore.rpc.steps import Failed, Step, run_step
 
@@ -33,6 +35,7 @@ class StepQueue:
         """Incremented after each loop iteration in which a step ran or was queued."""
         self.readers = ReaderSlots(member.keyspace)
         self._scheduler = member.scheduler
+        self._metrics = member.metrics
         self._monotonic = member.clock.monotonic
         self._slice_s = member.config.limits.slice_s
         self._ready: FairQueue[tuple[Step, Failed]] = FairQueue()
@@ -71,6 +74,10 @@ class StepQueue:
         """Charge a part of a response to `requester`."""
         self._charge(requester, size_bytes / _BYTES_PER_TURN)
 
+    def paid_by(self, call: UnaryCall | StreamCall, step: Step) -> Step:
+        """Return a step whose time counts as the load of the call's client."""
+        return partial(self._run_paid, call, step)
+
     def start(self, requester: Requester, step: Step, failed: Failed) -> None:
         """Run the first step of a request: immediately if there is budget, otherwise later.
 
@@ -102,6 +109,14 @@ class StepQueue:
         if len(self._without_reader):
             requester, (step, failed) = self._without_reader.pop()
             self.soon(requester, step, failed)
+
+    def _run_paid(self, call: UnaryCall | StreamCall, step: Step) -> None:
+        metrics = self._metrics
+        started = self._monotonic() - metrics.shared_s()
+        try:
+            step()
+        finally:
+            call.charge(max(self._monotonic() - metrics.shared_s() - started, 0.0))
 
     def _schedule_retry(self) -> None:
         # Poll, because backups and hashes also hold readers and do not call `reader_freed`.

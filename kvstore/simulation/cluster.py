@@ -56,6 +56,9 @@ class DetachedCall:
         self.client_name = client_name
         self._done = done
 
+    def charge(self, seconds: float) -> None:
+        """Do nothing: no client pays for this call."""
+
     def reply(self, message: bytes) -> None:
         self._done(message)
 

@@ -114,7 +114,7 @@ def test_watchers_and_their_events_count_until_they_end(cluster):
 
 def test_a_certificate_names_its_client(cluster, tls):
     cert, key = tls.pair("client")
-    files = Tls.from_files(ca=tls.path("ca.crt"), cert=cert, key=key)
+    files = Tls.from_files(ca=tls.path("ca"), cert=cert, key=key)
     with Client(cluster.members[0].secured_endpoint, tls=files) as client:
         client.put("/by-certificate", "1")
     assert load_of(cluster, "client").load.prefix == b"/by-certificate"

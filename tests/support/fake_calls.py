@@ -19,6 +19,9 @@ class FakeUnaryCall:
         self.message: bytes | None = None
         self.status: tuple[int, str] | None = None
 
+    def charge(self, seconds: float) -> None:
+        pass
+
     def reply(self, message: bytes) -> None:
         assert self.status is None, "responded twice"
         self.message = message
@@ -44,6 +47,9 @@ class FakeStreamCall:
         self.unsent_bytes = 0
         self.messages: list[bytes] = []
         self.status: tuple[int, str] | None = None
+
+    def charge(self, seconds: float) -> None:
+        pass
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
         assert self.status is None, "sent after the end"

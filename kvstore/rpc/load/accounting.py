@@ -54,7 +54,7 @@ class Accounting:
         self._clients = clients
         self._watchers = watchers
         self._monotonic = member.clock.monotonic
-        self.meters = Meters(self._monotonic, self._shared_s, self._book)
+        self.meters = Meters(self._monotonic, member.metrics.shared_s, self._book)
         self._ledger = Ledger(self._monotonic())
         self._due = 0.0
         self._apply_price = _Price()
@@ -88,9 +88,6 @@ class Accounting:
         """Count a request that fails because of a rate limit."""
         self._metrics.refused_requests += 1
         self._ledger.costs_of(Client(user, origin.host), origin.address).refused += 1
-
-    def _shared_s(self) -> float:
-        return self._metrics.apply.sum + self._metrics.watch_s
 
     def _book(self, meters: list[Meter]) -> None:
         written = watched_bytes = 0.0

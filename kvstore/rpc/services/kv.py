@@ -142,7 +142,7 @@ class KvService:
     def _continue_txn(self, call: UnaryCall, steps: Sliced[None], size_bytes: int) -> None:
         self.queue.soon(
             self._access.requester(call),
-            partial(self._step_txn, call, steps, size_bytes),
+            self.queue.paid_by(call, partial(self._step_txn, call, steps, size_bytes)),
             partial(self._fail_txn, call, size_bytes),
         )
 
@@ -225,7 +225,8 @@ class KvService:
         if not isinstance(outcome, Reply):
             fail_call(call, outcome)
         elif outcome.parts:
-            run_step(partial(self._lists.finish_write, call, outcome), partial(fail_call, call))
+            step = self.queue.paid_by(call, partial(self._lists.finish_write, call, outcome))
+            run_step(step, partial(fail_call, call))
         else:
             header = self._headers.field(outcome.revision, self._member.consensus.term)
             call.reply(header + outcome.body)

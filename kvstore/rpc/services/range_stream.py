@@ -24,7 +24,7 @@ from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.slow_clients import ClientStalled, StallDetector
 from kvstore.rpc.step_queue import StepQueue
-from kvstore.rpc.steps import step_later
+from kvstore.rpc.steps import Step, step_later
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field
 
@@ -138,9 +138,12 @@ class _RangeStream:
         try:
             if error is not None:
                 raise error
-            self._queue.start(self._requester, self._open, self._fail)
+            self._queue.start(self._requester, self._paid(self._open), self._fail)
         except RpcError as refusal:
             self._fail(refusal)
+
+    def _paid(self, step: Step) -> Step:
+        return self._queue.paid_by(self._call, step)
 
     def _open(self) -> None:
         if self._is_closed:
@@ -150,13 +153,13 @@ class _RangeStream:
         try:
             self._view = self._queue.readers.open(self._requester)
         except TooManyRequests:
-            self._queue.when_reader_is_free(self._requester, self._open, self._fail)
+            self._queue.when_reader_is_free(self._requester, self._paid(self._open), self._fail)
             return
         self._slices = self._view.range_slices(self._query)
         self._step()
 
     def _resume(self) -> None:
-        self._queue.soon(self._requester, self._step, self._fail)
+        self._queue.soon(self._requester, self._paid(self._step), self._fail)
 
     def _step(self) -> None:
         """Read and send for one time slice, then yield to other requests."""

@@ -89,6 +89,10 @@ class ThrottledStream:
             budget.wait(Waiter(lambda: self._unblock(budget), self._fail, is_patient=True))
         return unsent + _FULL_BYTES + owed  # it must change, or the client would seem stalled
 
+    def charge(self, seconds: float) -> None:
+        """Count loop time that was spent on this call outside its handler."""
+        self._call.charge(seconds)
+
     def send(self, *heads: bytes, body: bytes = b"") -> None:
         """Queue messages, and charge them."""
         budget = self._budgets.get(self._user)

@@ -75,6 +75,9 @@ class UnaryRequest:
 
     # --- the server's side (kvstore.rpc UnaryCall)
 
+    def charge(self, seconds: float) -> None:
+        pass
+
     def reply(self, message: bytes) -> None:
         self._respond(message)
 
@@ -170,6 +173,9 @@ class StreamRequest:
                 self._machine.post(0.0, self._handler.closed)
 
     # --- the server's side (kvstore.rpc StreamCall)
+
+    def charge(self, seconds: float) -> None:
+        pass
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
         for head in heads:

@@ -36,6 +36,9 @@ class _Read:
         self._host = host
         self._site = site
 
+    def charge(self, seconds: float) -> None:
+        pass
+
     def reply(self, message: bytes) -> None:
         host, revision = self._host, rpc_pb2.RangeResponse.FromString(message).header.revision
         self._site.oracle.record("newcomer served")

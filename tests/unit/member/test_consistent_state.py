@@ -37,6 +37,9 @@ class Call:
         self.response: bytes | None = None
         self.error = ""
 
+    def charge(self, seconds: float) -> None:
+        pass
+
     def reply(self, message: bytes) -> None:
         self.response = message
 
