@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 
 from kvstore.apply.command import OperationKind
 from kvstore.base.limited_log import log_text
-from kvstore.wire.pb import auth_pb2, rpc_pb2
+from kvstore.wire.pb import auth_pb2, rate_limits_pb2, rpc_pb2
 
 
 class Notice(NamedTuple):
@@ -57,6 +57,11 @@ _FORMS: Final[dict[int, _Form]] = {
         "revoked a permission",
         rpc_pb2.AuthRoleRevokePermissionRequest,
         {"role-name": "role", "key": "key", "range end": "range_end"},
+    ),
+    OperationKind.AUTH_RATE_LIMIT: _Form(
+        "set a rate limit",
+        rate_limits_pb2.RateLimit,
+        {"user-name": "user", "requests/s": "requests_per_second", "bytes/s": "bytes_per_second"},
     ),
 }
 NOTICED_KINDS: Final = frozenset({*_FORMS, OperationKind.ALARM})

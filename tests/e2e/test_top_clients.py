@@ -86,6 +86,7 @@ def test_a_user_is_one_client_on_all_members_connections_and_tokens(cluster):
     assert (noisy.host, len(noisy.connections)) == ("127.0.0.1", 4)
     assert (noisy.load.total_requests, noisy.load.method) == (20, "Range")
     assert noisy.load.prefix == FOLDER.encode()
+    assert noisy.load.total_loop_s > 0
     assert noisy.load.total_sent_bytes == pytest.approx(20 * 20 * 7000 * len(VALUE), rel=0.01)
 
 

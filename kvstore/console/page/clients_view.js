@@ -72,6 +72,7 @@ export class ClientsView {
     const missing = members.filter((member) => member.problem);
     this.list.replaceChildren(
       ...missing.map(({ ID, name, problem }) => h("p", { class: "message bad" }, `The clients of ${shownText(name ?? BigInt(ID).toString(16))} are missing: ${problem}.`)),
+      ...clients.filter(({ load }) => load.total_slowed || load.total_refused).map(limitNote),
       rows.length ? table(HEADINGS, rows, "Clients") : h("p", { class: "quiet" }, "No client has sent a request yet."),
       omitted ? h("p", { class: "quiet" }, `Others includes ${counted(omitted, "lighter client")}.`) : "",
       forgotten ? h("p", { class: "quiet" }, `Others includes ${counted(forgotten, "light client")} that members have forgotten, to bound their memory.`) : "",
@@ -83,6 +84,11 @@ function problemOf(error) {
   if (error.isDenied) return "Listing the clients requires the root role.";
   if (error.code === CODE_NOT_FOUND) return "This server does not account for its clients: it is etcd, or an older release of kvstore.";
   return error.message;
+}
+
+function limitNote({ user = "", host, load }) {
+  const counts = `slowed ${number(load.total_slowed ?? 0)} and refused ${number(load.total_refused ?? 0)}`;
+  return h("p", { class: "message" }, `The rate limit of ${shownText(user)} has ${counts} requests from ${host}.`);
 }
 
 /** Without a user, only the connections tell the programs of a host apart. */

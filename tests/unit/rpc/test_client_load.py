@@ -1,17 +1,22 @@
 """The accounts of clients: what they add up to, their bounds, and what they say of keys."""
 
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
+from kvstore.base.limits import Limits
+from kvstore.member.metrics import MemberMetrics
 from kvstore.rpc.load import ledger as ledgers
 from kvstore.rpc.load import prefixes
 from kvstore.rpc.load.ledger import Ledger
 from kvstore.rpc.load.report import CLIENTS_MAX, CONNECTIONS_MAX, Report
 from kvstore.rpc.load.request_keys import keys_of
+from kvstore.rpc.step_queue import StepQueue
 from kvstore.wire.meters import ACTIVE_MAX, Meter, Meters, start_of
 from kvstore.wire.origin import NO_CONNECTION, Client, Origin
 from kvstore.wire.pb import rpc_pb2
+from tests.support.manual_clock import ManualClock
 
 RANGE, PUT, TXN = (f"/etcdserverpb.KV/{name}" for name in ("Range", "Put", "Txn"))
 ANN = Client("ann", "192.0.2.1")
@@ -175,3 +180,19 @@ def test_meters_are_collected_early_if_there_are_many():
 
 def test_an_ipv6_address_has_brackets():
     assert Origin("::1", 7).address == "[::1]:7"
+
+
+def test_a_step_is_charged_without_the_apply_that_it_triggers():
+    clock, metrics, charged = ManualClock(0.0), MemberMetrics(), []
+    config = SimpleNamespace(limits=Limits())
+    member = SimpleNamespace(
+        keyspace=None, scheduler=None, clock=clock, config=config, metrics=metrics
+    )
+
+    def step():
+        clock.now += 5.0
+        metrics.apply.observe(3.0)
+
+    StepQueue(member).paid_by(SimpleNamespace(charge=charged.append), step)()
+
+    assert charged == [2.0]
