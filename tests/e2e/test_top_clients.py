@@ -14,7 +14,7 @@ from tests.support import browser as browsers
 from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
 from tests.support.commands import ctl
 from tests.support.terminal import Terminal
-from tests.support.tls_files import TlsFiles
+from tests.support.tls_files import GOOD_HOST, TlsFiles
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +50,7 @@ def cluster(tls):
                 admin.put(f"{FOLDER}{number}", VALUE * 7000)
             admin.auth_enable()
         for endpoint in cluster.endpoints[:2] * 2:
-            with Client(endpoint, user=NOISY, password=PASSWORD) as noisy:
+            with Client(endpoint, user=NOISY, password=PASSWORD, use_grpcio=False) as noisy:
                 for _ in range(5):
                     noisy.range(prefix(FOLDER))
         yield cluster
@@ -114,8 +114,9 @@ def test_watchers_and_their_events_count_until_they_end(cluster):
 
 
 def test_a_certificate_names_its_client(cluster, tls):
-    cert, key = tls.pair("client")
-    files = Tls.from_files(ca=tls.path("ca"), cert=cert, key=key)
+    tls.make("named", "client", [GOOD_HOST])
+    cert, key = tls.pair("named")
+    files = Tls.from_files(ca=tls.path("ca"), certificate=cert, key=key)
     with Client(cluster.members[0].secured_endpoint, tls=files) as client:
         client.put("/by-certificate", "1")
     assert load_of(cluster, "client").load.prefix == b"/by-certificate"
@@ -229,7 +230,8 @@ def test_programs_without_a_user_differ_by_port_and_unix_process(tmp_path):
         member.start_with(f"--listen-client-urls=http://{member.endpoint},unix://{path}")
         member.wait_for_log("ready to serve")
         for number, endpoint in enumerate([member.endpoint] * 3 + [f"unix://{path}"] * 2):
-            with Client(endpoint) as program:
+            # grpcio would share a connection with the previous client, while that is closing.
+            with Client(endpoint, use_grpcio=False) as program:
                 program.put(f"/program{number}", "1")
         with Client(member.endpoint) as client:
             hosts = {found.host: found for found in client.top_clients().clients}

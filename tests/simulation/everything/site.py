@@ -13,9 +13,8 @@ from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.simulation.everything import rate_limits
 from tests.simulation.everything.authors import ask_for_authors
-from tests.simulation.everything.clients import CONFIDENTIAL, DEPUTY, Root
 from tests.simulation.everything.client_load import ask_now_and_then
-from tests.simulation.everything.clients import CONFIDENTIAL, Root
+from tests.simulation.everything.clients import CONFIDENTIAL, DEPUTY, Root
 from tests.simulation.everything.histories import History
 from tests.simulation.everything.hosts import Host
 from tests.simulation.everything.runtime import Loop
