@@ -109,6 +109,12 @@ def local() -> None:
     "own.",
 )
 @click.option(
+    "--node-namespaces/--no-node-namespaces",
+    default=None,
+    help="With --network namespaces: whether nodes get namespaces too, or are addresses of this "
+    "machine, and enforce no NetworkPolicy (default: yes). Later runs remember this.",
+)
+@click.option(
     "--host-paths",
     type=click.Choice(["machine", "node"]),
     help="With --nodes: whether hostPath volumes are this machine's files, or each node's own "
@@ -156,6 +162,7 @@ def up(  # noqa: PLR0913  # one per option
     nodes: int,
     process_pods: bool | None,
     network: str,
+    node_namespaces: bool | None,
     host_paths: str | None,
     shared: tuple[str, ...],
     origins: tuple[str, ...],
@@ -188,6 +195,12 @@ def up(  # noqa: PLR0913  # one per option
         if "kube-nodes" not in options:
             raise click.UsageError("--process-pods and --no-process-pods require --nodes")
         options["process-pods"] = "yes" if process_pods else "no"
+    if node_namespaces is not None:
+        if "kube-nodes" not in options or network != "namespaces":
+            raise click.UsageError(
+                "--[no-]node-namespaces requires --nodes and --network namespaces"
+            )
+        options["node-namespaces"] = "yes" if node_namespaces else "no"
     options |= _host_path_options(host_paths, shared, has_nodes="kube-nodes" in options)
     context.exit(bring_up(topology, is_detached=detach, companions=companions, options=options))
 

@@ -217,12 +217,12 @@ class NodesCluster:
 
 @contextlib.contextmanager
 def nodes_cluster(
-    directory: Path, *, nodes: int, members: int = 1, network: str = "loopback"
+    directory: Path, *options: str, nodes: int, members: int = 1, network: str = "loopback"
 ) -> Iterator[NodesCluster]:
     """Start a cluster; afterwards stop it, and check that no process is left."""
     port = free_base_port(members)
     flags = ["-n", str(members), "--kube", "--nodes", str(nodes), "-d", "--base-port", str(port)]
-    flags += ["--network", network]
+    flags += ["--network", network, *options]
     try:
         printed = local("up", *flags, directory=directory)
         config = next(line for line in printed.splitlines() if line.startswith("kubeconfig: "))

@@ -12,7 +12,7 @@ from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network
 from kvstore_kube.launcher.leftovers import (
     end_containers,
-    remove_shared_network,
+    remove_other_layout,
     terminate_containers,
 )
 from kvstore_kube.launcher.readiness import Readiness
@@ -43,6 +43,11 @@ from kvstore_kube.launcher.supervisor import Supervisor
     "--without", multiple=True, help="Do not start this component, e.g. `scheduler`. Repeatable."
 )
 @click.option("--no-process-pods", is_flag=True, help="Pass this flag to the kubelets.")
+@click.option(
+    "--no-node-namespaces",
+    is_flag=True,
+    help="With --network namespaces: only pods get one, and nodes are addresses of this machine.",
+)
 def run_nodes(  # noqa: PLR0913  # one parameter per flag
     *,
     directory: Path,
@@ -51,12 +56,13 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
     network: str,
     without: tuple[str, ...],
     no_process_pods: bool,
+    no_node_namespaces: bool,
 ) -> None:
     """Run the controllers, scheduler and DNS server, plus a kubelet and proxy for each node.
 
     Prints `ready: ` and the node names once all nodes are ready. Stops all containers on exit.
     """
-    addresses = Addresses(base_port, Network(network))
+    addresses = Addresses(base_port, Network(network), are_nodes_on_machine=no_node_namespaces)
     programs = nodes.programs(directory, addresses, count, has_process_pods=not no_process_pods)
     supervisor = Supervisor(
         [program for program in programs if program.name not in without], directory
@@ -73,10 +79,10 @@ def run_nodes(  # noqa: PLR0913  # one parameter per flag
         threading.Thread(
             target=asyncio.run, args=(installing,), daemon=True, name="add-ons"
         ).start()
-    has_policies = addresses.has_networks and asyncio.run(add_ons.may_have_policies(directory))
+    has_policies = addresses.has_node_networks and asyncio.run(add_ons.may_have_policies(directory))
     try:
         supervisor.kill_orphans()
-        remove_shared_network(directory, addresses)
+        remove_other_layout(directory, addresses)
         with host_network(addresses, count, has_policies=has_policies):
             try:
                 (directory / nodes.RUNNING).touch()

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import socket
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -105,21 +106,23 @@ def proxy(  # noqa: PLR0913  # one parameter per flag
             only_loopback_port=api_port,
             machine=machine_address,
         )
-        loops = [component.run]
-        if node_network and pod_cidr:
-            loops.append(PolicyEnforcer(environment, IPv4Network(pod_cidr), cluster_dns).run)
-
-        async def run() -> None:
-            async with asyncio.TaskGroup() as tasks:
-                for loop in loops:
-                    tasks.create_task(loop())
-
         try:
-            await with_informers(informers, run)
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(with_informers(informers, component.run))
+                if node_network and pod_cidr:
+                    tasks.create_task(_enforce(environment, IPv4Network(pod_cidr), cluster_dns))
         finally:
             await plane.close()
 
     run_component("kube-proxy", api, work, host=node_name)
+
+
+async def _enforce(environment: Environment, pods: IPv4Network, dns: IPv4Address | None) -> None:
+    # Services must not wait for these informers: a webhook may have to admit the role that they
+    # need, and its pod needs the Service `kubernetes`.
+    informers = SharedInformers(environment.api, environment.entropy)
+    enforcer = PolicyEnforcer(replace(environment, informers=informers), pods, dns)
+    await with_informers(informers, enforcer.run)
 
 
 def _cidr(text: str) -> str:

@@ -72,8 +72,8 @@ def rules(
     """Return all rules of a node. If two Services claim the same frontend, the first wins.
 
     Without `node_name`, they are for clients outside the nodes, for which no endpoint is more local
-    than another. With `machine`, an endpoint that has this node's address but names no node is a
-    program on the machine of that address.
+    than another. With `machine`, the node has its own network, and an endpoint that has its address
+    but names no node is a program on the machine of that address.
     """
     by_service: dict[str, list[JsonObject]] = {}
     for endpoint_slice in slices:
@@ -99,9 +99,9 @@ def rules(
             is_near_preferred = string_at(service, "spec", "trafficDistribution") == _SAME_NODE
             if is_near_preferred and node_name and (ready := _ready_on(node_name, endpoints)):
                 anywhere = replace(anywhere, backends=ready)
-            local = replace(
-                anywhere, backends=near, is_elsewhere=bool(anywhere.backends and not near)
-            )
+            # Nodes on one network see each other's packets, so none may drop what another serves.
+            is_elsewhere = bool(machine and anywhere.backends and not near)
+            local = replace(anywhere, backends=near, is_elsewhere=is_elsewhere)
             for frontend, policy in _frontends(service, port, node_addresses):
                 if not node_name or string_at(service, "spec", policy) != "Local":
                     found.setdefault(frontend, anywhere)

@@ -208,7 +208,7 @@ def _set_up_namespaces(config: dict[str, Any], directory: str) -> None:
         view = MountNamespace(
             f"{directory}/view", in_user_namespace=config.get("has_user_namespace", False)
         )
-        view.mount(config["mounts"], config["read_only"], config["read_only_trees"])
+        view.mount(config["mounts"], config["read_only"], config.get("read_only_trees", ()))
         view.ensure_mount_point(config["working_directory"], is_directory=True)
         if config["has_fixed_root"]:
             view.make_read_only()

@@ -35,7 +35,7 @@ def objects(addresses: Addresses) -> list[tuple[Resource, JsonObject]]:
         "metadata": {"name": "kube-dns", "namespace": "kube-system", "labels": labels},
         "spec": {"clusterIP": addresses.dns, "ports": ports},
     }
-    if not addresses.has_networks:
+    if not addresses.has_node_networks:
         return [(SERVICES, service)]
     named, verbs = {"metadata": {"name": _POLICY_READER}}, ["list", "watch"]
     rules = [

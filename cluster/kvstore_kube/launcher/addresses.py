@@ -36,11 +36,18 @@ class Addresses:
 
     base_port: int
     network: Network = Network.LOOPBACK
+    are_nodes_on_machine: bool = False
+    """Whether only pods have namespaces, and each node is an address of the machine."""
 
     @property
     def has_networks(self) -> bool:
         """Whether each pod has a network namespace."""
         return self.network is Network.NAMESPACES
+
+    @property
+    def has_node_networks(self) -> bool:
+        """Whether each node has one, too."""
+        return self.has_networks and not self.are_nodes_on_machine
 
     @property
     def _pods(self) -> str:

@@ -1,7 +1,7 @@
 """Gives each node a network namespace, and connects it to the machine as `network_rules` says.
 
 The namespaces are named, so they outlive every process. They are created on each start unless they
-exist, and removed on exit.
+exist, and removed on exit. With `--no-node-namespaces`, each node is an address of the machine.
 """
 
 import json
@@ -58,8 +58,9 @@ def host_network(addresses: Addresses, count: int, *, has_policies: bool = False
     try:
         table = rules.machine_table(addresses, port_of(addresses.base_port))
         _nft(removal(rules.machine_table_name(addresses)) + table)
-        _ip(rules.machine_commands(addresses))
-        for node in addresses.nodes(count):
+        nodes = addresses.nodes(count)
+        _ip(rules.machine_commands(addresses, () if addresses.has_node_networks else nodes))
+        for node in nodes if addresses.has_node_networks else ():
             if aliases.get(rules.link_of(node)) != _COMPLETE or not namespace_file(node).exists():
                 _add_node(addresses, node, has_policies=has_policies)
         yield

@@ -65,12 +65,13 @@ def remove_network(addresses: Addresses) -> None:
         host_network.remove(addresses)
 
 
-def remove_shared_network(directory: Path, addresses: Addresses) -> None:
-    """Remove a killed cluster's network and containers if its nodes lack namespaces.
+def remove_other_layout(directory: Path, addresses: Addresses) -> None:
+    """Remove a killed cluster's network and containers if its nodes are to gain or lose namespaces.
 
-    Earlier releases made each node an address on the machine's loopback interface.
+    Nodes without them, as in earlier releases, are addresses on the machine's loopback interface.
     """
-    if addresses.has_networks and set(host_network.own_addresses(addresses)) - {addresses.machine}:
+    present = set(host_network.own_addresses(addresses)) if addresses.has_networks else set()
+    if present and (present == {addresses.machine}) != addresses.has_node_networks:
         terminate_containers(directory)
         end_containers(directory)
         host_network.remove(addresses)

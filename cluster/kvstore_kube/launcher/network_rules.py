@@ -95,14 +95,12 @@ def proxied(addresses: Addresses) -> tuple[str, ...]:
     return addresses.service_range, addresses.load_balancer_range
 
 
-def machine_commands(addresses: Addresses) -> list[str]:
-    """Return the `ip` commands that give the machine its address, and those of the Services."""
+def machine_commands(addresses: Addresses, nodes: Sequence[Node] = ()) -> list[str]:
+    """Return the `ip` commands that add the addresses of the machine, the Services and `nodes`."""
+    own = [*(node.address for node in nodes), addresses.machine]
     return [
-        f"addr replace {addresses.machine}/32 dev lo",
-        *(
-            f"route replace local {cidr} dev lo src {addresses.machine}"
-            for cidr in proxied(addresses)
-        ),
+        *(f"addr replace {address}/32 dev lo" for address in own),
+        *(f"route replace local {cidr} dev lo src {own[0]}" for cidr in proxied(addresses)),
     ]
 
 

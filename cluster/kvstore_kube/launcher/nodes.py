@@ -29,9 +29,15 @@ def plan(place: Place) -> Plan:
     directory = place.directory / companion.DIRECTORY
     count, addresses = _layout(place)
     has_process_pods, notes = _choose_pods(place, addresses)
+    has_node_namespaces = _choose_node_namespaces(place)
     host_paths.choose(directory, place.options)
     if host_paths.shared(directory) is None:
         notes.append(f"note: {host_paths.NOTE}")
+        if addresses.has_networks and has_node_namespaces:  # the command may be of an older release
+            notes.append(
+                f"note: this machine is {addresses.machine}, and shares neither addresses nor "
+                "loopback with the nodes, unless you pass --no-node-namespaces"
+            )
     else:
         _volumes(directory).mkdir(exist_ok=True)
     _, ca = pki.ensure(directory, companion.names(addresses))
@@ -66,6 +72,7 @@ def plan(place: Place) -> Plan:
             f"--nodes={count}",
             f"--network={addresses.network}",
             *([] if has_process_pods else ["--no-process-pods"]),
+            *([] if has_node_namespaces else ["--no-node-namespaces"]),
         ),
         log_file=directory / "nodes.log",
         announcement=("  kubectl get nodes", *notes),
@@ -75,6 +82,18 @@ def plan(place: Place) -> Plan:
 def _layout(place: Place) -> tuple[int, Addresses]:
     count, _, network = place.argument.partition(":")
     return int(count), Addresses(place.base_port, Network(network or Network.LOOPBACK))
+
+
+def _choose_node_namespaces(place: Place) -> bool:
+    """Return whether nodes get namespaces if pods do. Without the option, the last choice stays."""
+    marker = place.directory / companion.DIRECTORY / "no-node-namespaces"
+    choice = place.options.get("node-namespaces")
+    if choice == "yes":
+        marker.unlink(missing_ok=True)
+    elif choice == "no":
+        marker.parent.mkdir(0o700, exist_ok=True)
+        marker.touch()
+    return not marker.exists()
 
 
 def _choose_pods(place: Place, addresses: Addresses) -> tuple[bool, list[str]]:
@@ -218,15 +237,14 @@ def programs(
             f"--port={dns}",
         ),
     ]
-    if has_networks:
+    if addresses.has_node_networks:
         outside = ("--outside-nodes", f"--node-address={addresses.machine}")
         found.append(
             program("proxy-machine", "proxy", "proxy", *outside, "--no-loopback-endpoints")
         )
     for node in addresses.nodes(count):
-        own_host = [f"--node-network={namespace_file(node)}"] if has_networks else []
+        own_host = [f"--node-network={namespace_file(node)}"] if addresses.has_node_networks else []
         behind_machine = [
-            "--no-loopback-endpoints",
             f"--pod-cidr={node.pod_cidr}",
             f"--machine-address={addresses.machine}",
             f"--cluster-dns={addresses.dns}",
@@ -256,7 +274,8 @@ def programs(
                 "proxy",
                 f"--node-name={node.name}",
                 f"--node-address={node.address}",
-                *(behind_machine if has_networks else []),
+                *(["--no-loopback-endpoints"] if has_networks else []),
+                *(behind_machine if own_host else []),
                 *own_host,
             ),
         ]

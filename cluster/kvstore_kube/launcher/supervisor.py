@@ -1,6 +1,7 @@
 """Supervises a set of processes: restarts those that exit, and stops them all on shutdown."""
 
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -57,9 +58,11 @@ class Supervisor:
 
     def kill_orphans(self) -> None:
         """Kill the processes left by a supervisor that was killed, so that none runs twice."""
+        # Not by their whole command line: the flags or the number of nodes may have changed. After
+        # a reboot, the API server or a kubectl may have a listed pid.
+        own = re.compile(rf"--kubeconfig={re.escape(str(self._list_file.parent))}/.+\.kubeconfig")
         for _, pid, _ in read_list(self._list_file):
-            # Not by their whole command line: the flags or the number of nodes may have changed.
-            if any(f"={self._list_file.parent}/" in word for word in command_line(pid)):
+            if any(map(own.fullmatch, command_line(pid))):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
 

@@ -7,6 +7,7 @@ import socket
 import socketserver
 import subprocess
 import threading
+from contextlib import contextmanager
 from ipaddress import IPv4Address
 
 import pytest
@@ -165,17 +166,44 @@ def test_nodes_have_their_own_ports_names_and_traffic_policies(tmp_path):
 
 def check_that_pods_reach_a_program_on_the_machine(cluster, node):
     """One that listens on all addresses is also behind the ports that a node does not use."""
-    with socketserver.TCPServer(("", 0), Greeter) as server:
+    with greeting("") as port:
+        expose(cluster, "program")
+        subsets = [{"addresses": [{"ip": node}], "ports": [{"port": port}]}]
+        endpoints = {"metadata": {"name": "program"}, "subsets": subsets}
+        cluster.core.create_namespaced_endpoints(NAMESPACE, endpoints)
+        answers(cluster, "a", cluster.addresses.machine, port, "machine")
+        answers(cluster, "a", node, port, "machine")
+        for pod in "ab":
+            answers(cluster, pod, "program", 8080, "machine")
+
+
+def test_without_node_namespaces_the_machine_has_the_nodes_addresses_and_loopback(tmp_path):
+    directory = tmp_path / "cluster"
+    with nodes_cluster(directory, "--no-node-namespaces", nodes=2, network="namespaces") as cluster:
+        core, n1 = cluster.core, cluster.addresses.nodes(1)[0].address
+        until("pods can be created", lambda: core.list_namespaced_service_account(NAMESPACE).items)
+        run_server(cluster, "a", "n1")
+        run_server(cluster, "b", "n2")
+        agent = {"name": "c", "image": "busybox", "command": ["sleep", "999"]}
+        spec = {"containers": [agent], "hostNetwork": True}
+        metadata = {"name": "agent", "labels": {"app": "server"}}
+        core.create_namespaced_pod(NAMESPACE, {"metadata": metadata, "spec": spec})
+        inner = {pod: expose(cluster, pod, pod, internalTrafficPolicy="Local") for pod in "ab"}
+        cluster.until_ready("server", 3)
+        for pod, service in inner.items():  # no node drops what the other serves
+            answers(cluster, None, service.cluster_ip, 8080, f"{pod} {n1}")
+        for client, address in (("b", n1), ("agent", "127.0.0.1")):
+            with greeting(address) as port:
+                answers(cluster, client, address, port, "machine")
+    assert traces(cluster.addresses) == []
+
+
+@contextmanager
+def greeting(address):
+    """Run a server on the machine, and yield its port."""
+    with socketserver.TCPServer((address, 0), Greeter) as server:
         threading.Thread(target=server.serve_forever).start()
         try:
-            port = server.server_address[1]
-            expose(cluster, "program")
-            subsets = [{"addresses": [{"ip": node}], "ports": [{"port": port}]}]
-            endpoints = {"metadata": {"name": "program"}, "subsets": subsets}
-            cluster.core.create_namespaced_endpoints(NAMESPACE, endpoints)
-            answers(cluster, "a", cluster.addresses.machine, port, "machine")
-            answers(cluster, "a", node, port, "machine")
-            for pod in "ab":
-                answers(cluster, pod, "program", 8080, "machine")
+            yield server.server_address[1]
         finally:
             server.shutdown()

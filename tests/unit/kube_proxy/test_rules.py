@@ -33,8 +33,9 @@ def slices(*endpoints: JsonObject) -> list[JsonObject]:
     ]
 
 
-def made(one: JsonObject, *endpoints: JsonObject) -> dict[Frontend, Rule]:
-    return rules([one], slices(*endpoints), node_name="n1", node_addresses=["127.0.0.1"])
+def made(one: JsonObject, *endpoints: JsonObject, machine: str = "") -> dict[Frontend, Rule]:
+    node = {"node_name": "n1", "node_addresses": ["127.0.0.1"], "machine": machine}
+    return rules([one], slices(*endpoints), **node)
 
 
 CLUSTER_IP = Frontend("10.0.0.1", 80, "TCP")
@@ -65,13 +66,19 @@ def test_a_node_port_with_local_policy_uses_only_local_endpoints() -> None:
 def test_a_local_policy_without_local_endpoints_drops_all_but_the_nodes_own_connections():
     policies = {"internalTrafficPolicy": "Local", "externalTrafficPolicy": "Local"}
     local = service(type="NodePort", port={"nodePort": 30080}, **policies)
-    found = made(local, endpoint("b", "n2"))
+    found = made(local, endpoint("b", "n2"), machine="10.20.0.1")
     assert found[CLUSTER_IP] == Rule("default/web:http", (), is_elsewhere=True)
     node_port = found[Frontend("127.0.0.1", 30080, "TCP")]
     assert (node_port.is_elsewhere, node_port.own_backends) == (True, (Backend("b", 8080),))
-    assert not made(local)[CLUSTER_IP].is_elsewhere, "without any endpoint, it refuses"
+    without_any = made(local, machine="10.20.0.1")
+    assert not without_any[CLUSTER_IP].is_elsewhere, "without any endpoint, it refuses"
     outside = rules([local], slices(endpoint("b", "n2")), node_name="", node_addresses=[])
     assert outside == {CLUSTER_IP: Rule("default/web:http", (Backend("b", 8080),))}
+
+
+def test_a_node_on_a_shared_network_leaves_a_local_service_to_the_node_with_the_endpoint():
+    found = made(service(internalTrafficPolicy="Local"), endpoint("b", "n2"))
+    assert found[CLUSTER_IP] == Rule("default/web:http", (), is_elsewhere=False)
 
 
 def test_a_load_balancer_ip_is_proxied_unless_its_ip_mode_is_proxy() -> None:

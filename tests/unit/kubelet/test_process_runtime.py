@@ -409,15 +409,18 @@ async def test_the_termination_message_can_fall_back_to_the_log(
 
 
 async def test_a_kubelet_from_before_an_upgrade_can_start_containers(
-    running: Container, monkeypatch: pytest.MonkeyPatch
+    running: Container, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """The old kubelet starts the new shim with a configuration that has no image."""
+    """The old kubelet starts the new shim with a configuration that lacks the newer keys."""
+    newer = ("image", "read_only_trees", "warnings", "stop_signal", "sandbox", "failures")
 
     def known(config: ContainerConfig) -> dict[str, Any]:
-        return {name: value for name, value in asdict(config).items() if name != "image"}
+        return {name: value for name, value in asdict(config).items() if name not in newer}
 
     monkeypatch.setattr(process_runtime, "asdict", known)
-    await running.start("true", image="a")
+    (volume := tmp_path / "volume").mkdir()
+    mounts = {str(tmp_path / "mounted"): str(volume)} if can_mount() else {}
+    await running.start("true", image="a", mounts=mounts)
     await running.until(Phase.EXITED)
     (run,) = running.runtime.runs("uid")
     assert (run.exit_code, run.image) == (0, "")

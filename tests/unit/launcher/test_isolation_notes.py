@@ -38,6 +38,25 @@ def test_the_choice_of_host_paths_is_remembered(tmp_path):
     assert host_paths.NOTE in notes(tmp_path, **{"host-paths": "machine"})
 
 
+def test_nodes_that_get_namespaces_are_announced_and_the_other_choice_is_remembered(tmp_path):
+    def is_shared(**options):
+        place = Place(
+            directory=tmp_path,
+            base_port=20000,
+            profile={},
+            argument="1:namespaces",
+            options=options,
+        )
+        plan, flag = nodes.plan(place), "--no-node-namespaces"
+        assert (flag in plan.command) != (flag in "".join(plan.announcement))
+        return flag in plan.command
+
+    assert not is_shared()
+    assert is_shared(**{"node-namespaces": "no"})
+    assert is_shared()
+    assert not is_shared(**{"node-namespaces": "yes"})
+
+
 @pytest.mark.needs("runc", "skopeo", "umoci")
 def test_without_process_pods_the_shared_network_is_still_announced(tmp_path: Path) -> None:
     if why := why_unavailable():

@@ -25,7 +25,7 @@ class NetworkPolicyStrategy(EmptinessStrategy):
         if SHARED_NETWORK in _node_networks(call):
             call.warnings.append(
                 "NetworkPolicies are not enforced on this cluster's nodes: that needs"
-                " `kvstore local up --network namespaces`"
+                " `kvstore local up --network namespaces`, without --no-node-namespaces"
             )
 
 
