@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 from kvstore_kube.apiserver.context import READ_TIMEOUT_S, ServerContext
 from kvstore_kube.apiserver.registry.strategies import cluster_ips, node_ports
 from kvstore_kube.apiserver.storage.store import Modified, RpcError
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import SERVICES
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 
 logger = logging.getLogger(__name__)
@@ -23,7 +23,6 @@ logger = logging.getLogger(__name__)
 ROUND_S = 60.0
 LEAKED_ROUNDS = 3
 """How many consecutive rounds must see a leak; together they outlast any request."""
-_SERVICES = BY_PLURAL["", "v1", "services"]
 _Key = TypeVar("_Key", bound=Hashable)
 
 
@@ -64,7 +63,7 @@ class ServiceRepair:
         # Read first: a port that is allocated after this fails the write of the bitmap.
         found = await node_ports.read(context)
         await context.cache.catch_up(timeout_s=READ_TIMEOUT_S)
-        services = [entry.decoded() for entry in context.cache.range(context.prefix(_SERVICES))]
+        services = [entry.decoded() for entry in context.cache.range(context.prefix(SERVICES))]
         await self._repair_addresses(services)
         used = {port for service in services for port in node_ports.ports_of(service)}
         unused = (port for port in context.node_ports if port not in used and found.has(port))

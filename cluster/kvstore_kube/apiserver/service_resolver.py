@@ -6,14 +6,12 @@ from collections.abc import Callable
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 from kvstore_kube.apiserver.storage.watch_cache import Entry
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import ENDPOINTS, SERVICES
 from kvstore_kube.kube_api.objects import list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 
 Find = Callable[[Resource, str, str], Entry | None]
 """Returns an object by resource, namespace and name."""
-_ENDPOINTS = BY_PLURAL["", "v1", "endpoints"]
-_SERVICES = BY_PLURAL["", "v1", "services"]
 
 
 class NoBackend(Exception):
@@ -32,7 +30,7 @@ def backend(find: Find, namespace: str, name: str, port: int) -> tuple[str, int]
     Raises:
         NoBackend: there is no such endpoint.
     """
-    service = find(_SERVICES, namespace, name)
+    service = find(SERVICES, namespace, name)
     shown = f'service/{name} in "{namespace}"'
     if service is None:
         why = f"{shown} is not present"
@@ -43,7 +41,7 @@ def backend(find: Find, namespace: str, name: str, port: int) -> tuple[str, int]
         text = f'no service port {port} found for service "{name}"'
         why = f"{shown} is not listening on port {port}"
         raise NoBackend(text, reason="ServicePortError", condition=why)
-    entry = find(_ENDPOINTS, namespace, name)
+    entry = find(ENDPOINTS, namespace, name)
     for subset in list_at(entry.decoded(), "subsets") if entry is not None else ():
         for address in list_at(subset, "addresses"):
             for endpoint_port in list_at(subset, "ports"):

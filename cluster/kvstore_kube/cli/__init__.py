@@ -6,6 +6,7 @@ server_options, release_options, addition_options    the options that those two 
 kube_apiserver_names    the flags and admission plugins that upstream accepts
 controller_manager, scheduler, kubelet, proxy, dns    the other components
 component, logs    what the components share: kubeconfig, signals, leader election, logging
+path_types         the types of the options that name a file or a directory
 nodes              supervises the components of a local cluster
 assets             writes the envtest binaries
 controls           `faults` and `report`, for tests

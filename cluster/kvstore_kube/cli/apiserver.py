@@ -19,7 +19,7 @@ from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.apiserver.storage.encryption import Undecryptable
 from kvstore_kube.cli import addition_options, release_options, server_options
 from kvstore_kube.cli.logs import log_to_standard_error
-from kvstore_kube.cli.server_options import FILE
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.kube_api.release import ReleaseError
 from kvstore_kube.launcher.additions import Additions, running
 

@@ -6,10 +6,9 @@ from pathlib import Path
 import click
 
 from kvstore_kube.cli import release_options
+from kvstore_kube.cli.path_types import DIRECTORY
 from kvstore_kube.kube_api import release
 from kvstore_kube.launcher import envtest_programs
-
-_directory = click.Path(file_okay=False, path_type=Path)
 
 
 def _version(
@@ -25,7 +24,7 @@ def _version(
 @click.option(
     "--dir",
     "directory",
-    type=_directory,
+    type=DIRECTORY,
     help="Directory to write to. Default: under the user's cache directory.",
 )
 @click.option(
@@ -38,7 +37,7 @@ def _version(
 @click.option("--setup-envtest", is_flag=True, help="Write to setup-envtest's default directory.")
 @click.option(
     "--bin-dir",
-    type=_directory,
+    type=DIRECTORY,
     help="Write to this --bin-dir of setup-envtest; kubebuilder's is bin.",
 )
 def assets(

@@ -12,6 +12,7 @@ import click
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
 from kvstore_kube.cli.logs import log_to_standard_error
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.connection import BadKubeconfig, Connection, from_kubeconfig, from_pod
 from kvstore_kube.informer.environment import Environment
@@ -26,10 +27,10 @@ from kvstore_kube.kube_api.objects import JsonObject, string_at
 logger = logging.getLogger(__name__)
 
 _RETRY_S = 1.0
-file_option = click.Path(exists=True, dir_okay=False, path_type=Path)
+file_option = FILE  # its released name
 kubeconfig_option = click.option(
     "--kubeconfig",
-    type=file_option,
+    type=FILE,
     envvar="KUBECONFIG",
     help="Path to a kubeconfig. Default: $KUBECONFIG, or in a pod, its service account.",
 )

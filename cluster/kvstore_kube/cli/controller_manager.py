@@ -8,17 +8,14 @@ import click
 
 from kvstore_kube.cli.component import (
     connection,
-    file_option,
     kubeconfig_option,
     run_component,
     while_leading,
     with_informers,
 )
+from kvstore_kube.cli.path_types import DIRECTORY, FILE
 from kvstore_kube.controllers.catalogue import CONTROLLERS, Setting, UnknownControllers, selected
-from kvstore_kube.controllers.identity.certificate_authority import (
-    CertificateAuthority,
-    InvalidCa,
-)
+from kvstore_kube.controllers.identity.certificate_authority import CertificateAuthority, InvalidCa
 from kvstore_kube.informer.controller import run_controllers
 from kvstore_kube.informer.discovery import discover
 from kvstore_kube.informer.environment import Environment
@@ -36,17 +33,17 @@ from kvstore_kube.informer.informers import SharedInformers
 )
 @click.option(
     "--hostpath-provisioner-directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     help="Directory for kubernetes.io/host-path volumes. Without it, none are provisioned.",
 )
 @click.option(
     "--cluster-signing-cert-file",
-    type=file_option,
+    type=FILE,
     help="CA certificate for signing approved CSRs. Without it, none are signed.",
 )
 @click.option(
     "--cluster-signing-key-file",
-    type=file_option,
+    type=FILE,
     help="Private key for --cluster-signing-cert-file.",
 )
 @click.option(

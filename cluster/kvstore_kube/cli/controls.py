@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.informer.connection import BadKubeconfig, from_kubeconfig
 from kvstore_kube.launcher.controls import ControlFailed, Faults, Report
 
@@ -20,7 +21,7 @@ _KINDS = (
 )
 _kubeconfig = click.option(
     "--kubeconfig",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    type=FILE,
     envvar="KUBECONFIG",
     required=True,
     help="Path to an admin's kubeconfig. Default: $KUBECONFIG.",

@@ -12,9 +12,9 @@ from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.apiserver.storage.encryption import Encryption, Undecryptable
 from kvstore_kube.apiserver.storage.store import AsyncClient, RpcError
 from kvstore_kube.cli import object_history
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.kube_api.objects import JsonObject
 
-_file = click.Path(exists=True, dir_okay=False, path_type=Path)
 _PARAMETERS = (
     click.argument("resource"),
     click.argument("name"),
@@ -26,13 +26,13 @@ _PARAMETERS = (
         help="Comma-separated kvstore endpoints. Default: kvstorectl's endpoints and TLS settings.",
     ),
     click.option(
-        "--cacert", type=_file, help="CA bundle that verifies the store's server certificates."
+        "--cacert", type=FILE, help="CA bundle that verifies the store's server certificates."
     ),
-    click.option("--cert", type=_file, help="Client certificate for connecting to the store."),
-    click.option("--key", type=_file, help="Private key for --cert."),
+    click.option("--cert", type=FILE, help="Client certificate for connecting to the store."),
+    click.option("--key", type=FILE, help="Private key for --cert."),
     click.option(
         "--encryption-provider-config",
-        type=_file,
+        type=FILE,
         help="The API server's EncryptionConfiguration, for an object that is encrypted.",
     ),
 )

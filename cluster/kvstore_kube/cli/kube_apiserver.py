@@ -11,15 +11,12 @@ from typing import Any
 
 import click
 
-from kvstore_kube.apiserver.config import (
-    FORMER_MINOR,
-    Config,
-    TlsFiles,
-)
+from kvstore_kube.apiserver.config import FORMER_MINOR, Config, TlsFiles
 from kvstore_kube.cli import addition_options, release_options, server_options
 from kvstore_kube.cli.apiserver import serve
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, PROTECTIONS, WITHOUT_EFFECT
-from kvstore_kube.cli.server_options import FILE, SWITCH, listed
+from kvstore_kube.cli.path_types import DIRECTORY, FILE
+from kvstore_kube.cli.server_options import SWITCH, listed
 
 CERTIFICATE_STEM = "apiserver"
 """`--cert-dir` holds `apiserver.crt` and `apiserver.key`."""
@@ -56,7 +53,7 @@ _MODES = {"RBAC", "Node", _ALWAYS_ALLOW}
 )
 @click.option(
     "--cert-dir",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     default=Path("/var/run/kubernetes"),
     show_default=True,
     help="Directory for apiserver.crt and apiserver.key, which are generated if missing.",

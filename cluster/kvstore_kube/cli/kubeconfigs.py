@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 import yaml
 
+from kvstore_kube.cli.path_types import DIRECTORY
 from kvstore_kube.launcher.companion import kubeconfig_of
 from kvstore_kube.launcher.kubeconfig import Document
 from kvstore_kube.launcher.own_kubeconfig import BadKubeconfig, OwnKubeconfig, default_path
@@ -13,7 +14,7 @@ DIRECTORY_DEFAULT = Path(".kvstore") / "local"
 directory_option = click.option(
     "--dir",
     "directory",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     default=DIRECTORY_DEFAULT,
     show_default=True,
     help="The directory of the local cluster.",

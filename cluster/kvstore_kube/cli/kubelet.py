@@ -7,14 +7,9 @@ from pathlib import Path
 
 import click
 
-from kvstore_kube.cli.component import (
-    connection,
-    file_option,
-    kubeconfig_option,
-    run_component,
-    with_informers,
-)
+from kvstore_kube.cli.component import connection, kubeconfig_option, run_component, with_informers
 from kvstore_kube.cli.node_network import enter_node, node_network_option
+from kvstore_kube.cli.path_types import DIRECTORY, FILE
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import SERVICES
@@ -23,10 +18,7 @@ from kvstore_kube.kubelet.node import NodeConfig, NodeKeeper
 from kvstore_kube.kubelet.oci.pulls import Pulls
 from kvstore_kube.kubelet.oci.store import ImageStore
 from kvstore_kube.kubelet.runtime.cgroups import MOUNT, control_groups
-from kvstore_kube.kubelet.runtime.process_runtime import (
-    can_mount,
-    can_mount_in_user_namespace,
-)
+from kvstore_kube.kubelet.runtime.process_runtime import can_mount, can_mount_in_user_namespace
 from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailable
 from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.node_files import NodeFiles
@@ -45,13 +37,13 @@ logger = logging.getLogger(__name__)
 )
 @click.option(
     "--root-dir",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     required=True,
     help="Directory for the kubelet's state, pod volumes and logs.",
 )
 @click.option(
     "--pod-manifest-path",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     default=None,
     help="Directory of static pod manifests. Default: ROOT_DIR/manifests.",
 )
@@ -63,7 +55,7 @@ logger = logging.getLogger(__name__)
 )
 @click.option(
     "--images-dir",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     default=None,
     help="Directory of images. Default: ROOT_DIR/images.",
 )
@@ -97,7 +89,7 @@ logger = logging.getLogger(__name__)
 @node_network_option
 @click.option(
     "--host-root",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     help="Directory that is `/` for hostPath and local volumes; it is created if missing. "
     "Default: the machine's `/`.",
 )
@@ -117,11 +109,9 @@ logger = logging.getLogger(__name__)
     show_default=True,
     help="DNS domain of the cluster.",
 )
-@click.option("--tls-cert-file", type=file_option, help="Server certificate for the kubelet API.")
-@click.option("--tls-private-key-file", type=file_option, help="Private key for --tls-cert-file.")
-@click.option(
-    "--client-ca-file", type=file_option, help="CA bundle that verifies client certificates."
-)
+@click.option("--tls-cert-file", type=FILE, help="Server certificate for the kubelet API.")
+@click.option("--tls-private-key-file", type=FILE, help="Private key for --tls-cert-file.")
+@click.option("--client-ca-file", type=FILE, help="CA bundle that verifies client certificates.")
 @click.option(
     "--anonymous-auth",
     is_flag=True,

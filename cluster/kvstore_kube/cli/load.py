@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from kvstore_kube.cli.kubeconfigs import directory_option
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.kubelet.oci import sources
 from kvstore_kube.kubelet.oci.store import ImageStore
 from kvstore_kube.kubelet.oci.tools import ImageError
@@ -22,7 +23,7 @@ _ELF = b"\x7fELF"
     epilog="Examples: `kvstore kube load web.tar`, "
     "`kvstore kube load bin/manager --name controller:latest --user 65532`"
 )
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=FILE)
 @click.option("--name", default="", help="Name of the image. Default: the archive's or program's.")
 @click.option("--user", type=click.IntRange(0), help="For a program: its UID and GID. Default: 0.")
 @directory_option

@@ -5,11 +5,12 @@ from pathlib import Path
 
 import click
 
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.kubelet.namespaces import enter_network, set_hostname
 
 node_network_option = click.option(
     "--node-network",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    type=FILE,
     help="Run in this network namespace, such as /run/netns/n1, with the node's name as hostname.",
 )
 

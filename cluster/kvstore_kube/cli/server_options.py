@@ -14,9 +14,9 @@ from kvstore_kube.apiserver.config import ISSUER, NODE_PORTS, AggregatorFiles, T
 from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.cli import release_options
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, NEVER_ON, OPTIONAL, PLUGINS
+from kvstore_kube.cli.path_types import FILE
 from kvstore_kube.kube_api.times import duration_s
 
-FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 SWITCH: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click.BOOL}
 _DEFAULT_TIMEOUT_S = 60
 """Also for `--request-timeout=0`, which kube-apiserver accepts."""

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
-SERVICE_NAME = "kubernetes.io/service-name"
 SCHEMA_VERSION = "1.1.0"
 TTL_S = 5
 

@@ -7,6 +7,8 @@ from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.resource import Resource
 
+Discover = Callable[[], Awaitable[Sequence[Resource]]]
+
 
 class RawReader(Protocol):
     """Reads non-resource paths."""

@@ -10,6 +10,7 @@ inputs, so copy a result before you change it.
     objects, errors, field_errors            JSON accessors; Status errors; per-field errors
     accessors                                the metadata and conditions of any object
     resource, catalogue, schema, go_fields   the built-in resources and their schemas
+    built_in                                 constants for the common ones, such as `PODS`
     release, feature_gates, runtime_config   what is served; `data` has each release's tables
     decoding, empties, protobuf, yaml_text   request bodies
     openapi, openapi_protobuf                the published OpenAPI documents

@@ -20,7 +20,14 @@ from typing import Any
 
 from kvstore_kube.kube_api.empties import Empties, forget_shared
 from kvstore_kube.kube_api.errors import Undecodable, unrecognized
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, member, read_json, without_member
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    JsonValue,
+    inner_path,
+    member,
+    read_json,
+    without_member,
+)
 from kvstore_kube.kube_api.quantity import QuantityError, canonical
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import OBJECT_META, Form, Schema
@@ -87,16 +94,12 @@ def _duplicates(value: JsonValue, parents: list[str | int]) -> Iterator[str]:
         path = "".join(
             f"[{parent}]" if isinstance(parent, int) else f".{parent}" for parent in parents
         )
-        yield from (_joined(path.removeprefix("."), name) for name in value.duplicates)
+        yield from (inner_path(path.removeprefix("."), name) for name in value.duplicates)
     for step, child in value.items() if isinstance(value, dict) else enumerate(value):
         if child and isinstance(child, dict | list):
             parents.append(step)
             yield from _duplicates(child, parents)
             parents.pop()
-
-
-def _joined(path: str, name: str) -> str:
-    return f"{path}.{name}" if path else name
 
 
 def check_depth(value: JsonValue, kind: str) -> None:
@@ -506,7 +509,7 @@ def _steps(way: _Path) -> list[Any]:
 def _path(way: _Path) -> str:
     path = ""
     for step in _steps(way):
-        path = f"{path}[{step}]" if isinstance(step, int) else _joined(path, step)
+        path = f"{path}[{step}]" if isinstance(step, int) else inner_path(path, step)
     return path
 
 

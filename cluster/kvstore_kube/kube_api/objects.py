@@ -95,6 +95,11 @@ def integer_at(value: object, *path: str, default: int = 0) -> int:
     return found if isinstance(found, int) and not isinstance(found, bool) else default
 
 
+def inner_path(path: str, name: str) -> str:
+    """Return the path of a field, as messages print it; the path of the object itself is empty."""
+    return f"{path}.{name}" if path else name
+
+
 def with_member(value: Mapping[str, Any], path: Sequence[str], new: JsonValue) -> JsonObject:
     """Return a copy of `value` with `new` at `path`, creating missing parent objects."""
     head, *rest = path

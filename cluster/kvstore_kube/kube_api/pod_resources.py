@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from kvstore_kube.kube_api import names, release
-from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.quantity import Quantity, parse_quantity
 
 Amounts = dict[str, Quantity]
@@ -25,6 +25,11 @@ def containers_of(spec: JsonObject, path: str = "spec") -> Iterator[tuple[JsonOb
 def is_sidecar(init_container: JsonObject) -> bool:
     """Whether an init container keeps running beside the others."""
     return init_container.get("restartPolicy") == "Always"
+
+
+def is_finished(pod: JsonObject) -> bool:
+    """Whether the pod is in a terminal phase, in which it holds no resources."""
+    return string_at(pod, "status", "phase") in ("Succeeded", "Failed")
 
 
 def is_native(name: str) -> bool:

@@ -4,6 +4,8 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 
 HEADLESS = "None"
 """The cluster IP of a Service that has none."""
+SERVICE_NAME = "kubernetes.io/service-name"
+"""The label of an EndpointSlice that names its Service."""
 
 
 def has_address(service: JsonObject) -> bool:

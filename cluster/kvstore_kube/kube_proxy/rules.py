@@ -14,8 +14,8 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
-SERVICE_NAME = "kubernetes.io/service-name"
 OTHER_PROXY = "service.kubernetes.io/service-proxy-name"
 """A service with this label is left to another proxy."""
 _AFFINITY_S = 10800

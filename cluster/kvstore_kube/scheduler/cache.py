@@ -9,10 +9,9 @@ from typing import NamedTuple
 
 from kvstore_kube.kube_api.accessors import name_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
-
-_ENDED = ("Succeeded", "Failed")
 
 
 class _Placed(NamedTuple):
@@ -50,7 +49,7 @@ class Cache:
         uid = uid_of(pod)
         name = string_at(pod, "spec", "nodeName")
         self._nominated.pop(uid, None)
-        if string_at(pod, "status", "phase") in _ENDED:
+        if is_finished(pod):
             self.remove_pod(uid)
         elif name:
             self._place(uid, PodInfo(pod, name), is_assumed=False)

@@ -44,6 +44,7 @@ from kvstore_kube.kube_api.accessors import (
 )
 from kvstore_kube.kube_api.disruption import disruption_target
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import (
     LabelSelector,
@@ -70,7 +71,6 @@ _OWNERS: Mapping[str, Resource] = {
     "StatefulSet": STATEFUL_SETS,
 }
 _BINDINGS_MAX = 64
-_ENDED = ("Succeeded", "Failed")
 
 
 class Scheduler:
@@ -380,7 +380,7 @@ class Scheduler:
         elif string_at(pod, "spec", "nodeName"):
             self._unknown.discard(uid)
             self._queue.remove(key_of(pod))
-            if string_at(pod, "status", "phase") in _ENDED or _labels_changed(change):
+            if is_finished(pod) or _labels_changed(change):
                 self._cluster_changed(now)
             elif change.old is None or not string_at(change.old, "spec", "nodeName"):
                 self._cluster_changed(now)  # it may satisfy other pods' affinity

@@ -2,6 +2,7 @@
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.kube_api.built_in import PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
@@ -55,8 +56,8 @@ class _DefaultClass(Plugin):
 class DefaultStorageClass(_DefaultClass):
     """Assigns the default StorageClass to PersistentVolumeClaims."""
 
-    about = BY_PLURAL["", "v1", "persistentvolumeclaims"]
-    classes = BY_PLURAL["storage.k8s.io", "v1", "storageclasses"]
+    about = PERSISTENT_VOLUME_CLAIMS
+    classes = STORAGE_CLASSES
     field = "storageClassName"
     older = "volume.beta.kubernetes.io/storage-class"
     marks = (

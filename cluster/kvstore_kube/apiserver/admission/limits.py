@@ -7,15 +7,16 @@ from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.storage.codec import decode, stored_bytes
 from kvstore_kube.apiserver.storage.store import Modified
 from kvstore_kube.kube_api.admission import limits, quotas
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import (
+    LIMIT_RANGES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    RESOURCE_QUOTAS,
+)
 from kvstore_kube.kube_api.errors import ApiError, conflict, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
 
-_LIMIT_RANGES = BY_PLURAL["", "v1", "limitranges"]
-_QUOTAS = BY_PLURAL["", "v1", "resourcequotas"]
-_PODS = BY_PLURAL["", "v1", "pods"]
-_CLAIMS = BY_PLURAL["", "v1", "persistentvolumeclaims"]
 ATTEMPTS = 16
 """How many times to attempt a quota update that conflicts with other requests."""
 
@@ -37,7 +38,7 @@ def _is(attributes: Attributes, resource: Resource) -> bool:
 def _is_sized(attributes: Attributes) -> bool:
     """Whether the request sets or changes the resources of a pod's containers."""
     how = (attributes.operation, attributes.subresource)
-    return _is(attributes, _PODS) and how in (
+    return _is(attributes, PODS) and how in (
         (Operation.CREATE, ""),
         (Operation.UPDATE, "resize"),
     )
@@ -51,7 +52,7 @@ class LimitRanger(Plugin):
 
     async def mutate(self, attributes: Attributes) -> None:
         """Set default requests and limits on the containers of a new pod."""
-        if attributes.obj is None or attributes.subresource or not _is(attributes, _PODS):
+        if attributes.obj is None or attributes.subresource or not _is(attributes, PODS):
             return
         if attributes.operation is Operation.CREATE:
             limits.set_defaults(attributes.obj, self._limit_ranges(attributes))
@@ -63,14 +64,14 @@ class LimitRanger(Plugin):
         violations: list[str] = []
         if _is_sized(attributes):
             violations = limits.pod_violations(attributes.obj, self._limit_ranges(attributes))
-        elif _is(attributes, _CLAIMS) and not attributes.subresource:
+        elif _is(attributes, PERSISTENT_VOLUME_CLAIMS) and not attributes.subresource:
             violations = limits.claim_violations(attributes.obj, self._limit_ranges(attributes))
         if violations:
             why = violations[0] if len(violations) == 1 else f"[{', '.join(violations)}]"
             raise forbidden(attributes.resource.plural, "", attributes.name, why)
 
     def _limit_ranges(self, attributes: Attributes) -> list[JsonObject]:
-        return list(_in_namespace(self._context, _LIMIT_RANGES, attributes.namespace))
+        return list(_in_namespace(self._context, LIMIT_RANGES, attributes.namespace))
 
 
 class ResourceQuota(Plugin):
@@ -91,7 +92,7 @@ class ResourceQuota(Plugin):
             requested = quotas.difference(
                 requested, quotas.usage(attributes.resource, attributes.old)
             )
-        prefix = self._context.prefix(_QUOTAS, attributes.namespace)
+        prefix = self._context.prefix(RESOURCE_QUOTAS, attributes.namespace)
         concerned = [
             (entry.key, quota)
             for entry in (self._context.cache.range(prefix) if requested or is_sized else ())

@@ -3,12 +3,11 @@
 from kvstore_kube.apiserver import bootstrap
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NAMESPACES
 from kvstore_kube.kube_api.errors import forbidden, namespace_terminating, not_found
 from kvstore_kube.kube_api.objects import member
 
 PROTECTED = frozenset({"default", "kube-system", "kube-public"})
-NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 
 
 class NamespaceLifecycle(Plugin):

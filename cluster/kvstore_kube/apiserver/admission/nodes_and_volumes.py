@@ -2,14 +2,13 @@
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import STORAGE_CLASSES
 from kvstore_kube.kube_api.errors import forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.quantity import Quantity, parse_quantity
 from kvstore_kube.kube_api.volume_claims import class_of
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
-_CLASSES = BY_PLURAL["storage.k8s.io", "v1", "storageclasses"]
 _PROTECTION = {
     ("", "persistentvolumeclaims"): "kubernetes.io/pvc-protection",
     ("", "persistentvolumes"): "kubernetes.io/pv-protection",
@@ -73,7 +72,7 @@ class PersistentVolumeClaimResize(Plugin):
 
     def _can_grow(self, claim: JsonObject) -> bool:
         name = class_of(claim)
-        entry = self._context.find(_CLASSES, "", name) if name else None
+        entry = self._context.find(STORAGE_CLASSES, "", name) if name else None
         return entry is not None and member(entry.decoded(), "allowVolumeExpansion") is True
 
 

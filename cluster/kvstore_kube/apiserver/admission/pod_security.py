@@ -15,7 +15,7 @@ from kvstore_kube.kube_api.admission.pod_security import (
     policy_of,
     violations,
 )
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NAMESPACES, PODS
 from kvstore_kube.kube_api.errors import forbidden, invalid
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
 
@@ -25,8 +25,6 @@ PODS_CHECKED_MAX = 3000
 """The maximum number of existing pods to check when a namespace's level changes."""
 _PODS_PER_YIELD = 50
 """Yield to the event loop after checking this many pods."""
-_NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
-_PODS = BY_PLURAL["", "v1", "pods"]
 TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
     ("", "podtemplates"): ("template",),
     ("", "replicationcontrollers"): ("spec", "template"),
@@ -70,7 +68,7 @@ class PodSecurity(Plugin):
         is_exempt = attributes.user.name in self._exempt.usernames
         if is_exempt or self._is_exempt(attributes.namespace, pod):
             return
-        namespace = await self._context.look_up(_NAMESPACES, "", attributes.namespace)
+        namespace = await self._context.look_up(NAMESPACES, "", attributes.namespace)
         policy = policy_of(namespace.labels if namespace else {}, self._defaults)
         if is_pod and (broken := violations(pod, policy.enforce)):
             why = f"violates PodSecurity {_describe(policy.enforce, broken)}"
@@ -101,7 +99,7 @@ class PodSecurity(Plugin):
 
     async def _warnings(self, namespace: str, standard: Standard) -> list[str]:
         """Return warnings for existing pods that the new level would forbid."""
-        entries = list(self._context.cache.range(self._context.prefix(_PODS, namespace)))
+        entries = list(self._context.cache.range(self._context.prefix(PODS, namespace)))
         warnings = []
         if len(entries) > PODS_CHECKED_MAX:
             warnings.append(

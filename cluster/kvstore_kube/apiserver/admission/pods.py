@@ -4,7 +4,7 @@ from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Pl
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.admission.limits import pod_resources
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NODES, PRIORITY_CLASSES
 from kvstore_kube.kube_api.errors import Cause, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import COMPUTE
@@ -13,8 +13,6 @@ from kvstore_kube.kube_api.resource import Resource
 
 TOLERATION_S = 300
 _TOPOLOGY = ("topology.kubernetes.io/region", "topology.kubernetes.io/zone")
-_NODES = BY_PLURAL["", "v1", "nodes"]
-_CLASSES = BY_PLURAL["scheduling.k8s.io", "v1", "priorityclasses"]
 
 
 class PodPlugin(Plugin):
@@ -103,9 +101,10 @@ class Priority(PodPlugin):
 
     async def _class(self, name: str) -> JsonObject | None:
         if name:
-            return await self.find(_CLASSES, name)
+            return await self.find(PRIORITY_CLASSES, name)
         classes = (
-            entry.decoded() for entry in self.context.cache.range(self.context.prefix(_CLASSES))
+            entry.decoded()
+            for entry in self.context.cache.range(self.context.prefix(PRIORITY_CLASSES))
         )
         defaults = [candidate for candidate in classes if candidate.get("globalDefault") is True]
         return min(defaults, key=lambda candidate: candidate.get("value", 0), default=None)
@@ -123,7 +122,7 @@ class PodTopologyLabels(PodPlugin):
             node = string_at(obj, "target", "name")
         if not node or obj is None or not release.enabled("PodTopologyLabelsAdmission"):
             return
-        entry = self.context.find(_NODES, "", node)
+        entry = self.context.find(NODES, "", node)
         labels = {} if entry is None else entry.labels
         if copied := {key: labels[key] for key in _TOPOLOGY if key in labels}:
             obj["metadata"]["labels"] = object_at(obj, "metadata", "labels") | copied
@@ -140,7 +139,7 @@ class PodResizeValidator(PodPlugin):
         )
         if not (is_resize and (name := spec.get("nodeName")) and release.since(36)):
             return
-        node = await self.find(_NODES, name)
+        node = await self.find(NODES, name)
         if node is None:
             raise forbidden("pods", "", attributes.name, f'node "{name}" not found')
         system = object_at(node, "metadata", "labels").get("kubernetes.io/os", "linux")

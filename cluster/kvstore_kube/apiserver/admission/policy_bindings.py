@@ -4,12 +4,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kvstore_kube.apiserver.admission.requests import NAMESPACES, authorizer_of, request_of
+from kvstore_kube.apiserver.admission.requests import authorizer_of, request_of
 from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api.admission.matching import GROUP, Request, inputs_of
 from kvstore_kube.kube_api.admission.policies import applied_to, is_exempt
+from kvstore_kube.kube_api.built_in import NAMESPACES
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource

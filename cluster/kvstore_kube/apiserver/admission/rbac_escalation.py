@@ -1,7 +1,14 @@
 """Prevents privilege escalation: users can only grant permissions that they hold."""
 
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
-from kvstore_kube.apiserver.authorization.rbac import Action, Rbac, Rule, escalation, rule_of
+from kvstore_kube.apiserver.authorization.rbac import (
+    EVERYTHING,
+    Action,
+    Rbac,
+    Rule,
+    escalation,
+    rule_of,
+)
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import field_errors
@@ -13,7 +20,6 @@ _ROLES, _BINDINGS = (
     frozenset({"roles", "clusterroles"}),
     frozenset({"rolebindings", "clusterrolebindings"}),
 )
-_EVERYTHING = (Rule(("*",), ("*",), ("*",)), Rule(("*",), paths=("*",)))
 _GC_FIELDS = ("finalizers", "ownerReferences", "managedFields")
 """Metadata that the garbage collector may change without holding the role's permissions."""
 
@@ -45,7 +51,7 @@ class RbacEscalation(Plugin):
             return
         self._check(attributes, [rule_of(rule) for rule in list_at(role, "rules")])
         if (_aggregates(role) or _aggregates(attributes.old)) and escalation(
-            self._rbac, attributes.user, _EVERYTHING, attributes.namespace
+            self._rbac, attributes.user, EVERYTHING, attributes.namespace
         ):
             why = "must have cluster-admin privileges to use the aggregationRule"
             raise _forbidden(attributes, why)

@@ -7,19 +7,14 @@ from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry.versions import converted
 from kvstore_kube.apiserver.request.evaluation import on_loop
-from kvstore_kube.apiserver.request.user import (
-    User,
-    service_account_groups,
-    service_account_name,
-)
+from kvstore_kube.apiserver.request.user import User, service_account_groups, service_account_name
 from kvstore_kube.kube_api.admission.matching import Request
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NAMESPACES
 from kvstore_kube.kube_api.cel.library.authorizer import Allows
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.patches import merge_difference, merge_patch
 from kvstore_kube.kube_api.resource import Resource
 
-NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 _PARTS = ("verb", "group", "resource", "subresource", "namespace", "name", "path")
 
 

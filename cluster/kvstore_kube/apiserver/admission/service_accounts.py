@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from kvstore_kube.apiserver.admission.pods import PodPlugin
 from kvstore_kube.apiserver.admission_interface import Attributes
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import SERVICE_ACCOUNTS
 from kvstore_kube.kube_api.errors import ApiError, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.pod_references import projections_of, secrets_of
@@ -14,7 +14,6 @@ from kvstore_kube.kube_api.validation.pods.updates import is_mirror
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105  a directory
 TOKEN_LIFETIME_S = 3607
 ACCESS = "kube-api-access-"
-_ACCOUNTS = BY_PLURAL["", "v1", "serviceaccounts"]
 _NAMESPACE = "metadata.namespace"
 _TRUE = ("1", "t", "T", "TRUE", "true", "True")
 _CONTAINERS = {
@@ -59,7 +58,7 @@ class ServiceAccount(PodPlugin):
         if not name:
             why = f"no service account specified for pod {namespace}/{attributes.name}"
             raise _refused(attributes, why)
-        account = await self.find(_ACCOUNTS, name, namespace)
+        account = await self.find(SERVICE_ACCOUNTS, name, namespace)
         if account is None:
             why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}"'
             raise _refused(attributes, f"{why} not found")

@@ -17,6 +17,7 @@ from kvstore_kube.apiserver.request.user import (
     service_account_name,
 )
 from kvstore_kube.apiserver.serviceaccount.tokens import Account, BadToken
+from kvstore_kube.kube_api.built_in import SERVICE_ACCOUNTS
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import unauthorized
 from kvstore_kube.kube_api.objects import JsonObject, string_at
@@ -26,7 +27,6 @@ CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 DELETED_S = 60.0
 """How long a token stays valid after the deletionTimestamp of its account or bound object."""
 _WEBSOCKET_PREFIX = "base64url.bearer.authorization.k8s.io."
-_ACCOUNTS = BY_PLURAL["", "v1", "serviceaccounts"]
 _BOUND = {kind: BY_PLURAL["", "v1", f"{kind}s"] for kind in ("pod", "secret", "node")}
 
 
@@ -91,7 +91,7 @@ class Authenticator:
 
     def _check_exists(self, account: Account) -> None:
         context = self._context
-        entry = context.cache.get(context.key(_ACCOUNTS, account.namespace, account.name))
+        entry = context.cache.get(context.key(SERVICE_ACCOUNTS, account.namespace, account.name))
         if entry is None:
             raise BadToken("the service account does not exist")
         found = entry.decoded()

@@ -12,14 +12,13 @@ from kvstore_kube.apiserver.endpoints.responses import object_response
 from kvstore_kube.apiserver.registry.selecting import Selection, selection
 from kvstore_kube.apiserver.request.options import list_options
 from kvstore_kube.apiserver.storage.store import RpcError, Store, Tls, connect
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import LEASES
 from kvstore_kube.kube_api.errors import method_not_allowed, not_found
 from kvstore_kube.kube_api.field_selectors import METADATA_NAME
 from kvstore_kube.kube_api.go_fields import zero_metadata
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
 from kvstore_kube.kube_api.times import unix_of
 
-_LEASES = BY_PLURAL["coordination.k8s.io", "v1", "leases"]
 _PORTS = {"controller-manager": 10257, "scheduler": 10259}
 """The components' localhost ports, as in kube-apiserver."""
 _TIMEOUT_S = 2.0
@@ -96,7 +95,7 @@ class ComponentStatuses:
             return f'Get "{url}": {error}'
 
     def _leads(self, name: str) -> bool:
-        entry = self._context.find(_LEASES, "kube-system", name)
+        entry = self._context.find(LEASES, "kube-system", name)
         spec = {} if entry is None else entry.decoded().get("spec") or {}
         renewed = string_at(spec, "renewTime")
         lasts_s = integer_at(spec, "leaseDurationSeconds")

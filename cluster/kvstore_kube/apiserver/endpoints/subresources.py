@@ -25,6 +25,7 @@ from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.apply import updated
 from kvstore_kube.kube_api.apply.managers import UPDATE
+from kvstore_kube.kube_api.catalogue import SCALE
 from kvstore_kube.kube_api.errors import bad_request, method_not_allowed, resource_not_found
 from kvstore_kube.kube_api.metadata import SERVER_FIELDS
 from kvstore_kube.kube_api.objects import (
@@ -39,7 +40,6 @@ from kvstore_kube.kube_api.resource import Kind
 
 BINDING = Kind("", "v1", "Binding")
 EVICTION = Kind("policy", "v1", "Eviction")
-SCALE = Kind("autoscaling", "v1", "Scale")
 TOKEN_REQUEST = Kind("authentication.k8s.io", "v1", "TokenRequest")
 
 

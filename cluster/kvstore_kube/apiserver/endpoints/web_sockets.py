@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from aiohttp import WSMsgType, web
 
 HEARTBEAT_S = 30.0
-_PROTOCOLS = "Sec-WebSocket-Protocol"
+SUBPROTOCOLS = "Sec-WebSocket-Protocol"
 _BEARER = "base64url.bearer.authorization.k8s.io."
 _BINARY, _BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
 
@@ -21,12 +21,8 @@ def is_web_socket(request: web.BaseRequest) -> bool:
 
 def offered_protocols(request: web.BaseRequest) -> list[str]:
     """Return the subprotocols that the client offers, except the one that carries its token."""
-    offered = ",".join(request.headers.getall(_PROTOCOLS, [])).split(",")
-    return [
-        protocol
-        for protocol in map(str.strip, offered)
-        if protocol and not protocol.startswith(_BEARER)
-    ]
+    names = map(str.strip, ",".join(request.headers.getall(SUBPROTOCOLS, [])).split(","))
+    return [name for name in names if name and not name.startswith(_BEARER)]
 
 
 class NoTransport:

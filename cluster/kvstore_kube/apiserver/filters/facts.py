@@ -7,13 +7,14 @@ from aiohttp import web
 
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.exchange import Exchange
+from kvstore_kube.apiserver.request.deadline import CONNECTING
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.apiserver.request.negotiation import JSON
 from kvstore_kube.kube_api.errors import forbidden_path
 from kvstore_kube.kube_api.objects import JsonObject
 
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
-CONNECTS = frozenset({"attach", "exec", "log", "portforward", "proxy"})
+CONNECTS = CONNECTING
 BUILT_IN_USER = "system:built-in"
 """The user of the controllers, scheduler and nodes that run in the API server's process."""
 FAULT_ANNOTATION = "testing.kvstore/fault"

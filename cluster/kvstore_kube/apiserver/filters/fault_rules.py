@@ -7,11 +7,11 @@ from typing import Annotated, NamedTuple
 
 import msgspec
 
+from kvstore_kube.apiserver.filters.facts import WRITES
 from kvstore_kube.apiserver.request.info import RequestInfo
 from kvstore_kube.kube_api.objects import JsonObject
 
-_WRITES = ("create", "update", "patch", "delete", "deletecollection")
-_SHORT = ("get", "list", *_WRITES)
+_SHORT = ("get", "list", *WRITES)
 _ALL = (*_SHORT, "watch")
 
 
@@ -28,11 +28,11 @@ KINDS = {
     "error": Kind(_ALL, _ALL),
     "slow-request": Kind(_ALL, _ALL, 1.0),
     "lose-request": Kind(_ALL, _ALL),
-    "lose-response": Kind(_SHORT, _WRITES),
-    "delay-request": Kind(_WRITES, _WRITES, 1.0),
+    "lose-response": Kind(_SHORT, WRITES),
+    "delay-request": Kind(WRITES, WRITES, 1.0),
     "delay-watch": Kind(("watch",), ("watch",), None),
     "expire-watch": Kind(("watch",), ("watch",)),
-    "restart": Kind(_SHORT, _WRITES, 1.0),
+    "restart": Kind(_SHORT, WRITES, 1.0),
 }
 """A kind that `kvstore.simulation.Fault` also has means the same there."""
 

@@ -20,6 +20,7 @@ from kvstore_kube.apiserver.filters.facts import (
 )
 from kvstore_kube.apiserver.filters.loops import Loops, Target
 from kvstore_kube.apiserver.filters.rbac_usage import RbacUsage
+from kvstore_kube.apiserver.filters.report_text import COUNTS
 from kvstore_kube.kube_api.errors import bad_request, method_not_allowed, qualified
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 
@@ -28,7 +29,6 @@ ROWS_MAX = 10_000
 """The limit on combinations of client, verb and resource."""
 REPEATS_DEFAULT = 10
 _REPEATS_DIGITS_MAX = 9
-_COUNTS = ("requests", "writes", "conflicts", "errors", "faults")
 _REVIEWS = frozenset({"authentication.k8s.io", "authorization.k8s.io"})
 _PERIODIC = frozenset({"events", "events.events.k8s.io", "leases.coordination.k8s.io"})
 """Resources whose objects are meant to be rewritten."""
@@ -93,12 +93,12 @@ class Report(Filter):
         """Return the report; a change that is repeated `repeats_min` times is a loop."""
         clients: dict[Client, list[JsonObject]] = {}
         for (client, verb, resource), row in self._rows.items():
-            counts = {name: row[name] for name in _COUNTS}
+            counts = {name: row[name] for name in COUNTS}
             clients.setdefault(client, []).append({"resource": resource, "verb": verb, **counts})
         return {
             "clients": [
                 client._asdict()
-                | {name: sum(row[name] for row in rows) for name in _COUNTS}
+                | {name: sum(row[name] for row in rows) for name in COUNTS}
                 | {"resources": sorted(rows, key=lambda row: (row["resource"], row["verb"]))}
                 for client, rows in sorted(clients.items())
             ],

@@ -5,12 +5,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from kvstore_kube.kube_api.errors import qualified
 from kvstore_kube.kube_api.objects import JsonObject
 
-_COUNTS = ("requests", "writes", "conflicts", "errors", "faults")
+COUNTS = ("requests", "writes", "conflicts", "errors", "faults")
 
 
 def text(report: JsonObject) -> str:
     """Render a report. Reads that all succeeded appear only in their client's totals."""
-    header = ("CLIENT", *map(str.upper, _COUNTS))
+    header = ("CLIENT", *map(str.upper, COUNTS))
     lines = _aligned([header, *(row for client in report["clients"] for row in _rows(client))])
     lines += ["", "Rewritten in a loop:" if report["loops"] else "Nothing is rewritten in a loop."]
     for loop in report["loops"]:
@@ -34,10 +34,10 @@ def _client(client: JsonObject) -> str:
 
 
 def _rows(client: JsonObject) -> Iterator[Sequence[str]]:
-    yield _client(client), *(str(client[name]) for name in _COUNTS)
+    yield _client(client), *(str(client[name]) for name in COUNTS)
     for row in client["resources"]:
-        if any(row[name] for name in _COUNTS[1:]):
-            yield f"  {row['verb']} {row['resource']}", *(str(row[name]) for name in _COUNTS)
+        if any(row[name] for name in COUNTS[1:]):
+            yield f"  {row['verb']} {row['resource']}", *(str(row[name]) for name in COUNTS)
 
 
 def _rule(state: str, rule: JsonObject) -> Sequence[str]:

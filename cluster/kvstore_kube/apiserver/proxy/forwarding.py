@@ -7,7 +7,7 @@ from aiohttp import web
 from yarl import URL
 
 from kvstore_kube.apiserver.authentication.impersonation import HEADER_PREFIX
-from kvstore_kube.apiserver.endpoints.web_sockets import offered_protocols
+from kvstore_kube.apiserver.endpoints.web_sockets import SUBPROTOCOLS, offered_protocols
 from kvstore_kube.apiserver.proxy.upgrades import (
     BackendUnreachable,
     Destination,
@@ -24,8 +24,7 @@ HOP_BY_HOP = frozenset(
         *("trailer", "transfer-encoding", "upgrade", "host"),
     }
 )
-_SUBPROTOCOLS = "Sec-WebSocket-Protocol"
-_CREDENTIALS = frozenset({"authorization", _SUBPROTOCOLS.lower()})
+_CREDENTIALS = frozenset({"authorization", SUBPROTOCOLS.lower()})
 _ADDED_BY_AIOHTTP = ("accept", "accept-encoding", "content-type", "user-agent")
 """Headers that aiohttp must not add when the client did not send them."""
 
@@ -47,7 +46,7 @@ def without_credentials(request: web.BaseRequest) -> Headers:
         if not name.lower().startswith(HEADER_PREFIX)
     ]
     if protocols := offered_protocols(request):
-        kept.append((_SUBPROTOCOLS, ", ".join(protocols)))
+        kept.append((SUBPROTOCOLS, ", ".join(protocols)))
     return kept
 
 

@@ -12,11 +12,10 @@ from kvstore_kube.apiserver.endpoints.web_sockets import is_web_socket, send_log
 from kvstore_kube.apiserver.proxy.destinations import authority
 from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.storage.codec import object_of
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NODES
 from kvstore_kube.kube_api.errors import ApiError, bad_request, internal
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 
-_NODES = BY_PLURAL["", "v1", "nodes"]
 _PASSED_ON = (
     "follow",
     "limitBytes",
@@ -96,7 +95,7 @@ async def node_of(request: ResourceRequest, pod: JsonObject) -> JsonObject:
         ApiError: 404.
     """
     name = string_at(pod, "spec", "nodeName")
-    call = replace(request.call(), resource=_NODES, namespace="", name=name, subresource="")
+    call = replace(request.call(), resource=NODES, namespace="", name=name, subresource="")
     entry = await get(call, None)
     return object_of(entry.value, entry.revision)
 

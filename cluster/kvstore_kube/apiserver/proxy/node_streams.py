@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 from aiohttp import web
 
 from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
-from kvstore_kube.apiserver.endpoints.web_sockets import offered_protocols
+from kvstore_kube.apiserver.endpoints.web_sockets import SUBPROTOCOLS, offered_protocols
 from kvstore_kube.apiserver.proxy.node_logs import chosen_container, kubelet_url, node_of
 from kvstore_kube.apiserver.proxy.upgrades import (
     BackendUnreachable,
@@ -33,7 +33,6 @@ _PASSED_ON = (
     "sec-websocket-version",
     "x-stream-protocol-version",
 )
-_SUBPROTOCOLS = "Sec-WebSocket-Protocol"
 _STREAMS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
 """Maps the API's stream parameters to the kubelet's."""
 
@@ -118,7 +117,7 @@ def _headers(request: web.BaseRequest) -> list[tuple[str, str]]:
     """Return the headers that negotiate the upgrade, without the client's credentials."""
     found = [(name, value) for name, value in request.headers.items() if name.lower() in _PASSED_ON]
     if protocols := offered_protocols(request):
-        found.append((_SUBPROTOCOLS, ", ".join(protocols)))
+        found.append((SUBPROTOCOLS, ", ".join(protocols)))
     return found
 
 

@@ -38,13 +38,10 @@ from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import ENDPOINTS, NODES, PODS
 from kvstore_kube.kube_api.errors import ApiError, bad_request, service_unavailable
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 
-_ENDPOINTS = BY_PLURAL["", "v1", "endpoints"]
-_NODES = BY_PLURAL["", "v1", "nodes"]
-_PODS = BY_PLURAL["", "v1", "pods"]
 _PORT_MAX = 65535
 PAGE_BYTES_MAX = 4 * 1024 * 1024
 """The largest HTML page whose links are rewritten; larger pages are forwarded unchanged."""
@@ -103,7 +100,7 @@ async def proxy(request: ResourceRequest) -> web.StreamResponse:
             host, port = _pod_address(found, name.port)
             addresses = [host]
         case _:
-            endpoints = await _target(replace(call, resource=_ENDPOINTS), "")
+            endpoints = await _target(replace(call, resource=ENDPOINTS), "")
             host, port = _service_address(request.context, found, endpoints.decoded(), name.port)
             addresses = [host]
     if not all(_is_allowed(request.context, address, port) for address in addresses):
@@ -112,7 +109,7 @@ async def proxy(request: ResourceRequest) -> web.StreamResponse:
 
 
 def _is_allowed(context: ServerContext, address: str, port: int) -> bool:
-    nodes = (entry.decoded() for entry in context.cache.range(context.prefix(_NODES)))
+    nodes = (entry.decoded() for entry in context.cache.range(context.prefix(NODES)))
     return is_allowed(address, port, nodes=nodes, store_endpoints=context.store_endpoints)
 
 
@@ -199,7 +196,7 @@ def _is_pod(context: ServerContext, namespace: str, address: JsonObject) -> bool
     """Whether an endpoint is a pod of the namespace. Endpoints can name any IP."""
     if string_at(address, "targetRef", "namespace") != namespace:
         return False
-    entry = context.find(_PODS, namespace, string_at(address, "targetRef", "name"))
+    entry = context.find(PODS, namespace, string_at(address, "targetRef", "name"))
     status = {} if entry is None else object_at(entry.decoded(), "status")
     own = [status.get("podIP"), *(pod_ip.get("ip") for pod_ip in list_at(status, "podIPs"))]
     return string_at(address, "ip") in own

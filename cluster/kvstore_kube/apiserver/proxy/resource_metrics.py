@@ -18,6 +18,7 @@ from kvstore_kube.apiserver.proxy.node_logs import kubelet_url
 from kvstore_kube.apiserver.registry.selecting import selection
 from kvstore_kube.apiserver.request.options import list_options
 from kvstore_kube.kube_api import resource_metrics
+from kvstore_kube.kube_api.built_in import NODES
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import method_not_allowed, not_found, resource_not_found
 from kvstore_kube.kube_api.objects import JsonObject, string_at
@@ -33,7 +34,6 @@ FIRST_WINDOW_S = 1.0
 SCRAPE_TIMEOUT_S = 5.0
 SCRAPE_BYTES_MAX = 1024 * 1024
 SCRAPES_MAX = 64
-_NODES = BY_PLURAL["", "v1", "nodes"]
 _SHOWN = ("name", "namespace", "labels")
 
 
@@ -77,7 +77,7 @@ class ResourceMetrics:
         resource, objects = request.resource, self._selected(request)
         is_pod = resource.is_namespaced
         path = ("spec", "nodeName") if is_pod else ("metadata", "name")
-        self._nodes = {k: v for k, v in self._nodes.items() if self._context.find(_NODES, "", k)}
+        self._nodes = {k: v for k, v in self._nodes.items() if self._context.find(NODES, "", k)}
         nodes = sorted({string_at(obj, *path) for obj in objects})
         by_node = dict(zip(nodes, await asyncio.gather(*map(self._usages, nodes)), strict=True))
         head = {"kind": resource.kind, "apiVersion": resource.api_version}
@@ -107,7 +107,7 @@ class ResourceMetrics:
         return [entry.decoded() for entry in entries if chosen.selects(entry)]
 
     async def _usages(self, name: str) -> dict[Key, Usage]:
-        entry = self._context.find(_NODES, "", name)
+        entry = self._context.find(NODES, "", name)
         if entry is None:
             return {}
         last = self._nodes.setdefault(name, _Scraped())

@@ -3,14 +3,12 @@
 from kvstore_kube.apiserver.registry import writing
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.kube_api import names, release
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import PODS
 from kvstore_kube.kube_api.errors import ApiError, conflict
 from kvstore_kube.kube_api.field_errors import FieldError, aggregate
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.pods import metadata_errors
-
-PODS = BY_PLURAL["", "v1", "pods"]
 
 
 async def bind(call: RegistryCall, name: str, wanted: JsonObject) -> None:

@@ -4,23 +4,17 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.serviceaccount.tokens import Account
 from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import field_errors, names, release
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.errors import (
-    bad_request,
-    conflict,
-    internal,
-    invalid,
-    not_found,
-)
+from kvstore_kube.kube_api.built_in import NODES, PODS, SECRETS
+from kvstore_kube.kube_api.errors import bad_request, conflict, internal, invalid, not_found
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp
 
 LIFETIME_S_DEFAULT = 3600
 _GROUP = "authentication.k8s.io"
 _BOUND = {
-    ("v1", "Pod"): BY_PLURAL["", "v1", "pods"],
-    ("v1", "Secret"): BY_PLURAL["", "v1", "secrets"],
-    ("v1", "Node"): BY_PLURAL["", "v1", "nodes"],
+    ("v1", "Pod"): PODS,
+    ("v1", "Secret"): SECRETS,
+    ("v1", "Node"): NODES,
 }
 
 

@@ -9,13 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.batch import job_policy
-from kvstore_kube.controllers.common.pod_state import (
-    is_active,
-    is_finished,
-    is_ready,
-    phase,
-    restarts,
-)
+from kvstore_kube.controllers.common.pod_state import is_active, is_ready, phase, restarts
 from kvstore_kube.kube_api.accessors import (
     condition,
     created_at,
@@ -35,6 +29,7 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.times import unix_of
 
 FINALIZER = "batch.kubernetes.io/job-tracking"

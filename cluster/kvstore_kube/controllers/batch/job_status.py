@@ -16,10 +16,11 @@ from kvstore_kube.controllers.batch.job_plan import (
     text_of,
     uncounted,
 )
-from kvstore_kube.controllers.common.pod_state import is_active, is_finished, is_ready
+from kvstore_kube.controllers.common.pod_state import is_active, is_ready
 from kvstore_kube.informer.conditions import with_conditions
 from kvstore_kube.kube_api.accessors import condition, conditions_of, is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.times import timestamp
 
 

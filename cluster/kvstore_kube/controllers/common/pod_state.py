@@ -15,19 +15,13 @@ from kvstore_kube.kube_api.objects import (
     object_at,
     string_at,
 )
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.times import unix_of
-
-_FINISHED = ("Succeeded", "Failed")
 
 
 def phase(pod: JsonObject) -> str:
     """Return the pod's phase. A new pod has none yet and counts as Pending."""
     return string_at(pod, "status", "phase") or "Pending"
-
-
-def is_finished(pod: JsonObject) -> bool:
-    """Whether the pod is in a terminal phase: Succeeded or Failed."""
-    return phase(pod) in _FINISHED
 
 
 def is_active(pod: JsonObject) -> bool:

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -25,7 +25,7 @@ from kvstore_kube.informer.api import (
     ref_to,
 )
 from kvstore_kube.informer.controller import Controller
-from kvstore_kube.informer.discovery import IncompleteDiscovery
+from kvstore_kube.informer.discovery import Discover, IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import Reflector
 from kvstore_kube.informer.store import Change, Store
@@ -46,7 +46,6 @@ _DISCOVER_NEW_S = 0.05
 """The first pause before looking for a new CRD's resource; it doubles while that is not served."""
 _DEFINITIONS = ("apiextensions.k8s.io", "customresourcedefinitions")
 _VERIFY_EVERY_S = 10.0
-Discover = Callable[[], Awaitable[Sequence[Resource]]]
 _IGNORED = {("", "events"), ("events.k8s.io", "events")}
 
 

@@ -1,12 +1,11 @@
 """The namespace controller: deletes a terminating namespace's contents, then finalizes it."""
 
-from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.informer.api import ApiError, Ignoring, is_not_found, update_status
 from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.controller import Controller
-from kvstore_kube.informer.discovery import IncompleteDiscovery
+from kvstore_kube.informer.discovery import Discover, IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import NAMESPACES
 from kvstore_kube.kube_api.accessors import conditions_of, finalizers_of, is_deleting
@@ -17,7 +16,6 @@ FINALIZER = "kubernetes"
 _LATE_CREATIONS_S = 1.0
 """The grace period for objects that were admitted just before the namespace was deleted."""
 _REQUEUE_S = 1.0
-Discover = Callable[[], Awaitable[Sequence[Resource]]]
 
 
 @dataclass(slots=True)

@@ -1,6 +1,5 @@
 """The pod garbage collector: deletes old terminated pods, and terminating pods without a node."""
 
-from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.informer.api import DeleteOptions, Ignoring, delete_if_there, is_not_found, ref_to
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
@@ -8,6 +7,7 @@ from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import Change
 from kvstore_kube.kube_api.accessors import finalizers_of, is_deleting, oldest_first, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 
 KEPT_MAX = 12_500
 """The default of kube-controller-manager."""

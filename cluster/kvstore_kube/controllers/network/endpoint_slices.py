@@ -23,9 +23,9 @@ from kvstore_kube.informer.service_selection import has_selector, pods_of, servi
 from kvstore_kube.informer.store import Change, Store, split_key
 from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
+from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
 ENDPOINTS_MAX = 100
-SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 CONTROLLER = "endpointslice-controller.k8s.io"
 HEADLESS = "service.kubernetes.io/headless"
@@ -142,13 +142,6 @@ def endpoint_json(endpoint: Endpoint, nodes: Store) -> JsonObject:
     return found
 
 
-def _port_json(port: Port) -> JsonObject:
-    found: JsonObject = {"name": port.name, "port": port.number, "protocol": port.protocol}
-    if port.app_protocol:
-        found["appProtocol"] = port.app_protocol
-    return found
-
-
 def family_of(address: str) -> str:
     """Return the addressType of an address."""
     return "IPv6" if ":" in address else "IPv4"
@@ -169,7 +162,7 @@ class EndpointSliceController(Controller):
         self._pods = environment.informers.store(PODS)
         self._nodes = environment.informers.store(NODES)
         self._slices = environment.informers.store(ENDPOINT_SLICES)
-        self._slices.add_index("service", _service_keys)
+        self._slices.add_index("service", service_keys)
         self.follow(environment.informers, SERVICES)
         environment.informers.subscribe(PODS, self._pod_changed)
         environment.informers.subscribe(ENDPOINT_SLICES, self._slice_changed)
@@ -225,7 +218,7 @@ class EndpointSliceController(Controller):
         plans: list[SlicePlan] = []
         left = {uid_of(endpoint_slice): endpoint_slice for endpoint_slice in present}
         for (family, ports), wanted in sorted(groups.items(), key=lambda item: item[0]):
-            as_json = [_port_json(port) for port in ports]
+            as_json = [{"name": "", **port.to_json()} for port in ports]
             own = [
                 endpoint_slice
                 for endpoint_slice in left.values()
@@ -266,15 +259,15 @@ class EndpointSliceController(Controller):
             self.enqueue(key)
 
     def _slice_changed(self, change: Change) -> None:
-        for key in _service_keys(change.object):
+        for key in service_keys(change.object):
             if change.old is None:
                 self._expectations.creation_seen(key)
             self.enqueue(key)
 
 
-def _service_keys(endpoint_slice: JsonObject) -> list[str]:
-    """Index function: the key of a slice's Service, if this controller manages the slice."""
+def service_keys(endpoint_slice: JsonObject, controller: str = CONTROLLER) -> list[str]:
+    """Index function: the key of a slice's Service, if `controller` manages the slice."""
     labels = object_at(endpoint_slice, "metadata", "labels")
-    if labels.get(MANAGED_BY) != CONTROLLER or not labels.get(SERVICE_NAME):
+    if labels.get(MANAGED_BY) != controller or not labels.get(SERVICE_NAME):
         return []
     return [f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]

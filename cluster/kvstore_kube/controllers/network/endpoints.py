@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
+from kvstore_kube.controllers.network.endpoint_slices import HEADLESS
 from kvstore_kube.controllers.network.service_endpoints import (
     Endpoint,
     Port,
@@ -29,7 +30,6 @@ ADDRESSES_MAX = 1000
 MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 CHANGED_AT = "endpoints.kubernetes.io/last-change-trigger-time"
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
-HEADLESS = "service.kubernetes.io/headless"
 
 
 def subsets(service: JsonObject, found: Iterable[Endpoint]) -> list[JsonObject]:
@@ -49,7 +49,7 @@ def subsets(service: JsonObject, found: Iterable[Endpoint]) -> list[JsonObject]:
         if others:
             subset["notReadyAddresses"] = others
         if ports:
-            subset["ports"] = [_port(port) for port in ports]
+            subset["ports"] = [port.to_json() for port in ports]
         result.append(subset)
     return result
 
@@ -78,15 +78,6 @@ def _address(endpoint: Endpoint) -> JsonObject:
     if endpoint.hostname:
         address["hostname"] = endpoint.hostname
     return address
-
-
-def _port(port: Port) -> JsonObject:
-    found: JsonObject = {"port": port.number, "protocol": port.protocol}
-    if port.name:
-        found["name"] = port.name
-    if port.app_protocol:
-        found["appProtocol"] = port.app_protocol
-    return found
 
 
 class EndpointsController(Controller):

@@ -6,10 +6,11 @@ The Endpoints and EndpointSlice controllers share this module.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from kvstore_kube.controllers.common.pod_state import is_finished, is_ready
+from kvstore_kube.controllers.common.pod_state import is_ready
 from kvstore_kube.informer.service_selection import selects
 from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, member, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished, is_sidecar
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -20,6 +21,15 @@ class Port:
     number: int
     protocol: str
     app_protocol: str = ""
+
+    def to_json(self) -> JsonObject:
+        """Return the port as Endpoints have it: without the fields that are empty."""
+        port: JsonObject = {"port": self.number, "protocol": self.protocol}
+        if self.name:
+            port["name"] = self.name
+        if self.app_protocol:
+            port["appProtocol"] = self.app_protocol
+        return port
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,12 +112,8 @@ def ports_of(service: JsonObject, pod: JsonObject) -> tuple[Port, ...]:
 def _number(target: JsonValue, protocol: str, pod: JsonObject) -> int | None:
     if isinstance(target, int):
         return target
-    containers = [
-        container
-        for container in list_at(pod, "spec", "initContainers")
-        if string_at(container, "restartPolicy") == "Always"
-    ] + list_at(pod, "spec", "containers")
-    for container in containers:
+    sidecars = filter(is_sidecar, list_at(pod, "spec", "initContainers"))
+    for container in (*sidecars, *list_at(pod, "spec", "containers")):
         for port in list_at(container, "ports"):
             is_protocol = (string_at(port, "protocol") or "TCP") == protocol
             if string_at(port, "name") == target and is_protocol:

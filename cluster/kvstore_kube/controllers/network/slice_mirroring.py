@@ -1,10 +1,11 @@
 """Mirrors the custom Endpoints of Services without a selector into EndpointSlices."""
 
 from collections.abc import Sequence
+from functools import partial
 
 from kvstore_kube.controllers.common.ownership import controller_ref
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
-from kvstore_kube.controllers.network.endpoint_slices import MANAGED_BY, SERVICE_NAME, family_of
+from kvstore_kube.controllers.network.endpoint_slices import MANAGED_BY, family_of, service_keys
 from kvstore_kube.controllers.workloads.rollout import template_hash
 from kvstore_kube.informer.api import (
     ApiError,
@@ -20,6 +21,7 @@ from kvstore_kube.informer.service_selection import has_selector
 from kvstore_kube.informer.store import Change
 from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
+from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
 CONTROLLER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"
@@ -98,7 +100,7 @@ class SliceMirroringController(Controller):
         self._services = environment.informers.store(SERVICES)
         self._endpoints = environment.informers.store(ENDPOINTS)
         self._slices = environment.informers.store(ENDPOINT_SLICES)
-        self._slices.add_index("mirrored", _mirrored_key)
+        self._slices.add_index("mirrored", partial(service_keys, controller=CONTROLLER))
         self.follow(environment.informers, SERVICES)
         self.follow(environment.informers, ENDPOINTS)
         environment.informers.subscribe(ENDPOINT_SLICES, self._slice_changed)
@@ -138,13 +140,5 @@ class SliceMirroringController(Controller):
             await self._api.update(ENDPOINT_SLICES, changed)
 
     def _slice_changed(self, change: Change) -> None:
-        for key in _mirrored_key(change.object):
+        for key in service_keys(change.object, CONTROLLER):
             self.enqueue(key)
-
-
-def _mirrored_key(endpoint_slice: JsonObject) -> list[str]:
-    """Index function: the key of the Service whose Endpoints a slice mirrors."""
-    labels = object_at(endpoint_slice, "metadata", "labels")
-    if labels.get(MANAGED_BY) != CONTROLLER or not labels.get(SERVICE_NAME):
-        return []
-    return [f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]

@@ -1,6 +1,5 @@
 """The node lifecycle controller: taints unresponsive nodes and evicts their pods."""
 
-from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.controllers.nodes import node_health
 from kvstore_kube.controllers.nodes.node_health import Heartbeat
 from kvstore_kube.informer.api import DeleteOptions, Ignoring, PatchKind, is_not_found, ref_to
@@ -18,6 +17,7 @@ from kvstore_kube.kube_api.accessors import (
 )
 from kvstore_kube.kube_api.disruption import disruption_target
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.times import timestamp
 
 LEASE_NAMESPACE = "kube-node-lease"

@@ -3,17 +3,17 @@
 The API server decrements that number on each eviction.
 """
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from kvstore_kube.controllers.common.ownership import controller_of
-from kvstore_kube.controllers.common.pod_state import is_finished, is_ready
+from kvstore_kube.controllers.common.pod_state import is_ready
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.controllers.workloads.rollout import share
 from kvstore_kube.informer.api import ApiError, Ref, is_not_found, update_status
 from kvstore_kube.informer.conditions import with_conditions
 from kvstore_kube.informer.controller import Controller
-from kvstore_kube.informer.discovery import Kinds, UnknownKind, kind_of
+from kvstore_kube.informer.discovery import Discover, Kinds, UnknownKind, kind_of
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import (
     DEPLOYMENTS,
@@ -33,14 +33,13 @@ from kvstore_kube.kube_api.accessors import (
     uid_of,
 )
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
-from kvstore_kube.kube_api.resource import Resource
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.selectors import label_selector
 from kvstore_kube.kube_api.times import unix_of
 
 _DELETION_TIMEOUT_S = 120.0
 """An eviction whose deletion is not observed within this time is assumed to have failed."""
 _SCALED = (REPLICATION_CONTROLLERS, REPLICA_SETS, DEPLOYMENTS, STATEFUL_SETS)
-Discover = Callable[[], Awaitable[Sequence[Resource]]]
 
 
 class UnknownScale(Exception):

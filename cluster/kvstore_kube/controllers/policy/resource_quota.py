@@ -1,12 +1,11 @@
 """The ResourceQuota controller: recalculates usage. Admission charges new objects itself."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
-from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.informer.api import Api
 from kvstore_kube.informer.controller import Controller
-from kvstore_kube.informer.discovery import IncompleteDiscovery
+from kvstore_kube.informer.discovery import Discover, IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import Reflector
 from kvstore_kube.informer.resources import (
@@ -22,6 +21,7 @@ from kvstore_kube.informer.store import Change, Store, key_of
 from kvstore_kube.kube_api.accessors import is_deleting, namespace_of, uid_of
 from kvstore_kube.kube_api.admission import quotas
 from kvstore_kube.kube_api.objects import JsonObject, object_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.resource import Resource
 
 _FOLLOWED = (
@@ -38,7 +38,6 @@ _RESYNC_S = 300.0
 QUIET_S = 5.0
 """How long a quota's usage must stay unchanged before it is checked against the objects."""
 _WHEN_QUIET = " when quiet"
-Discover = Callable[[], Awaitable[Sequence[Resource]]]
 Counted = list[tuple[Resource, JsonObject]]
 
 

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.common.pod_state import is_finished
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.reflector import OptionalReflector
@@ -16,6 +15,7 @@ from kvstore_kube.informer.resources import (
 from kvstore_kube.informer.store import Change, Store, key_of
 from kvstore_kube.kube_api.accessors import finalizers_of, is_deleting, name_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.volume_claims import claims_of
 

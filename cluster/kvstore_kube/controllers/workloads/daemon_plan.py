@@ -3,12 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from kvstore_kube.controllers.common.pod_state import (
-    is_available,
-    is_finished,
-    is_ready,
-    ready_since,
-)
+from kvstore_kube.controllers.common.pod_state import is_available, is_ready, ready_since
 from kvstore_kube.controllers.workloads.revisions import REVISION_LABEL
 from kvstore_kube.controllers.workloads.rollout import share
 from kvstore_kube.kube_api.accessors import (
@@ -20,6 +15,7 @@ from kvstore_kube.kube_api.accessors import (
 )
 from kvstore_kube.kube_api.node_selection import is_tolerated, matches_node
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 
 _TOLERATED = (
     ("node.kubernetes.io/not-ready", "NoExecute"),

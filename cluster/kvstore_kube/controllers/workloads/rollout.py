@@ -17,6 +17,7 @@ from kvstore_kube.kube_api.accessors import (
     oldest_first,
     uid_of,
 )
+from kvstore_kube.kube_api.names import GENERATED_ALPHABET
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     JsonValue,
@@ -33,7 +34,6 @@ REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"
 DESIRED = "deployment.kubernetes.io/desired-replicas"
 MAXIMUM = "deployment.kubernetes.io/max-replicas"
-_SAFE_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 _NOT_COPIED = (
     "kubectl.kubernetes.io/last-applied-configuration",
     "deprecated.deployment.rollback.to",
@@ -90,7 +90,9 @@ def template_hash(template: JsonObject, collisions: int) -> str:
     number = 0x811C9DC5
     for byte in (compact(template) + (str(collisions) if collisions else "")).encode():
         number = ((number ^ byte) * 0x01000193) & 0xFFFFFFFF
-    return "".join(_SAFE_LETTERS[ord(digit) % len(_SAFE_LETTERS)] for digit in str(number))
+    return "".join(
+        GENERATED_ALPHABET[ord(digit) % len(GENERATED_ALPHABET)] for digit in str(number)
+    )
 
 
 def same_template(deployment: JsonObject, replica_set: JsonObject) -> bool:

@@ -8,12 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.ownership import controller_of, controller_ref
-from kvstore_kube.controllers.common.pod_state import (
-    is_available,
-    is_finished,
-    is_ready,
-    ready_since,
-)
+from kvstore_kube.controllers.common.pod_state import is_available, is_ready, ready_since
 from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
 from kvstore_kube.controllers.workloads.revisions import REVISION_LABEL
 from kvstore_kube.kube_api.accessors import (
@@ -25,6 +20,7 @@ from kvstore_kube.kube_api.accessors import (
     uid_of,
 )
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 POD_INDEX = "apps.kubernetes.io/pod-index"

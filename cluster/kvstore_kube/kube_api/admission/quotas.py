@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from kvstore_kube.kube_api.admission.limits import pod_resources
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.pod_resources import is_finished
 from kvstore_kube.kube_api.quantity import Quantity, parse_quantity
 from kvstore_kube.kube_api.resource import Resource
 
@@ -24,7 +25,6 @@ _COUNTED_BY_NAME = frozenset(
     }
 )
 _COMPUTE = ("cpu", "memory", "ephemeral-storage")
-_FINISHED = ("Succeeded", "Failed")
 _MANDATORY = ("cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory")
 
 
@@ -46,7 +46,7 @@ def usage(resource: Resource, obj: JsonObject) -> Usage:
 
 
 def _pod_usage(pod: JsonObject) -> Usage:
-    if string_at(pod, "status", "phase") in _FINISHED:
+    if is_finished(pod):
         return {}
     used: Usage = {"pods": _ONE}
     resources = pod_resources(object_at(pod, "spec"))

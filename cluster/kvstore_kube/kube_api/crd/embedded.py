@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import Any
 
 from kvstore_kube.kube_api import names, release
-from kvstore_kube.kube_api.crd.nodes import Node, inner_path
+from kvstore_kube.kube_api.crd.nodes import Node
 from kvstore_kube.kube_api.decoding import decoded, json_type
 from kvstore_kube.kube_api.errors import Undecodable
 from kvstore_kube.kube_api.field_errors import FieldError, invalid, required
 from kvstore_kube.kube_api.metadata import metadata_errors
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, object_at
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, inner_path, object_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import OBJECT_META, definition
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.objects import JsonValue, list_at, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonValue, inner_path, list_at, object_at, string_at
 from kvstore_kube.kube_api.string_formats import is_known_format, string_format
 
 JUNCTORS = ("allOf", "anyOf", "oneOf")
@@ -104,11 +104,6 @@ def _enforced_format(name: str, types: tuple[str, ...]) -> str:
         return ""
     kind = types[0] if len(types) == 1 and release.since(36) else "string"
     return name if is_known_format(name, kind) else ""
-
-
-def inner_path(path: str, name: str) -> str:
-    """Append a field name to a path."""
-    return f"{path}.{name}" if path else name
 
 
 def subschemas(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

@@ -8,11 +8,10 @@ from kvstore_kube.kube_api.cel import COST_BUDGET, OVER_LIMIT, CompileError, Pro
 from kvstore_kube.kube_api.cel.effort import spend, spend_on_text
 from kvstore_kube.kube_api.cel.values import NO_OVERLOAD, NONE, Optional
 from kvstore_kube.kube_api.crd.former import ABSENT, former_elements, former_member, is_unchanged
-from kvstore_kube.kube_api.crd.nodes import inner_path
 from kvstore_kube.kube_api.crd.rule_tree import Rule, RuleTree, field_path
 from kvstore_kube.kube_api.crd.rule_values import Converter
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, invalid
-from kvstore_kube.kube_api.objects import JsonValue, quoted, string_at
+from kvstore_kube.kube_api.objects import JsonValue, inner_path, quoted, string_at
 
 REASONS = {
     "FieldValueDuplicate": Problem.DUPLICATE,

@@ -4,12 +4,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from kvstore_kube.kube_api.crd.embedded import TYPE_META, with_decoded_metadata
-from kvstore_kube.kube_api.crd.nodes import Node, inner_path
+from kvstore_kube.kube_api.crd.nodes import Node
 from kvstore_kube.kube_api.crd.resources import CustomResource
 from kvstore_kube.kube_api.decoding import decoded, json_type
 from kvstore_kube.kube_api.errors import Undecodable
 from kvstore_kube.kube_api.go_syntax import with_go_value
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, copied
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, copied, inner_path
 from kvstore_kube.kube_api.schema import OBJECT_META, definition
 
 _NOTHING = Node({})

@@ -8,7 +8,7 @@ from typing import Any
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.cel import regexes
 from kvstore_kube.kube_api.crd.former import ABSENT, former_elements, former_member
-from kvstore_kube.kube_api.crd.nodes import Node, inner_path
+from kvstore_kube.kube_api.crd.nodes import Node
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     invalid,
@@ -19,7 +19,7 @@ from kvstore_kube.kube_api.field_errors import (
     type_invalid,
 )
 from kvstore_kube.kube_api.go_syntax import go_float
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, quoted, same
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, inner_path, quoted, same
 
 _JSON_TYPES: Mapping[type, str] = {
     bool: "boolean",

@@ -17,7 +17,7 @@ from kvstore_kube.kube_api.field_errors import (
     required,
     too_many,
 )
-from kvstore_kube.kube_api.objects import JsonObject, compact
+from kvstore_kube.kube_api.objects import JsonObject, compact, inner_path
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import Form, Schema, schema_of
 from kvstore_kube.kube_api.tags.outline import Outline, Outliner
@@ -74,11 +74,7 @@ def _struct(outline: _Outline, path: str, new: JsonObject, old: JsonObject | Non
     yield from _union(outline, path, new, old)
     yield from _dependencies(outline, path, new, old)
     for name in outline.tags | outline.children:
-        yield from _field(outline, _child(path, name), name, new, old)
-
-
-def _child(path: str, name: str) -> str:
-    return f"{path}.{name}" if path else name
+        yield from _field(outline, inner_path(path, name), name, new, old)
 
 
 def _is_set(outline: _Outline, struct: JsonObject | None, name: str) -> bool:
@@ -179,7 +175,10 @@ def _dependencies(
             )
             if now and not before:
                 make, verb = (required, "must") if is_required else (forbidden, "may not")
-                yield rule, make(_child(path, rule.argument), f"{verb} be set when {name} is set")
+                yield (
+                    rule,
+                    make(inner_path(path, rule.argument), f"{verb} be set when {name} is set"),
+                )
 
 
 def _identity(rules: Sequence[Rule], item: Any) -> str:

@@ -14,6 +14,7 @@ from kvstore_kube.kube_api.field_errors import (
     required,
 )
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.validation.claims import NOT_POSITIVE
 from kvstore_kube.kube_api.validation.rules import (
     Errors,
     among,
@@ -30,7 +31,6 @@ HARD = "requiredDuringSchedulingIgnoredDuringExecution"
 SOFT = "preferredDuringSchedulingIgnoredDuringExecution"
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _EMPTY = "can not be empty"
-_POSITIVE = "must be greater than zero"
 _BAD_OPERATOR = "not a valid selector operator"
 _NO_SELECTOR = "must not be specified when labelSelector is not set"
 _IN_SELECTOR = "exists in both matchLabelKeys and labelSelector"
@@ -167,7 +167,7 @@ def spread_errors(constraints: list[JsonObject], path: str) -> Errors:
     for index, (constraint, (key, action)) in enumerate(zip(constraints, pairs, strict=True)):
         where = f"{path}[{index}]"
         if constraint.get("maxSkew", 0) <= 0:
-            yield invalid(f"{where}.maxSkew", constraint.get("maxSkew", 0), _POSITIVE)
+            yield invalid(f"{where}.maxSkew", constraint.get("maxSkew", 0), NOT_POSITIVE)
         yield from needed(constraint, where, "topologyKey", why=_EMPTY)
         yield from among(
             constraint, where, "whenUnsatisfiable", ("DoNotSchedule", "ScheduleAnyway")
@@ -175,7 +175,7 @@ def spread_errors(constraints: list[JsonObject], path: str) -> Errors:
         if last[key, action] != index:
             yield duplicate(f"{where}.{{topologyKey, whenUnsatisfiable}}", f"{{{key}, {action}}}")
         if (domains := constraint.get("minDomains")) is not None and domains <= 0:
-            yield invalid(f"{where}.minDomains", domains, _POSITIVE)
+            yield invalid(f"{where}.minDomains", domains, NOT_POSITIVE)
         if domains is not None and action != "DoNotSchedule":
             why = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {action}"
             yield invalid(f"{where}.minDomains", domains, why)

@@ -14,6 +14,7 @@ import yaml
 from kvstore.base.saved_text import NotText, text_of
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import is_deleting
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.errors import ApiError
@@ -116,17 +117,13 @@ def plan_mirrors(pods: Mapping[str, JsonObject], mirrors: Iterable[JsonObject]) 
     """Decide which mirror pods to create and delete. `pods` maps keys to static pods."""
     by_key = {key_of(mirror): mirror for mirror in mirrors}
     return MirrorPlan(
-        [pod for key, pod in pods.items() if key not in by_key and not _is_ending(pod)],
+        [pod for key, pod in pods.items() if key not in by_key and not is_deleting(pod)],
         [
             mirror
             for key, mirror in by_key.items()
-            if _is_ending(mirror) or not shows(mirror, pods.get(key))
+            if is_deleting(mirror) or not shows(mirror, pods.get(key))
         ],
     )
-
-
-def _is_ending(pod: JsonObject) -> bool:
-    return bool(string_at(pod, "metadata", "deletionTimestamp"))
 
 
 def shows(mirror: JsonObject, pod: JsonObject | None) -> bool:

@@ -15,12 +15,7 @@ from kvstore_kube.informer.api import (
     ref_to,
 )
 from kvstore_kube.informer.resources import PODS
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    integer_at,
-    object_at,
-    string_at,
-)
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import containers_of
 from kvstore_kube.kube_api.times import timestamp, unix_of
 from kvstore_kube.kubelet.oci.pulls import Pulling
@@ -46,12 +41,7 @@ from kvstore_kube.kubelet.pods.pod_status import (
 from kvstore_kube.kubelet.pods.probes import ContainerHealth
 from kvstore_kube.kubelet.pods.resizing import Obstacle, as_running, is_resizing, resized
 from kvstore_kube.kubelet.pods.run_supervisor import RunSupervisor
-from kvstore_kube.kubelet.runtime.interface import (
-    CannotStart,
-    ContainerId,
-    Phase,
-    Run,
-)
+from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerId, Phase, Run
 
 logger = logging.getLogger(__name__)
 

@@ -9,13 +9,12 @@ from kvstore_kube.apiserver.registry.strategy import Strategy, begin_generation
 from kvstore_kube.apiserver.request.user import service_account_of
 from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import release
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NAMESPACES
 from kvstore_kube.kube_api.defaults.setting import default, each
 from kvstore_kube.kube_api.field_errors import FieldError, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, same
 from kvstore_kube.kube_api.validation.devices.claim_status import device_id
 
-_NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 _ADMIN_LABEL = "resource.kubernetes.io/admin-access"
 _NODE_OF_USER = "authentication.kubernetes.io/node-name"
 
@@ -60,7 +59,7 @@ async def _admin_errors(call: RegistryCall, uses: list[JsonObject], path: str) -
     first = next((index for index, use in enumerate(uses) if member(use, "adminAccess")), None)
     if first is None:
         return []
-    stored = await call.context.store.get(call.context.key(_NAMESPACES, "", call.namespace))
+    stored = await call.context.store.get(call.context.key(NAMESPACES, "", call.namespace))
     if member(stored and decode(stored.value), "metadata", "labels", _ADMIN_LABEL) == "true":
         return []
     why = (

@@ -9,12 +9,11 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.storage.codec import decode, encode
 from kvstore_kube.apiserver.storage.store import Exists, Modified
 from kvstore_kube.kube_api import field_errors
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import SERVICES
 from kvstore_kube.kube_api.errors import ApiError, internal, invalid
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 from kvstore_kube.kube_api.service_types import has_node_ports, is_balanced, needs_health_check
 
-_SERVICES = BY_PLURAL["", "v1", "services"]
 _KEY = "ranges/servicenodeports"
 _TAKEN = "provided port is already allocated"
 
@@ -180,7 +179,7 @@ async def read(context: ServerContext) -> Allocated:
         return Allocated(bits << context.node_ports.start, stored.revision)
     # The range has been changed, and Services may have ports that the former one lacked.
     await context.cache.catch_up(timeout_s=READ_TIMEOUT_S)
-    services = context.cache.range(context.prefix(_SERVICES))
+    services = context.cache.range(context.prefix(SERVICES))
     used = {port for entry in services for port in ports_of(entry.decoded())}
     return Allocated(bits_of(used), stored.revision)
 

@@ -5,11 +5,10 @@ Their kubelets mark the Node. Without such a Node, the server answers as kube-ap
 
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies.generations import EmptinessStrategy
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.built_in import NODES
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.own_nodes import NETWORK_ANNOTATION, SHARED_NETWORK
 
-_NODES = BY_PLURAL["", "v1", "nodes"]
 IGNORED_SERVICE_FIELDS = {
     "healthCheckNodePort": "the port is reserved, but nothing answers there",
     "loadBalancerSourceRanges": "every client is admitted; a NetworkPolicy can restrict them",
@@ -48,5 +47,5 @@ def _has_sctp(service: JsonObject | None) -> bool:
 
 
 def _node_networks(call: RegistryCall) -> set[str]:
-    nodes = (entry.decoded() for entry in call.context.cache.range(call.context.prefix(_NODES)))
+    nodes = (entry.decoded() for entry in call.context.cache.range(call.context.prefix(NODES)))
     return {string_at(node, "metadata", "annotations", NETWORK_ANNOTATION) for node in nodes} - {""}

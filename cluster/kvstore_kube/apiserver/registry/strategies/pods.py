@@ -6,11 +6,10 @@ from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.kube_api import apparmor, release
 from kvstore_kube.kube_api.defaults.pods import set_pod_level_resources
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
-from kvstore_kube.kube_api.pod_resources import qos_class
+from kvstore_kube.kube_api.pod_resources import is_finished, qos_class
 from kvstore_kube.kube_api.validation.placement import HARD, SOFT, merges_spread_keys
 
 GRACE_S_DEFAULT = 30
-_FINISHED = frozenset({"Succeeded", "Failed"})
 _CLAIM_STATUSES = (
     *("resourceClaimStatuses", "extendedResourceClaimStatus"),
     "nodeAllocatableResourceClaimStatuses",
@@ -61,7 +60,7 @@ class PodStrategy(Strategy):
             grace = integer_at(spec, "terminationGracePeriodSeconds", default=GRACE_S_DEFAULT)
         else:
             grace = options.grace_s
-        if not string_at(obj, "spec", "nodeName") or string_at(obj, "status", "phase") in _FINISHED:
+        if not string_at(obj, "spec", "nodeName") or is_finished(obj):
             return 0
         return 1 if grace < 0 else grace
 
