@@ -17,6 +17,7 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import Modified, RpcError
 from kvstore_kube.kube_api import catalogue, default_levels
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 
@@ -228,8 +229,8 @@ def _call(context: ServerContext, obj: JsonObject) -> RegistryCall:
         context=context,
         resource=resource,
         user=LOOPBACK_USER,
-        namespace=string_at(obj, "metadata", "namespace"),
-        name=string_at(obj, "metadata", "name"),
+        namespace=namespace_of(obj),
+        name=name_of(obj),
         manager=_MANAGERS.get(obj["apiVersion"], MANAGER),
     )
 

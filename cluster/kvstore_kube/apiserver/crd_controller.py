@@ -12,11 +12,12 @@ from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.apiserver.storage.watch_cache import Entry
+from kvstore_kube.kube_api.accessors import finalizers_of, name_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd import CustomResource, custom_resources, established
 from kvstore_kube.kube_api.crd.status import CLEANUP_FINALIZER, is_established, with_condition
 from kvstore_kube.kube_api.errors import ApiError
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
 
 logger = logging.getLogger(__name__)
 
@@ -156,7 +157,7 @@ class CustomResources:
 
     async def _clean_up(self, definition: JsonObject) -> None:
         """Delete the custom objects of a terminating CRD, then remove its finalizer."""
-        if CLEANUP_FINALIZER not in list_at(definition, "metadata", "finalizers"):
+        if CLEANUP_FINALIZER not in finalizers_of(definition):
             return
         # All versions share their objects, and the storage version needs no webhook.
         stored = next(
@@ -170,9 +171,7 @@ class CustomResources:
 
         async def change(live: JsonObject) -> JsonObject:
             kept = [
-                finalizer
-                for finalizer in list_at(live, "metadata", "finalizers")
-                if finalizer != CLEANUP_FINALIZER
+                finalizer for finalizer in finalizers_of(live) if finalizer != CLEANUP_FINALIZER
             ]
             live["metadata"]["finalizers"] = kept
             return live
@@ -184,7 +183,7 @@ class CustomResources:
             context=self._context,
             resource=DEFINITIONS,
             user=LOOPBACK_USER,
-            name=string_at(definition, "metadata", "name"),
+            name=name_of(definition),
             subresource="status",
             manager=MANAGER,
         )

@@ -6,6 +6,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import labels_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
@@ -80,8 +81,8 @@ def zone_of(services: Iterable[JsonObject], slices: Iterable[JsonObject], domain
     zone.add(f"dns-version.{domain}", "TXT", f'"{SCHEMA_VERSION}"')
     by_service: dict[str, list[JsonObject]] = {}
     for endpoint_slice in slices:
-        name = object_at(endpoint_slice, "metadata", "labels").get(SERVICE_NAME, "")
-        key = f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{name}"
+        name = labels_of(endpoint_slice).get(SERVICE_NAME, "")
+        key = f"{namespace_of(endpoint_slice)}/{name}"
         by_service.setdefault(key, []).append(endpoint_slice)
     for service in services:
         metadata = object_at(service, "metadata")

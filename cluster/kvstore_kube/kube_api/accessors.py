@@ -4,32 +4,32 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string
 from kvstore_kube.kube_api.times import unix_of
 
 
-def name_of(obj: JsonObject) -> str:
+def name_of(obj: JsonObject | None) -> str:
     """Return `metadata.name`."""
     return string_at(obj, "metadata", "name")
 
 
-def namespace_of(obj: JsonObject) -> str:
+def namespace_of(obj: JsonObject | None) -> str:
     """Return `metadata.namespace`."""
     return string_at(obj, "metadata", "namespace")
 
 
-def uid_of(obj: JsonObject) -> str:
+def uid_of(obj: JsonObject | None) -> str:
     """Return `metadata.uid`."""
     return string_at(obj, "metadata", "uid")
 
 
-def labels_of(obj: JsonObject) -> JsonObject:
+def labels_of(obj: JsonObject | None) -> JsonObject:
     """Return `metadata.labels`."""
     return object_at(obj, "metadata", "labels")
 
 
-def finalizers_of(obj: JsonObject) -> list[str]:
+def finalizers_of(obj: JsonObject | None) -> list[str]:
     """Return `metadata.finalizers`."""
     return list_at(obj, "metadata", "finalizers")
 
 
-def owners_of(obj: JsonObject) -> list[JsonObject]:
+def owners_of(obj: JsonObject | None) -> list[JsonObject]:
     """Return `metadata.ownerReferences`."""
     return list_at(obj, "metadata", "ownerReferences")
 
@@ -49,7 +49,7 @@ def is_deleting(obj: JsonObject) -> bool:
     return bool(string_at(obj, "metadata", "deletionTimestamp"))
 
 
-def conditions_of(obj: JsonObject) -> list[JsonObject]:
+def conditions_of(obj: JsonObject | None) -> list[JsonObject]:
     """Return `status.conditions`."""
     return list_at(obj, "status", "conditions")
 

@@ -8,6 +8,7 @@ import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from kvstore_kube.kube_api.accessors import name_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 
 SHARES = 30
@@ -104,8 +105,8 @@ def schemas(objects: Iterable[JsonObject]) -> list[FlowSchema]:
     """Parse FlowSchemas, and return them in matching order."""
     parsed = [
         FlowSchema(
-            name=string_at(obj, "metadata", "name"),
-            uid=string_at(obj, "metadata", "uid"),
+            name=name_of(obj),
+            uid=uid_of(obj),
             level=string_at(obj, "spec", "priorityLevelConfiguration", "name"),
             precedence=integer_at(obj, "spec", "matchingPrecedence", default=_PRECEDENCE),
             distinguisher=string_at(obj, "spec", "distinguisherMethod", "type"),
@@ -122,10 +123,10 @@ def levels(objects: Iterable[JsonObject]) -> dict[str, Level]:
     for obj in objects:
         limited = object_at(obj, "spec", "limited")
         queuing = object_at(limited, "limitResponse", "queuing")
-        name = string_at(obj, "metadata", "name")
+        name = name_of(obj)
         by_name[name] = Level(
             name=name,
-            uid=string_at(obj, "metadata", "uid"),
+            uid=uid_of(obj),
             is_exempt=string_at(obj, "spec", "type") == "Exempt",
             shares=integer_at(limited, "nominalConcurrencyShares", default=SHARES),
             # Kubernetes shuffle-shards each flow over a hand of queues; we use one queue of the

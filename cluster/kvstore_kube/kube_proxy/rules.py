@@ -6,6 +6,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.accessors import labels_of, namespace_of
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -77,13 +78,13 @@ def rules(
     """
     by_service: dict[str, list[JsonObject]] = {}
     for endpoint_slice in slices:
-        name = string_at(object_at(endpoint_slice, "metadata", "labels"), SERVICE_NAME)
-        namespace = string_at(endpoint_slice, "metadata", "namespace")
+        name = string_at(labels_of(endpoint_slice), SERVICE_NAME)
+        namespace = namespace_of(endpoint_slice)
         by_service.setdefault(f"{namespace}/{name}", []).append(endpoint_slice)
     found: dict[Frontend, Rule] = {}
     for service in services:
         key = key_of(service)
-        labels = object_at(service, "metadata", "labels")
+        labels = labels_of(service)
         if string_at(service, "spec", "type") == "ExternalName" or OTHER_PROXY in labels:
             continue
         for port in list_at(service, "spec", "ports"):

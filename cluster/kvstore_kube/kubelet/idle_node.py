@@ -12,6 +12,7 @@ from kvstore_kube.informer.connection import Connection
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.resources import SERVICES
+from kvstore_kube.kube_api.accessors import owners_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig, NodeKeeper
@@ -76,11 +77,11 @@ class IdlePreparation(NodePreparation):
         for volume in list_at(pod, "spec", "volumes"):
             if any(kind in volume for kind in _FROM_OBJECTS):
                 volumes.contents(volume, facts, sources, lambda _: "")
-        self._prepared[string_at(pod, "metadata", "uid")] = (facts, sources)
+        self._prepared[uid_of(pod)] = (facts, sources)
 
     def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
         """Return a configuration that says only whether the container exits."""
-        facts, sources = self._prepared[string_at(pod, "metadata", "uid")]
+        facts, sources = self._prepared[uid_of(pod)]
         environment_of(container, facts, sources)  # fails if a key is missing
         code = exit_code(pod, container)
         return ContainerConfig(("idle",) if code is None else (EXIT, code), {}, "/", image=image)
@@ -96,7 +97,7 @@ def exit_code(pod: JsonObject, container: JsonObject) -> str | None:
         return None if container.get("restartPolicy") == "Always" else "0"
     is_of_job = any(
         string_at(owner, "kind") == "Job" and member(owner, "controller") is True
-        for owner in list_at(pod, "metadata", "ownerReferences")
+        for owner in owners_of(pod)
     )
     wanted = string_at(pod, "metadata", "annotations", EXIT_CODE) or ("0" if is_of_job else "never")
     if wanted != "never" and wanted not in _EXIT_CODES:

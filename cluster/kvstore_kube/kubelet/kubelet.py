@@ -8,6 +8,7 @@ from pathlib import Path
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.accessors import uid_of
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
 from kvstore_kube.kubelet.node import NodeConfig
 from kvstore_kube.kubelet.pods.dependencies import Node
@@ -121,7 +122,7 @@ class Kubelet:
 
     def namespace(self, worker: PodWorker) -> Path | None:
         """Return the path of a pod's network namespace; None if it uses the host network."""
-        return self._preparation.namespace(string_at(worker.pod, "metadata", "uid"))
+        return self._preparation.namespace(uid_of(worker.pod))
 
     def pods(self) -> list[JsonObject]:
         """Return the pods that have a worker."""
@@ -131,7 +132,7 @@ class Kubelet:
         others = [
             worker.allocated
             for uid, worker in self._workers.items()
-            if uid != string_at(pod, "metadata", "uid") and not worker.has_ended
+            if uid != uid_of(pod) and not worker.has_ended
         ]
         return why_pending(pod, runs, others, self._preparation.allocatable)
 
@@ -186,9 +187,9 @@ class Kubelet:
             if worker is not None and worker.is_static:
                 worker.mirrored(change.new)
             return
-        uid = string_at(change.object, "metadata", "uid")
-        if change.old is not None and string_at(change.old, "metadata", "uid") != uid:
-            self._vanish(string_at(change.old, "metadata", "uid"))
+        uid = uid_of(change.object)
+        if change.old is not None and uid_of(change.old) != uid:
+            self._vanish(uid_of(change.old))
         if change.new is None:
             self._vanish(uid)
         elif uid in self._workers:
@@ -203,7 +204,7 @@ class Kubelet:
         self._done.discard(uid)
 
     def _add_pod(self, pod: JsonObject, *, is_static: bool = False) -> None:
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         if uid in self._done:
             return
         if has_ended(pod):
@@ -235,7 +236,7 @@ class Kubelet:
 
     def _last_address(self, pod: JsonObject) -> str:
         """Return the IP that a pod had before, if any. Its status may not have been written."""
-        sandbox = self._runtime.sandbox(string_at(pod, "metadata", "uid"))
+        sandbox = self._runtime.sandbox(uid_of(pod))
         return (sandbox.pod_ip if sandbox else "") or string_at(pod, "status", "podIP")
 
     def _begin(
@@ -254,7 +255,7 @@ class Kubelet:
         self._preparation.forget(uid)
         del self._workers[uid]
         shown = self._pods.get(key_of(worker.pod))
-        if shown is not None and string_at(shown, "metadata", "uid") == uid:
+        if shown is not None and uid_of(shown) == uid:
             self._done.add(uid)
 
     async def _release(self, uid: str) -> None:
@@ -263,5 +264,5 @@ class Kubelet:
             await self._preparation.release(uid)
             self._addresses.release(uid)
             for pod in self._pods.all():  # a pod may be waiting for an IP
-                if string_at(pod, "metadata", "uid") not in self._workers and not is_mirror(pod):
+                if uid_of(pod) not in self._workers and not is_mirror(pod):
                     self._add_pod(pod)

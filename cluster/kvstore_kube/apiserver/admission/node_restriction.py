@@ -11,6 +11,7 @@ from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry.strategies.certificates import common_names
 from kvstore_kube.apiserver.request.user import node_of
+from kvstore_kube.kube_api.accessors import owners_of, uid_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden, not_found
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
@@ -98,7 +99,7 @@ class NodeRestriction(Plugin):
             yield f'pod does not have "{MIRROR}" annotation, {who} can only create mirror pods'
         if not _is_on(pod, node):
             yield f"{who} can only create {_OWN_PODS}"
-        owners = list_at(pod, "metadata", "ownerReferences")
+        owners = owners_of(pod)
         itself = {"apiVersion": "v1", "kind": "Node", "name": node, "controller": True}
         if len(owners) != 1 or not object_at(owners[0]).items() >= itself.items():
             yield f"{who} can only create pods with a controller owner reference set to itself"
@@ -120,7 +121,7 @@ class NodeRestriction(Plugin):
         if not (uid := string_at(bound, "uid")):
             yield "node requested token with a pod binding without a uid"
         pod = self._existing("pods", request.namespace, string_at(bound, "name"))
-        if uid != string_at(pod, "metadata", "uid"):
+        if uid != uid_of(pod):
             yield f"the UID in the bound object reference ({uid}) does not match the UID in record"
         if not _is_on(pod, node):
             yield "node requested token bound to a pod scheduled on a different node"

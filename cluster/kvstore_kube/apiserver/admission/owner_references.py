@@ -7,8 +7,9 @@ owner. So each needs the permission that it amounts to.
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.kube_api.accessors import owners_of
 from kvstore_kube.kube_api.errors import ApiError, forbidden
-from kvstore_kube.kube_api.objects import JsonObject, list_at, quoted, string_at
+from kvstore_kube.kube_api.objects import JsonObject, quoted, string_at
 
 _FINALIZE_ANYTHING = Action(
     verb="update", group="*", version="*", resource="*", subresource="finalizers", name="*"
@@ -31,8 +32,8 @@ class OwnerReferences(Plugin):
             return
         if (resource.group, resource.plural, attributes.subresource) == ("", "pods", "status"):
             return  # a kubelet may send back stale metadata
-        new = list_at(attributes.obj, "metadata", "ownerReferences")
-        old = list_at(attributes.old, "metadata", "ownerReferences")
+        new = owners_of(attributes.obj)
+        old = owners_of(attributes.old)
         if new == old:
             return
         delete = Action(

@@ -8,6 +8,7 @@ from kvstore_kube.apiserver.admission_config import AdmissionConfig
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.exchange import annotate
+from kvstore_kube.kube_api.accessors import labels_of, name_of
 from kvstore_kube.kube_api.admission.pod_security import (
     Level,
     Standard,
@@ -17,7 +18,7 @@ from kvstore_kube.kube_api.admission.pod_security import (
 )
 from kvstore_kube.kube_api.built_in import NAMESPACES, PODS
 from kvstore_kube.kube_api.errors import forbidden, invalid
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted
 
 logger = logging.getLogger(__name__)
 
@@ -88,8 +89,8 @@ class PodSecurity(Plugin):
         return namespace in self._exempt.namespaces or runtime_class in self._exempt.runtime_classes
 
     async def _check_namespace(self, attributes: Attributes, namespace: JsonObject) -> None:
-        policy = policy_of(object_at(namespace, "metadata", "labels"), self._defaults)
-        before = policy_of(object_at(attributes.old, "metadata", "labels"), self._defaults)
+        policy = policy_of(labels_of(namespace), self._defaults)
+        before = policy_of(labels_of(attributes.old), self._defaults)
         if policy.errors and policy.errors != before.errors:
             raise invalid("Namespace", "", attributes.name, policy.errors)
         new, old = policy.enforce, before.enforce
@@ -111,7 +112,7 @@ class PodSecurity(Plugin):
             pod = entry.decoded()
             if not self._is_exempt(namespace, pod) and (broken := violations(pod, standard)):
                 reasons = ", ".join(violation.reason for violation in broken)
-                by_reason.setdefault(reasons, []).append(string_at(pod, "metadata", "name"))
+                by_reason.setdefault(reasons, []).append(name_of(pod))
             if count % _PODS_PER_YIELD == 0:
                 await asyncio.sleep(0)
         if by_reason:

@@ -3,6 +3,7 @@
 from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import labels_of, name_of
 from kvstore_kube.kube_api.admission.limits import pod_resources
 from kvstore_kube.kube_api.built_in import NODES, PRIORITY_CLASSES
 from kvstore_kube.kube_api.errors import Cause, forbidden
@@ -97,7 +98,7 @@ class Priority(PodPlugin):
                 )
                 raise forbidden("pods", "", attributes.name, why)
         if found is not None and not name:
-            spec["priorityClassName"] = string_at(found, "metadata", "name")
+            spec["priorityClassName"] = name_of(found)
 
     async def _class(self, name: str) -> JsonObject | None:
         if name:
@@ -125,7 +126,7 @@ class PodTopologyLabels(PodPlugin):
         entry = self.context.find(NODES, "", node)
         labels = {} if entry is None else entry.labels
         if copied := {key: labels[key] for key in _TOPOLOGY if key in labels}:
-            obj["metadata"]["labels"] = object_at(obj, "metadata", "labels") | copied
+            obj["metadata"]["labels"] = labels_of(obj) | copied
 
 
 class PodResizeValidator(PodPlugin):
@@ -142,7 +143,7 @@ class PodResizeValidator(PodPlugin):
         node = await self.find(NODES, name)
         if node is None:
             raise forbidden("pods", "", attributes.name, f'node "{name}" not found')
-        system = object_at(node, "metadata", "labels").get("kubernetes.io/os", "linux")
+        system = labels_of(node).get("kubernetes.io/os", "linux")
         if system != "linux":
             why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
             raise forbidden(

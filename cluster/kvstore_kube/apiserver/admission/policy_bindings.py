@@ -8,6 +8,7 @@ from kvstore_kube.apiserver.admission.requests import authorizer_of, request_of
 from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.kube_api.accessors import name_of
 from kvstore_kube.kube_api.admission.matching import GROUP, Request, inputs_of
 from kvstore_kube.kube_api.admission.policies import applied_to, is_exempt
 from kvstore_kube.kube_api.built_in import NAMESPACES
@@ -33,9 +34,7 @@ class Invocation:
     @property
     def names(self) -> tuple[str, str]:
         """The names of the policy and the binding."""
-        return string_at(self.policy, "metadata", "name"), string_at(
-            self.binding, "metadata", "name"
-        )
+        return name_of(self.policy), string_at(self.binding, "metadata", "name")
 
     @property
     def ignores_failures(self) -> bool:
@@ -67,7 +66,7 @@ class PolicyPlugin(Plugin):
             return
         request = request_of(self._context, attributes)
         for policy in self._all("policies"):
-            name = string_at(policy, "metadata", "name")
+            name = name_of(policy)
             own = [
                 binding for binding in bindings if string_at(binding, "spec", "policyName") == name
             ]

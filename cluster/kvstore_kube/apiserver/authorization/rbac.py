@@ -4,12 +4,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from kvstore_kube.apiserver.request.info import RequestInfo
-from kvstore_kube.apiserver.request.user import (
-    MASTERS,
-    User,
-    service_account_name,
-)
+from kvstore_kube.apiserver.request.user import MASTERS, User, service_account_name
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.errors import ApiError, forbidden, forbidden_path
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 from kvstore_kube.kube_api.selectors import selects
@@ -202,7 +199,7 @@ class Rbac:
             self._grant(entry.decoded(), None)
         for entry in self._cache.range(f"{self._root}rolebindings/"):
             binding = entry.decoded()
-            self._grant(binding, string_at(binding, "metadata", "namespace"))
+            self._grant(binding, namespace_of(binding))
         self._seen = seen
 
     def _grant(self, binding: JsonObject, namespace: str | None) -> None:
@@ -211,7 +208,7 @@ class Rbac:
         if entry is None:
             return  # a binding may be created before its role
         rules = self.rules_of(entry.decoded())
-        name = string_at(binding, "metadata", "name")
+        name = name_of(binding)
         bound = f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
         by = f'{bound} of {string_at(role, "kind")} "{string_at(role, "name")}"'
         scope = f"{namespace}/" if string_at(role, "kind") == "Role" else ""
@@ -231,14 +228,14 @@ class Rbac:
 
         Aggregation is transitive and may have cycles.
         """
-        united = {string_at(role, "metadata", "name"): role}
+        united = {name_of(role): role}
         waiting = [role]
         while waiting:
             selectors = list_at(waiting.pop(), "aggregationRule", "clusterRoleSelectors")
             for entry in self._cache.range(f"{self._root}clusterroles/") if selectors else ():
                 if any(selects(selector, entry.labels) for selector in selectors):
                     other = entry.decoded()
-                    name = string_at(other, "metadata", "name")
+                    name = name_of(other)
                     if name not in united:
                         united[name] = other
                         waiting.append(other)

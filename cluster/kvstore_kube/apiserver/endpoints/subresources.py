@@ -23,6 +23,7 @@ from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.request.negotiation import APPLY_YAML
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import name_of, uid_of
 from kvstore_kube.kube_api.apply import updated
 from kvstore_kube.kube_api.apply.managers import UPDATE
 from kvstore_kube.kube_api.catalogue import SCALE
@@ -93,7 +94,7 @@ def _with_part(live: JsonObject, sent: JsonObject, subresource: str) -> JsonObje
     metadata = object_at(live, "metadata")
     if version := string_at(sent, "metadata", "resourceVersion"):
         metadata = metadata | {"resourceVersion": version}
-    if uid := string_at(sent, "metadata", "uid"):
+    if uid := uid_of(sent):
         metadata = metadata | {"uid": uid}
     return live | {"metadata": metadata, "spec": spec}
 
@@ -246,7 +247,7 @@ async def bind(request: ResourceRequest) -> web.StreamResponse:
     call = request.write_call()
     wanted = await request.object(call, kind=BINDING)
     call.check_namespace(wanted)
-    name = string_at(wanted, "metadata", "name")
+    name = name_of(wanted)
     if call.name and name != call.name:
         raise bad_request("name in URL does not match name in Binding object")
     call.name = call.name or name
@@ -258,7 +259,7 @@ async def _evict(request: ResourceRequest) -> web.StreamResponse:
     call = request.write_call()
     wanted = await request.object(call, kind=EVICTION)
     call.check_namespace(wanted)
-    if string_at(wanted, "metadata", "name") != call.name:
+    if name_of(wanted) != call.name:
         raise bad_request("name in URL does not match name in Eviction object")
     await eviction.evict(call, await _admitted(call, wanted))
     return _created(request)

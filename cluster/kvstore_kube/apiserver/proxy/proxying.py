@@ -38,6 +38,7 @@ from kvstore_kube.apiserver.registry.reading import get
 from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.built_in import ENDPOINTS, NODES, PODS
 from kvstore_kube.kube_api.errors import ApiError, bad_request, service_unavailable
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
@@ -174,7 +175,7 @@ def _service_address(
     Raises:
         ApiError: 503; there is none, or no such port.
     """
-    name = string_at(service, "metadata", "name")
+    name = name_of(service)
     ports = list_at(service, "spec", "ports")
     named = [
         string_at(declared, "name")
@@ -184,7 +185,7 @@ def _service_address(
     ]
     if not named:
         raise service_unavailable(f'no service port "{wanted}" found for service "{name}"')
-    namespace = string_at(service, "metadata", "namespace")
+    namespace = namespace_of(service)
     for subset in list_at(endpoints, "subsets"):
         for port, address in product(list_at(subset, "ports"), list_at(subset, "addresses")):
             if string_at(port, "name") == named[0] and _is_pod(context, namespace, address):

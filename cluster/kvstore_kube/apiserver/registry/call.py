@@ -10,6 +10,7 @@ from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.request import offloading
 from kvstore_kube.apiserver.request.options import DeleteOptions, WriteOptions
 from kvstore_kube.apiserver.request.user import User
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.empties import Empties
 from kvstore_kube.kube_api.errors import (
     ApiError,
@@ -19,7 +20,7 @@ from kvstore_kube.kube_api.errors import (
     namespace_mismatch,
     not_found,
 )
-from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 
 Result = TypeVar("Result")
@@ -79,7 +80,7 @@ class RegistryCall:
             ApiError: 400.
         """
         self.check_namespace(obj)
-        name = string_at(obj, "metadata", "name")
+        name = name_of(obj)
         if not name:
             raise name_missing(self.name)
         if name != self.name:
@@ -91,7 +92,7 @@ class RegistryCall:
         Raises:
             ApiError: 400.
         """
-        named = string_at(obj, "metadata", "namespace")
+        named = namespace_of(obj)
         if self.resource.is_namespaced and named not in ("", self.namespace):
             raise namespace_mismatch()
 

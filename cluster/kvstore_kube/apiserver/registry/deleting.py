@@ -11,17 +11,13 @@ from kvstore_kube.apiserver.registry.strategies import strategy_of
 from kvstore_kube.apiserver.registry.versions import served
 from kvstore_kube.apiserver.registry.writing import is_finalized
 from kvstore_kube.apiserver.request.options import DeleteOptions, ListOptions, unsafe_error
-from kvstore_kube.apiserver.storage.codec import (
-    decode,
-    object_of,
-    stored_bytes,
-    with_revision,
-)
+from kvstore_kube.apiserver.storage.codec import decode, object_of, stored_bytes, with_revision
 from kvstore_kube.apiserver.storage.store import Modified, Stored
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import finalizers_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.errors import ApiError, conflict, invalid
-from kvstore_kube.kube_api.objects import JsonObject, copied, list_at, member, string_at
+from kvstore_kube.kube_api.objects import JsonObject, copied, member
 from kvstore_kube.kube_api.times import timestamp
 
 ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
@@ -100,7 +96,7 @@ async def _mark_and_remove(call: RegistryCall, marked: JsonObject, *, seen: int)
         return await _remove(call, marked, seen=revision)
     except Modified as newer:
         left = decode(newer.current.value) if newer.current else None
-        if string_at(left, "metadata", "uid") == string_at(marked, "metadata", "uid"):
+        if uid_of(left) == uid_of(marked):
             raise
         return revision  # another write has completed the deletion; a successor must stay
 
@@ -135,7 +131,7 @@ def _precondition(call: RegistryCall, why: str) -> ApiError:
 
 def _set_policy_finalizers(call: RegistryCall, options: DeleteOptions, obj: JsonObject) -> None:
     """Set the finalizer that implements the propagation policy for the garbage collector."""
-    finalizers = list_at(obj, "metadata", "finalizers")
+    finalizers = finalizers_of(obj)
     propagation = options.propagation
     if not propagation:
         if ORPHAN in finalizers or FOREGROUND in finalizers:
@@ -185,8 +181,8 @@ async def delete_collection(
             context=call.context,
             resource=call.resource,
             user=call.user,
-            namespace=string_at(obj, "metadata", "namespace"),
-            name=string_at(obj, "metadata", "name"),
+            namespace=namespace_of(obj),
+            name=name_of(obj),
             options=call.options,
             manager=call.manager,
             warnings=call.warnings,

@@ -8,6 +8,7 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.options import UNSAFE, DeleteOptions, delete_options
 from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import field_errors
+from kvstore_kube.kube_api.accessors import conditions_of, labels_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.disruption import disruption_target
 from kvstore_kube.kube_api.errors import ApiError, disruption_budget, internal, invalid
@@ -80,7 +81,7 @@ async def _marked(call: RegistryCall, options: DeleteOptions) -> DeleteOptions:
 
     async def change(pod: JsonObject) -> JsonObject:
         deleting.check_preconditions(call, options, pod)
-        conditions = list_at(pod, "status", "conditions")
+        conditions = conditions_of(pod)
         if not any(present.get("type") == condition["type"] for present in conditions):
             pod["status"] = object_at(pod, "status") | {"conditions": [*conditions, condition]}
         return pod
@@ -95,7 +96,7 @@ def _is_free(pod: JsonObject, budget: JsonObject) -> bool:
     """Whether the eviction bypasses the budget: the pod is not ready, and the policy allows it."""
     if any(
         condition.get("type") == "Ready" and condition.get("status") == "True"
-        for condition in list_at(pod, "status", "conditions")
+        for condition in conditions_of(pod)
     ):
         return False
     if string_at(budget, "spec", "unhealthyPodEvictionPolicy") == "AlwaysAllow":
@@ -108,7 +109,7 @@ def _is_free(pod: JsonObject, budget: JsonObject) -> bool:
 
 def _budgets(call: RegistryCall, pod: JsonObject) -> Iterable[JsonObject]:
     """Return the budgets that select the pod."""
-    labels = object_at(pod, "metadata", "labels")
+    labels = labels_of(pod)
     for entry in call.context.cache.range(call.context.prefix(BUDGETS, call.namespace)):
         budget = entry.decoded()
         selector = member(budget, "spec", "selector")

@@ -13,6 +13,7 @@ from kvstore_kube.apiserver.request.negotiation import (
     MERGE_PATCH,
     STRATEGIC_PATCH,
 )
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.apply import applied, check_configuration
 from kvstore_kube.kube_api.apply.managers import APPLY
 from kvstore_kube.kube_api.apply.versions import Convert
@@ -31,7 +32,7 @@ from kvstore_kube.kube_api.errors import (
 )
 from kvstore_kube.kube_api.field_errors import forbidden, required
 from kvstore_kube.kube_api.go_syntax import go_printed
-from kvstore_kube.kube_api.objects import JsonObject, compact, read_json, string_at
+from kvstore_kube.kube_api.objects import JsonObject, compact, read_json
 from kvstore_kube.kube_api.patches import json_patch, merge_patch
 from kvstore_kube.kube_api.resource import Kind, Resource
 from kvstore_kube.kube_api.schema import Schema, schema_of
@@ -208,7 +209,7 @@ def _decoded_result(resource: Resource, obj: JsonObject, target: Target) -> Json
             return custom_head_decoded(obj, resource)[0]
         return target.shape(obj)[0]
     except Undecodable as error:
-        name = f"{string_at(obj, 'metadata', 'namespace')}/{string_at(obj, 'metadata', 'name')}"
+        name = f"{namespace_of(obj)}/{name_of(obj)}"
         kind = f"{target.kind.group}/{target.kind.version}, Kind={target.kind.kind}"
         what = f"new object ({name}; {kind})"
         why = f"unable to convert unstructured object to {kind}: {error.in_patch}"

@@ -5,6 +5,7 @@ from functools import partial
 
 from kvstore_kube.apiserver.registry import rules
 from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Entry, IndexFilter
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.errors import bad_request
 from kvstore_kube.kube_api.field_selectors import (
     EVERY_FIELD,
@@ -16,11 +17,7 @@ from kvstore_kube.kube_api.field_selectors import (
 )
 from kvstore_kube.kube_api.objects import JsonObject, member, string_at
 from kvstore_kube.kube_api.resource import Resource
-from kvstore_kube.kube_api.selectors import (
-    LabelSelector,
-    SelectorSyntaxError,
-    parse_label_selector,
-)
+from kvstore_kube.kube_api.selectors import LabelSelector, SelectorSyntaxError, parse_label_selector
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,8 +97,8 @@ def field_values(resource: Resource, stored: JsonObject) -> dict[str, str]:
     """Return the selectable fields of a stored object."""
     obj = rules.served_form(resource, stored)
     values = {
-        METADATA_NAME: string_at(obj, "metadata", "name"),
-        METADATA_NAMESPACE: string_at(obj, "metadata", "namespace"),
+        METADATA_NAME: name_of(obj),
+        METADATA_NAMESPACE: namespace_of(obj),
     }
     for name, path in resource.fields.items():
         found = (

@@ -11,14 +11,10 @@ from kvstore_kube.apiserver.registry.concurrency import retrying, uninterrupted
 from kvstore_kube.apiserver.registry.scaling import scale_of, scaled
 from kvstore_kube.apiserver.registry.status import with_status_of
 from kvstore_kube.apiserver.registry.strategies import strategy_of
-from kvstore_kube.apiserver.storage.codec import (
-    decode,
-    object_of,
-    stored_bytes,
-    with_revision,
-)
+from kvstore_kube.apiserver.storage.codec import decode, object_of, stored_bytes, with_revision
 from kvstore_kube.apiserver.storage.store import Exists, Modified, RpcError, Stored, is_too_large
 from kvstore_kube.kube_api import empties
+from kvstore_kube.kube_api.accessors import name_of, owners_of, uid_of
 from kvstore_kube.kube_api.errors import ApiError, already_exists, invalid
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, printed
 from kvstore_kube.kube_api.metadata import (
@@ -31,7 +27,6 @@ from kvstore_kube.kube_api.metadata import (
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     copied,
-    list_at,
     member,
     object_at,
     quoted,
@@ -116,7 +111,7 @@ async def _create_once(
     identity = {name: metadata[name] for name in ("uid", "creationTimestamp")}
     await context.mutate(attributes)
     if is_generated:
-        call.name = attributes.name = string_at(obj, "metadata", "name") or call.name
+        call.name = attributes.name = name_of(obj) or call.name
         obj["metadata"] = {"name": call.name} | object_at(obj, "metadata")
     if attributes.mutation_results:
         _follow_mutation(call, obj, identity)
@@ -154,7 +149,7 @@ def _follow_mutation(call: RegistryCall, obj: JsonObject, identity: JsonObject) 
     call.check_namespace(obj)
     obj["metadata"] = object_at(obj, "metadata") | identity
     _put_in_namespace(call, obj["metadata"])
-    call.name = string_at(obj, "metadata", "name")
+    call.name = name_of(obj)
 
 
 async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
@@ -220,7 +215,7 @@ async def update(
                 raise
         call.check_may_create()  # only the update was authorized so far
         result = await make({})
-        if call.is_patch and (uid := string_at(result, "metadata", "uid")):
+        if call.is_patch and (uid := uid_of(result)):
             raise call.conflict(
                 f"uid mismatch: the provided object specified uid {uid}, and no existing object"
                 " was found"
@@ -373,7 +368,7 @@ def _put_in_namespace(call: RegistryCall, metadata: JsonObject) -> None:
 
 def drop_repeated_owners(call: RegistryCall, obj: JsonObject, *, is_admitted: bool) -> None:
     """Remove the ownerReferences that equal an earlier one, with a warning."""
-    kept, repeated = distinct_owners(list_at(obj, "metadata", "ownerReferences"))
+    kept, repeated = distinct_owners(owners_of(obj))
     if repeated:
         obj["metadata"]["ownerReferences"] = kept
         call.warnings.append(
@@ -391,7 +386,7 @@ def check_preconditions(call: RegistryCall, metadata: JsonObject, old: JsonObjec
         ApiError: 409, or 422 if the resourceVersion is required but missing.
     """
     uid, version = string_at(metadata, "uid"), string_at(metadata, "resourceVersion")
-    stored_uid = string_at(old, "metadata", "uid")
+    stored_uid = uid_of(old)
     if uid and uid != stored_uid and not call.is_patch:  # a patched UID fails validation instead
         raise call.conflict(
             f"StorageError: invalid object, Code: 4, Key: {call.key}, ResourceVersion: 0,"

@@ -21,7 +21,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector, pods_of, services_of
 from kvstore_kube.informer.store import Change, Store, split_key
-from kvstore_kube.kube_api.accessors import is_deleting, uid_of
+from kvstore_kube.kube_api.accessors import is_deleting, labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
 from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
@@ -101,9 +101,9 @@ def _body(
     content: list[JsonObject],
     ports: Sequence[JsonObject],
 ) -> JsonObject:
-    name = string_at(service, "metadata", "name")
+    name = name_of(service)
     labels = {
-        **object_at(service, "metadata", "labels"),
+        **labels_of(service),
         SERVICE_NAME: name,
         MANAGED_BY: CONTROLLER,
     }
@@ -111,7 +111,7 @@ def _body(
         labels[HEADLESS] = ""
     metadata = object_at(endpoint_slice, "metadata") or {
         "generateName": f"{name}-",
-        "namespace": string_at(service, "metadata", "namespace"),
+        "namespace": namespace_of(service),
         "ownerReferences": [controller_ref(service)],
     }
     return {
@@ -135,7 +135,7 @@ def endpoint_json(endpoint: Endpoint, nodes: Store) -> JsonObject:
     if node_name := string_at(endpoint.pod, "spec", "nodeName"):
         found["nodeName"] = node_name
         node = nodes.get(node_name)
-        if node is not None and (zone := object_at(node, "metadata", "labels").get(ZONE)):
+        if node is not None and (zone := labels_of(node).get(ZONE)):
             found["zone"] = zone
     if endpoint.hostname:
         found["hostname"] = endpoint.hostname
@@ -267,7 +267,7 @@ class EndpointSliceController(Controller):
 
 def service_keys(endpoint_slice: JsonObject, controller: str = CONTROLLER) -> list[str]:
     """Index function: the key of a slice's Service, if `controller` manages the slice."""
-    labels = object_at(endpoint_slice, "metadata", "labels")
+    labels = labels_of(endpoint_slice)
     if labels.get(MANAGED_BY) != controller or not labels.get(SERVICE_NAME):
         return []
-    return [f"{string_at(endpoint_slice, 'metadata', 'namespace')}/{labels[SERVICE_NAME]}"]
+    return [f"{namespace_of(endpoint_slice)}/{labels[SERVICE_NAME]}"]

@@ -22,7 +22,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINTS, PODS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector, pods_of, services_of
 from kvstore_kube.informer.store import Change, split_key
-from kvstore_kube.kube_api.accessors import uid_of
+from kvstore_kube.kube_api.accessors import labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.times import timestamp
 
@@ -107,7 +107,7 @@ class EndpointsController(Controller):
             return
         found = endpoints(service, pods_of(service, self._pods))
         wanted, is_cut = capped(subsets(service, found))
-        labels = {**object_at(service, "metadata", "labels"), MANAGED_BY: f"{self.name}-controller"}
+        labels = {**labels_of(service), MANAGED_BY: f"{self.name}-controller"}
         if is_headless(service):
             labels[HEADLESS] = ""
         if present is not None and _is_up_to_date(present, wanted, labels):
@@ -116,7 +116,7 @@ class EndpointsController(Controller):
 
     async def _remove(self, key: str, present: JsonObject | None) -> None:
         """Delete the Endpoints of a deleted Service, if this controller manages them."""
-        if present is None or MANAGED_BY not in object_at(present, "metadata", "labels"):
+        if present is None or MANAGED_BY not in labels_of(present):
             return
         namespace, name = split_key(key)
         ref = Ref(ENDPOINTS, namespace, name)
@@ -138,8 +138,8 @@ class EndpointsController(Controller):
             annotations[OVER_CAPACITY] = "truncated"
         metadata = {
             **object_at(present or {}, "metadata"),
-            "name": string_at(service, "metadata", "name"),
-            "namespace": string_at(service, "metadata", "namespace"),
+            "name": name_of(service),
+            "namespace": namespace_of(service),
             "labels": labels,
             "annotations": annotations,
         }
@@ -160,6 +160,4 @@ class EndpointsController(Controller):
 
 
 def _is_up_to_date(present: JsonObject, wanted: list[JsonObject], labels: JsonObject) -> bool:
-    return (
-        list_at(present, "subsets") == wanted and object_at(present, "metadata", "labels") == labels
-    )
+    return list_at(present, "subsets") == wanted and labels_of(present) == labels

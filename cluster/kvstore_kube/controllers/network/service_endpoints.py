@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from kvstore_kube.controllers.common.pod_state import is_ready
 from kvstore_kube.informer.service_selection import selects
-from kvstore_kube.kube_api.accessors import is_deleting, uid_of
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, member, string_at
 from kvstore_kube.kube_api.pod_resources import is_finished, is_sidecar
 
@@ -60,8 +60,8 @@ class Endpoint:
         """Return an ObjectReference to the pod."""
         return {
             "kind": "Pod",
-            "namespace": string_at(self.pod, "metadata", "namespace"),
-            "name": string_at(self.pod, "metadata", "name"),
+            "namespace": namespace_of(self.pod),
+            "name": name_of(self.pod),
             "uid": uid_of(self.pod),
         }
 
@@ -93,7 +93,7 @@ def endpoints(service: JsonObject, pods: Iterable[JsonObject]) -> list[Endpoint]
 
 def _hostname(service: JsonObject, pod: JsonObject) -> str:
     """Return the pod's hostname if its `subdomain` names this Service."""
-    is_below = string_at(pod, "spec", "subdomain") == string_at(service, "metadata", "name")
+    is_below = string_at(pod, "spec", "subdomain") == name_of(service)
     return string_at(pod, "spec", "hostname") if is_below else ""
 
 

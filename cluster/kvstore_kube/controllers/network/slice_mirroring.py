@@ -19,7 +19,7 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, ENDPOINTS, SERVICES
 from kvstore_kube.informer.service_selection import has_selector
 from kvstore_kube.informer.store import Change
-from kvstore_kube.kube_api.accessors import is_deleting, uid_of
+from kvstore_kube.kube_api.accessors import is_deleting, labels_of, name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
 from kvstore_kube.kube_api.service_types import SERVICE_NAME
 
@@ -55,10 +55,10 @@ def slices_of(endpoints: JsonObject) -> list[JsonObject]:
 def _slice(
     endpoints: JsonObject, family: str, ports: list[JsonObject], content: list[JsonObject]
 ) -> JsonObject:
-    name = string_at(endpoints, "metadata", "name")
+    name = name_of(endpoints)
     digest = template_hash({"family": family, "ports": ports}, 0)
     labels = {
-        **object_at(endpoints, "metadata", "labels"),
+        **labels_of(endpoints),
         SERVICE_NAME: name,
         MANAGED_BY: CONTROLLER,
     }
@@ -67,7 +67,7 @@ def _slice(
         "kind": "EndpointSlice",
         "metadata": {
             "name": f"{name}-{digest}",
-            "namespace": string_at(endpoints, "metadata", "namespace"),
+            "namespace": namespace_of(endpoints),
             "labels": labels,
             "ownerReferences": [controller_ref(endpoints)],
         },

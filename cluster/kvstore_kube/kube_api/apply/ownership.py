@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.apply import managers as entries
 from kvstore_kube.kube_api.apply import paths
 from kvstore_kube.kube_api.apply.last_applied import KUBECTL, applied_by_client, with_last_applied
@@ -194,7 +195,7 @@ def _check_typed(obj: JsonObject, shape: Shape, role: str) -> None:
     try:
         check(obj, shape, allows_duplicates=role == "live")
     except StructureError as error:
-        name = f"{string_at(obj, 'metadata', 'namespace')}/{string_at(obj, 'metadata', 'name')}"
+        name = f"{namespace_of(obj)}/{name_of(obj)}"
         what = f"typed {role} object ({name}; {_type_text(obj)})"
         raise StructureError(f"failed to create {what}: {error}") from None
 

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable
 
+from kvstore_kube.kube_api.accessors import conditions_of, name_of
 from kvstore_kube.kube_api.crd.conversion_checks import ca_bundle_errors
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 from kvstore_kube.kube_api.string_formats import is_request_uri
@@ -59,16 +60,14 @@ def is_established(definition: JsonObject) -> bool:
     """Whether a CRD is established, so that its resources are served."""
     return any(
         condition.get("type") == "Established" and condition.get("status") == "True"
-        for condition in list_at(definition, "status", "conditions")
+        for condition in conditions_of(definition)
     )
 
 
 def with_condition(definition: JsonObject, condition: Condition, now: str) -> JsonObject:
     """Return a CRD with a condition, whose time changes only with its status."""
     kind, status, reason, message = condition
-    by_type = {
-        present.get("type"): present for present in list_at(definition, "status", "conditions")
-    }
+    by_type = {present.get("type"): present for present in conditions_of(definition)}
     before = by_type.get(kind, {})
     since = before.get("lastTransitionTime") if before.get("status") == status else None
     by_type[kind] = {
@@ -90,12 +89,11 @@ def _accepted_names(
     accepted = {"plural": "", "kind": ""} | object_at(definition, "status", "acceptedNames")
     if accepted == wanted:
         return accepted, None
-    group, own = string_at(definition, "spec", "group"), string_at(definition, "metadata", "name")
+    group, own = string_at(definition, "spec", "group"), name_of(definition)
     rivals = [
         object_at(other, "status", "acceptedNames")
         for other in others
-        if string_at(other, "spec", "group") == group
-        and string_at(other, "metadata", "name") != own
+        if string_at(other, "spec", "group") == group and name_of(other) != own
     ]
     conflict = None
     for fields in (_RESOURCE_NAMES, _KIND_NAMES):

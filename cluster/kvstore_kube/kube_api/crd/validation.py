@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
+from kvstore_kube.kube_api.accessors import finalizers_of
 from kvstore_kube.kube_api.crd.embedded import embedded_errors
 from kvstore_kube.kube_api.crd.former import ABSENT, former_member
 from kvstore_kube.kube_api.crd.nodes import Node
@@ -13,7 +14,7 @@ from kvstore_kube.kube_api.crd.values import value_errors
 from kvstore_kube.kube_api.field_errors import FieldError, Problem, duplicate, invalid
 from kvstore_kube.kube_api.go_syntax import go_printed, go_type, with_go_value
 from kvstore_kube.kube_api.names import STANDARD_FINALIZERS
-from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, list_at, quoted
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, compact, quoted
 
 _BLOCKING = {
     Problem.NOT_SUPPORTED,
@@ -147,8 +148,8 @@ def _repeated(items: list[Any], node: Node, path: str) -> Iterator[FieldError]:
 
 def finalizer_warnings(obj: JsonObject, old: JsonObject | None) -> list[str]:
     """Warn of new finalizers without a domain, which built-in kinds refuse."""
-    added = set(list_at(obj, "metadata", "finalizers"))
-    added -= {*list_at(old, "metadata", "finalizers"), *STANDARD_FINALIZERS}
+    added = set(finalizers_of(obj))
+    added -= {*finalizers_of(old), *STANDARD_FINALIZERS}
     return [
         f"metadata.finalizers: {quoted(name)}: prefer a domain-qualified finalizer name"
         f"{' including a path (/)' if '.' in name else ''} to avoid accidental conflicts with"

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from kvstore_kube.kube_api.accessors import labels_of, name_of
 from kvstore_kube.kube_api.names import is_ipv4
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.selectors import label_selector
@@ -67,8 +68,7 @@ class Peers:
         for pod in pods:
             self._pods.setdefault(pod.namespace, []).append(pod)
         self._namespace_labels = {
-            string_at(namespace, "metadata", "name"): object_at(namespace, "metadata", "labels")
-            for namespace in namespaces
+            name_of(namespace): labels_of(namespace) for namespace in namespaces
         }
 
     def selected(self, peer: JsonObject, namespace: str) -> Iterator[str]:

@@ -20,7 +20,8 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses
 from typing import NamedTuple
 
-from kvstore_kube.kube_api.objects import JsonObject, compact, list_at, object_at, string_at
+from kvstore_kube.kube_api.accessors import namespace_of
+from kvstore_kube.kube_api.objects import JsonObject, compact, list_at, object_at
 from kvstore_kube.kube_api.validation.ip_addresses import parse_network
 from kvstore_kube.kube_proxy.network_policy.peers import Peers, Pod
 
@@ -148,7 +149,7 @@ class _Compiler:
         selecting: dict[str, list[str]] = {pod.address: [] for pod in self._local}
         for policy in policies:
             subjects = {"podSelector": object_at(policy, "spec", "podSelector")}
-            namespace = string_at(policy, "metadata", "namespace")
+            namespace = namespace_of(policy)
             if addresses := list(self._local_peers.selected(subjects, namespace)):
                 chain = self._policy_chain(direction, policy)
                 for address in addresses:
@@ -176,7 +177,7 @@ class _Compiler:
         return f"goto {name}"
 
     def _policy_chain(self, direction: _Direction, policy: JsonObject) -> str:
-        namespace = string_at(policy, "metadata", "namespace")
+        namespace = namespace_of(policy)
         rules = []
         for rule in list_at(policy, "spec", direction.name):
             # An empty list allows everything, unlike a list whose entries match nothing.

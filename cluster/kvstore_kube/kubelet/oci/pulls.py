@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import SECRETS
+from kvstore_kube.kube_api.accessors import namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kubelet.oci import sources
 from kvstore_kube.kubelet.oci.reference import Reference, parse
@@ -72,7 +73,7 @@ class Pulls:
             CannotStart: the pull has failed, or is not allowed.
         """
         name, policy = string_at(container, "image"), string_at(container, "imagePullPolicy")
-        key = string_at(pod, "metadata", "uid"), string_at(container, "name"), name
+        key = uid_of(pod), string_at(container, "name"), name
         if key not in self._tasks:
             self.forget(*key[:2])  # its image may have been changed during a pull
             found = self._store.find(parse(name))
@@ -144,7 +145,7 @@ class Pulls:
         raise ImageError(text)
 
     async def _logins(self, pod: JsonObject) -> list[JsonObject]:
-        found, namespace = [], string_at(pod, "metadata", "namespace")
+        found, namespace = [], namespace_of(pod)
         names = (string_at(secret, "name") for secret in list_at(pod, "spec", "imagePullSecrets"))
         for name in filter(None, names):
             try:

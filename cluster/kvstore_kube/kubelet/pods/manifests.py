@@ -14,7 +14,7 @@ import yaml
 from kvstore.base.saved_text import NotText, text_of
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import key_of
-from kvstore_kube.kube_api.accessors import is_deleting
+from kvstore_kube.kube_api.accessors import is_deleting, name_of, uid_of
 from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.errors import ApiError
@@ -50,7 +50,7 @@ def static_pod(text: bytes, path: str, node_name: str) -> JsonObject:
         pod = defaulted(PODS.gvk, decoded(body, schema, PODS.gvk)[0])
     except ApiError as error:
         raise BadManifest(str(error)) from error
-    if not string_at(pod, "metadata", "name"):
+    if not name_of(pod):
         raise BadManifest("its metadata has no name")
     uid = sha256(f"{node_name}\0{path}\0".encode() + text).hexdigest()[:_UID_DIGITS]
     metadata = object_at(pod, "metadata")
@@ -94,8 +94,8 @@ def mirror_of(pod: JsonObject, node: JsonObject) -> JsonObject:
     owner = {
         "apiVersion": "v1",
         "kind": "Node",
-        "name": string_at(node, "metadata", "name"),
-        "uid": string_at(node, "metadata", "uid"),
+        "name": name_of(node),
+        "uid": uid_of(node),
         "controller": True,
     }
     kept = {name: value for name, value in metadata.items() if name != "uid"}
@@ -131,4 +131,4 @@ def shows(mirror: JsonObject, pod: JsonObject | None) -> bool:
     if pod is None:
         return False
     shown = string_at(mirror, "metadata", "annotations", MIRROR)
-    return shown == string_at(pod, "metadata", "uid")
+    return shown == uid_of(pod)

@@ -11,6 +11,7 @@ stale runs are stopped, all init containers run again, and no container waits fo
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from kvstore_kube.kube_api.accessors import name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.container_restarts import should_restart
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, member, string_at
 from kvstore_kube.kube_api.pod_resources import containers_of, is_sidecar
@@ -205,9 +206,9 @@ def _restart(seen: Observation, step: Step, run: Run, now: float) -> None:
             step.waiting[name] = WaitingState("ContainerCreating")
         return
     step.resync_by(due)
-    namespace = string_at(seen.pod, "metadata", "namespace")
-    pod = f"{string_at(seen.pod, 'metadata', 'name')}_{namespace}"
-    uid = string_at(seen.pod, "metadata", "uid")
+    namespace = namespace_of(seen.pod)
+    pod = f"{name_of(seen.pod)}_{namespace}"
+    uid = uid_of(seen.pod)
     text = f"back-off {_duration(wait_s)} restarting failed container={name} pod={pod}({uid})"
     step.waiting[name] = WaitingState("CrashLoopBackOff", text)
 

@@ -5,12 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from kvstore_kube.informer.conditions import observed_generation, with_transition_time
-from kvstore_kube.kube_api.objects import (
-    JsonObject,
-    list_at,
-    object_at,
-    string_at,
-)
+from kvstore_kube.kube_api.accessors import conditions_of, uid_of
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import is_sidecar, qos_class
 from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.kubelet.pods.pod_lifecycle import (
@@ -90,7 +86,7 @@ def status_patch(wanted: JsonObject, pod: JsonObject) -> JsonObject:
     over = {PENDING, IN_PROGRESS} - {condition["type"] for condition in conditions}
     conditions += [
         {"type": condition["type"], "$patch": "delete"}
-        for condition in list_at(pod, "status", "conditions")
+        for condition in conditions_of(pod)
         if condition.get("type") in over
     ]
     return nothing | wanted | {"conditions": conditions}
@@ -112,9 +108,7 @@ def _resize_conditions(
         new = {"type": IN_PROGRESS}
     else:
         return []
-    before = {
-        condition.get("type"): condition for condition in list_at(seen.pod, "status", "conditions")
-    }
+    before = {condition.get("type"): condition for condition in conditions_of(seen.pod)}
     new |= {"status": "True", **observed_generation(seen.pod)}
     return [with_transition_time(new, before.get(new["type"]), now)]
 
@@ -273,9 +267,7 @@ def _conditions(
     gates = [
         string_at(gate, "conditionType") for gate in list_at(seen.pod, "spec", "readinessGates")
     ]
-    before = {
-        string_at(stored, "type"): stored for stored in list_at(seen.pod, "status", "conditions")
-    }
+    before = {string_at(stored, "type"): stored for stored in conditions_of(seen.pod)}
     is_gated = any(string_at(before.get(gate, {}), "status") != "True" for gate in gates)
     pending = f"containers with incomplete status: [{' '.join(uninitialized)}]"
     conditions = [
@@ -340,5 +332,5 @@ def last_terminated(pod: JsonObject, name: str) -> ContainerId | None:
     """Return the run that a container's `lastState` describes, if any."""
     shown = string_at(_former(pod, name), "lastState", "terminated", "containerID")
     attempt = shown.rpartition(".")[2]
-    uid = string_at(pod, "metadata", "uid")
+    uid = uid_of(pod)
     return ContainerId(uid, name, int(attempt)) if attempt.isdecimal() else None

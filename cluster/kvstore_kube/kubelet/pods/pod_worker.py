@@ -15,6 +15,7 @@ from kvstore_kube.informer.api import (
     ref_to,
 )
 from kvstore_kube.informer.resources import PODS
+from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import containers_of
 from kvstore_kube.kube_api.times import timestamp, unix_of
@@ -71,7 +72,7 @@ class PodWorker:
     ) -> None:
         self._node = node
         self._pod = pod
-        self._uid = string_at(pod, "metadata", "uid")
+        self._uid = uid_of(pod)
         self.is_static = is_static
         """Whether this is a static pod, which the API represents by a mirror pod."""
         self._shown_uid = "" if is_static else self._uid
@@ -129,7 +130,7 @@ class PodWorker:
 
     def mirrored(self, mirror: JsonObject | None) -> None:
         """Handle an update of this static pod's mirror pod; None means that it was deleted."""
-        uid = string_at(mirror, "metadata", "uid")
+        uid = uid_of(mirror)
         if uid != self._shown_uid:
             self._shown_uid = uid
             self._written = None
@@ -244,7 +245,7 @@ class PodWorker:
 
     @property
     def _is_deleting(self) -> bool:
-        return bool(string_at(self._pod, "metadata", "deletionTimestamp"))
+        return is_deleting(self._pod)
 
     def _observation(self) -> Observation:
         runs, health = dict(self._runs), {}

@@ -7,7 +7,8 @@ from pathlib import Path
 from kvstore_kube.informer.api import Api, ApiError, DeleteOptions, Ref, Unreachable, ref_to
 from kvstore_kube.informer.resources import NODES, PODS
 from kvstore_kube.informer.store import Store, key_of
-from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.accessors import uid_of
+from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.pods.manifests import (
     BadManifest,
     is_mirror,
@@ -42,7 +43,7 @@ class StaticPods:
         by_name: dict[str, JsonObject] = {}
         for pod in self._valid.values():
             by_name.setdefault(key_of(pod), pod)
-        return {string_at(pod, "metadata", "uid"): pod for pod in by_name.values()}
+        return {uid_of(pod): pod for pod in by_name.values()}
 
     def _read(self, path: Path) -> JsonObject | None:
         try:
@@ -67,7 +68,7 @@ class StaticPods:
         """
         plan = plan_mirrors(pods, [pod for pod in self._pods.all() if is_mirror(pod)])
         for mirror in plan.delete:
-            options = DeleteOptions(uid=string_at(mirror, "metadata", "uid"), grace_s=0)
+            options = DeleteOptions(uid=uid_of(mirror), grace_s=0)
             try:
                 await self._api.delete(ref_to(PODS, mirror), options)
             except (ApiError, Unreachable) as error:

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 from kvstore_kube.kube_api.pod_resources import containers_of
 from kvstore_kube.kube_api.quantity import parse_quantity
@@ -229,7 +230,7 @@ def _value_from(
         _missing(reference, kind)
     elif value is None and reference.get("optional") is not True:
         key, name = string_at(reference, "key"), string_at(reference, "name")
-        namespace = string_at(facts.pod, "metadata", "namespace")
+        namespace = namespace_of(facts.pod)
         text = f"couldn't find key {key} in {kind.title()} {namespace}/{name}"
         raise CannotStart("CreateContainerConfigError", text)
     return value
@@ -304,14 +305,14 @@ def resource_value(reference: JsonObject, container: JsonObject, facts: PodFacts
 def service_variables(facts: PodFacts) -> dict[str, str]:
     """Return the service link variables, such as `NAME_SERVICE_HOST`."""
     links = member(facts.pod, "spec", "enableServiceLinks") is not False
-    namespace = string_at(facts.pod, "metadata", "namespace")
+    namespace = namespace_of(facts.pod)
     env: dict[str, str] = {}
     for service in facts.services:
         is_api = (
-            string_at(service, "metadata", "namespace"),
-            string_at(service, "metadata", "name"),
+            namespace_of(service),
+            name_of(service),
         ) == ("default", "kubernetes")
-        is_near = string_at(service, "metadata", "namespace") == namespace
+        is_near = namespace_of(service) == namespace
         address = string_at(service, "spec", "clusterIP")
         if address not in ("", "None") and (is_api or (links and is_near)):
             env |= _links(service, address)
@@ -319,7 +320,7 @@ def service_variables(facts: PodFacts) -> dict[str, str]:
 
 
 def _links(service: JsonObject, address: str) -> dict[str, str]:
-    prefix = string_at(service, "metadata", "name").upper().replace("-", "_")
+    prefix = name_of(service).upper().replace("-", "_")
     env: dict[str, str] = {}
     for index, port in enumerate(list_at(service, "spec", "ports")):
         number = str(port.get("port"))

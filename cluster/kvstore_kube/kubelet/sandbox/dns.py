@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from kvstore_kube.kube_api.accessors import name_of, namespace_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 
 RESOLV_CONF = "/etc/resolv.conf"
@@ -68,7 +69,7 @@ def resolver_of(
         elif not extra:
             return None
     else:
-        namespace = string_at(pod, "metadata", "namespace")
+        namespace = namespace_of(pod)
         ours = [f"{namespace}.svc.{domain}", f"svc.{domain}", domain]
         base = Resolver([cluster], [*ours, *machine.searches], [_DOTS])
     return Resolver(
@@ -81,7 +82,7 @@ def resolver_of(
 def hostname_of(pod: JsonObject) -> str:
     """Return the hostname in the pod's spec or else its name, truncated to 63 characters."""
     name = string_at(pod, "spec", "hostnameOverride") or string_at(pod, "spec", "hostname")
-    return (name or string_at(pod, "metadata", "name"))[:_HOSTNAME_MAX].rstrip("-.")
+    return (name or name_of(pod))[:_HOSTNAME_MAX].rstrip("-.")
 
 
 def fqdn_of(pod: JsonObject, domain: str) -> str:
@@ -89,7 +90,7 @@ def fqdn_of(pod: JsonObject, domain: str) -> str:
     subdomain = string_at(pod, "spec", "subdomain")
     if not subdomain or string_at(pod, "spec", "hostnameOverride"):
         return hostname_of(pod)
-    return f"{hostname_of(pod)}.{subdomain}.{string_at(pod, 'metadata', 'namespace')}.svc.{domain}"
+    return f"{hostname_of(pod)}.{subdomain}.{namespace_of(pod)}.svc.{domain}"
 
 
 def hosts_of(pod: JsonObject, address: str, domain: str, machine: str) -> str:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from kvstore_kube.informer.api import ApiError, Ref, Unreachable, is_not_found, ref_to
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import NODES, POD_CERTIFICATE_REQUESTS, SERVICE_ACCOUNTS
+from kvstore_kube.kube_api.accessors import uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 from kvstore_kube.kube_api.pem import certificates_text, pem_blocks
 from kvstore_kube.kube_api.times import unix_of
@@ -77,14 +78,14 @@ class PodCertificates:
             FailedMount: no certificate is issued yet, or the signer has refused.
             ApiError, Unreachable: the first certificate could not be requested.
         """
-        of_pod = self._states.setdefault(string_at(pod, "metadata", "uid"), {})
+        of_pod = self._states.setdefault(uid_of(pod), {})
         state = of_pod.setdefault(place, _State())
         try:
             await self._advance(state, pod, source)
         except (ApiError, Unreachable) as error:
             if state.issued is None:
                 raise
-            extra = {"pod": string_at(pod, "metadata", "uid"), "error": str(error)}
+            extra = {"pod": uid_of(pod), "error": str(error)}
             logger.warning("pod certificate not renewed yet", extra=extra)
         issued = state.issued
         if state.refusal or issued is None:
@@ -155,9 +156,9 @@ class PodCertificates:
             "podName": name,
             "podUID": uid,
             "serviceAccountName": account_name,
-            "serviceAccountUID": string_at(account, "metadata", "uid"),
+            "serviceAccountUID": uid_of(account),
             "nodeName": self._node_name,
-            "nodeUID": string_at(node, "metadata", "uid"),
+            "nodeUID": uid_of(node),
             "maxExpirationSeconds": source.get("maxExpirationSeconds"),
             "stubPKCS10Request": base64.b64encode(proof).decode(),
             "unverifiedUserAnnotations": source.get("userAnnotations"),

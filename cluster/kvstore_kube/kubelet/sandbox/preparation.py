@@ -17,6 +17,7 @@ from kvstore_kube.informer.resources import (
     SERVICE_ACCOUNTS,
 )
 from kvstore_kube.informer.store import Store
+from kvstore_kube.kube_api.accessors import name_of, namespace_of, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.times import unix_of
@@ -122,7 +123,7 @@ class NodePreparation:
 
     def is_intact(self, pod: JsonObject) -> bool:
         """Whether a prepared pod still has its network and its memory volumes."""
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         networks = self._networks if self._has_network(uid) else None
         if networks is not None and not networks.exists(self.pod_ips[uid]):
             return False
@@ -134,13 +135,13 @@ class NodePreparation:
 
     async def reset(self, pod: JsonObject) -> None:
         """Remove what is left of the pod's network, which its init containers may have changed."""
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         if self._networks is not None and self._has_network(uid):
             await self._networks.leave(self.pod_ips[uid])
 
     async def prepare(self, pod: JsonObject) -> None:
         """Set up the pod's network, fetch its referenced objects, and create its volumes."""
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         if self._networks is not None and self._has_network(uid):
             await self._networks.join(self.pod_ips[uid], host_ports(pod))
         facts, sources = await self._load(pod)
@@ -164,7 +165,7 @@ class NodePreparation:
         """Fetch the ConfigMaps and Secrets that a pod refers to."""
         sources = LoadedSources()
         wanted = {found for found in _references(pod) if found[1]}
-        namespace = string_at(pod, "metadata", "namespace")
+        namespace = namespace_of(pod)
         for kind, name in sorted(wanted):
             if kind == "configMap":
                 sources.config_maps[name] = await self._get(CONFIG_MAPS, namespace, name)
@@ -172,7 +173,7 @@ class NodePreparation:
                 sources.secrets[name] = await self._get(SECRETS, namespace, name)
         facts = PodFacts(
             pod,
-            pod_ip=self.pod_ips.get(string_at(pod, "metadata", "uid"), self._host_ip),
+            pod_ip=self.pod_ips.get(uid_of(pod), self._host_ip),
             host_ip=self._host_ip,
             allocatable=self.allocatable,
             services=self._services_for(namespace),
@@ -210,7 +211,7 @@ class NodePreparation:
         found = []
         for volume in list_at(pod, "spec", "volumes"):
             if name := claim_of(pod, volume):
-                source = await self._claimed(string_at(pod, "metadata", "namespace"), name)
+                source = await self._claimed(namespace_of(pod), name)
                 volume = {"name": volume["name"], **source}  # noqa: PLW2901  # replaces the claim
             found.append(volume)
         return {**pod, "spec": {**object_at(pod, "spec"), "volumes": found}}
@@ -236,7 +237,7 @@ class NodePreparation:
         own = {path: Path(path).read_text() for path in (RESOLV_CONF, HOSTS) if Path(path).exists()}
         texts = {HOSTS: dns.hosts_of(pod, address, self._dns.domain, own.get(HOSTS, ""))}
         machine = dns.read(own.get(RESOLV_CONF, ""))
-        has_network = self.namespace(string_at(pod, "metadata", "uid")) is not None
+        has_network = self.namespace(uid_of(pod)) is not None
         found = dns.resolver_of(
             pod, self._dns.address, self._dns.domain, machine, has_network=has_network
         )
@@ -251,7 +252,7 @@ class NodePreparation:
 
     def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
         """Return the configuration of a container."""
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         facts, sources = self._prepared[uid]
         facts = replace(facts, pod=pod)  # its annotations may have changed since
         pulls = self._pulls
@@ -337,9 +338,9 @@ class NodePreparation:
 
     async def _load_tokens(self, pod: JsonObject) -> dict[str, str]:
         """Return a token for each projection, renewing those past 80% of their lifetime."""
-        uid = string_at(pod, "metadata", "uid")
+        uid = uid_of(pod)
         account = string_at(pod, "spec", "serviceAccountName") or "default"
-        ref = Ref(SERVICE_ACCOUNTS, string_at(pod, "metadata", "namespace"), account)
+        ref = Ref(SERVICE_ACCOUNTS, namespace_of(pod), account)
         found: dict[str, str] = {}
         for wanted in _token_projections(pod):
             key = _token_key(wanted)
@@ -362,8 +363,8 @@ class NodePreparation:
                 "boundObjectRef": {
                     "apiVersion": "v1",
                     "kind": "Pod",
-                    "name": string_at(pod, "metadata", "name"),
-                    "uid": string_at(pod, "metadata", "uid"),
+                    "name": name_of(pod),
+                    "uid": uid_of(pod),
                 },
             },
         }

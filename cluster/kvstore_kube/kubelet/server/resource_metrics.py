@@ -5,7 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.accessors import name_of, namespace_of, uid_of
+from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.runtime.interface import Phase, Run, Usage
 
 _Samples = Mapping[tuple[str, ...], Usage]
@@ -42,7 +43,7 @@ class ResourceMetrics(Collector):
         self, node: Usage, pods: Iterable[JsonObject], runs: Mapping[Run, Usage], now: float
     ) -> None:
         self._node = node
-        self._pods = {string_at(pod, "metadata", "uid"): pod for pod in pods}
+        self._pods = {uid_of(pod): pod for pod in pods}
         self._runs = runs
         self._now = now
 
@@ -55,7 +56,7 @@ class ResourceMetrics(Collector):
         )
         for run, usage in self._runs.items():
             if pod := self._pods.get(run.id.pod_uid):
-                key = string_at(pod, "metadata", "namespace"), string_at(pod, "metadata", "name")
+                key = namespace_of(pod), name_of(pod)
                 containers[run.id.name, *key] = usage
                 starts.add_metric((run.id.name, *key), run.started_at)
                 cpu_s, memory = pods.get(key, (0.0, 0))

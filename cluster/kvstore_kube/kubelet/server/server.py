@@ -17,7 +17,7 @@ from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock
 from kvstore.base.trust import trust
 from kvstore_kube.informer.api import Api
-from kvstore_kube.kube_api.objects import string_at
+from kvstore_kube.kube_api.accessors import uid_of
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.pods.pod_status import last_terminated
 from kvstore_kube.kubelet.pods.pod_worker import PodWorker
@@ -159,13 +159,13 @@ class KubeletServer:
 
     async def _port_forward(self, request: web.Request) -> web.StreamResponse:
         worker = self._worker(request)
-        uid = string_at(worker.pod, "metadata", "uid")
+        uid = uid_of(worker.pod)
         destination = Destination(uid, worker.pod_ip, self._kubelet.namespace(worker))
         return await serve_port_forward(request, destination)
 
     def _running(self, request: web.Request) -> Run:
         worker = self._worker(request)
-        uid = string_at(worker.pod, "metadata", "uid")
+        uid = uid_of(worker.pod)
         run = self._run(uid, request.match_info["container"])
         if run is None or run.phase is not Phase.RUNNING:
             raise self._not_running(request)
@@ -177,7 +177,7 @@ class KubeletServer:
     async def _logs(self, request: web.Request) -> web.StreamResponse:
         parts = request.match_info
         worker = self._worker(request)
-        uid = string_at(worker.pod, "metadata", "uid")
+        uid = uid_of(worker.pod)
         run = self._run(uid, parts["container"])
         if run is None:
             text = f'container "{parts["container"]}" in pod "{parts["pod"]}" is not available'

@@ -6,6 +6,7 @@ They set the status that kube-apiserver's built-in controllers would set.
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import default_levels
+from kvstore_kube.kube_api.accessors import conditions_of, name_of
 from kvstore_kube.kube_api.apply.managers import APPLY, Manager, Owned, written
 from kvstore_kube.kube_api.apply.ownership import readable
 from kvstore_kube.kube_api.apply.paths import paths_of
@@ -45,7 +46,7 @@ class FlowControlStrategy(Strategy):
 
     async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Compare a mandatory object with its fixed spec."""
-        name, spec = string_at(obj, "metadata", "name"), obj["spec"]
+        name, spec = name_of(obj), obj["spec"]
         if name not in ("exempt", "catch-all"):
             return []
         fixed = next(
@@ -82,7 +83,7 @@ class FlowSchemaStrategy(FlowControlStrategy):
             found = ("True", "NotFound", f"{what} but there is no such object")
         else:
             found = ("False", "Found", f"{what} and it exists")
-        others = list_at(obj, "status", "conditions")
+        others = conditions_of(obj)
         for condition in others:
             if condition.get("type") == _DANGLING:
                 if tuple(condition.get(part) for part in ("status", "reason", "message")) == found:

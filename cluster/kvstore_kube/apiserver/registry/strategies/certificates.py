@@ -7,6 +7,7 @@ from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import conditions_of
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     duplicate,
@@ -64,11 +65,8 @@ class CertificateRequestStrategy(Strategy):
         new["spec"] = old.get("spec", {})
         if not call.subresource:
             return
-        conditions = [dict(condition) for condition in list_at(new, "status", "conditions")]
-        before = {
-            string_at(condition, "type"): condition
-            for condition in list_at(old, "status", "conditions")
-        }
+        conditions = [dict(condition) for condition in conditions_of(new)]
+        before = {string_at(condition, "type"): condition for condition in conditions_of(old)}
         if call.subresource == "approval":
             new["status"] = dict(object_at(old, "status"))
         else:
@@ -239,12 +237,12 @@ def _same_status(condition: JsonObject, other: JsonObject) -> bool:
 
 
 def _types(obj: JsonObject) -> list[str]:
-    return [string_at(condition, "type") for condition in list_at(obj, "status", "conditions")]
+    return [string_at(condition, "type") for condition in conditions_of(obj)]
 
 
 def _condition_errors(obj: JsonObject) -> list[FieldError]:
     problems, seen = [], set[str]()
-    for at, condition in enumerate(list_at(obj, "status", "conditions")):
+    for at, condition in enumerate(conditions_of(obj)):
         path, name = f"{_CONDITIONS}[{at}]", string_at(condition, "type")
         allowed = ("True",) if name in _FINAL else ("False", "True", "Unknown")
         if not name:

@@ -3,6 +3,7 @@
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy, begin_generation
 from kvstore_kube.kube_api import release
+from kvstore_kube.kube_api.accessors import labels_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, same
 
 
@@ -15,7 +16,7 @@ class EndpointSliceStrategy(Strategy):
 
     def complete_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Raise the generation if the labels change, and drop the fields that cannot be written."""
-        if object_at(new, "metadata", "labels") != object_at(old, "metadata", "labels"):
+        if labels_of(new) != labels_of(old):
             begin_generation(new, old)
         if not same(list_at(new, "endpoints"), list_at(old, "endpoints")):
             _drop_unwritable(new, old)
