@@ -57,7 +57,8 @@ def assets(
         raise click.UsageError("--dir cannot be used with --setup-envtest or --bin-dir")
     try:
         if store is not None:
-            _fill(store.absolute(), [version] if version else [(one, 0) for one in release.MINORS])
+            versions = [version] if version else [(minor, 0) for minor in release.MINORS]
+            _fill(store.absolute(), versions)
             return
         minor = version[0] if version else _minor_in_name(directory)
         folder = (directory or envtest_programs.default_folder(minor)).absolute()
@@ -79,7 +80,9 @@ def _minor_in_name(directory: Path | None) -> int | None:
 
 def _fill(store: Path, versions: list[tuple[int, int]]) -> None:
     """Write a directory for each version, or none if tests would silently use the real binaries."""
-    rivals = [str(one) for version in versions for one in envtest_programs.rivals(store, *version)]
+    rivals = [
+        str(path) for version in versions for path in envtest_programs.rivals(store, *version)
+    ]
     if rivals:
         raise click.ClickException(
             f"setup-envtest has real binaries in {', '.join(rivals)};"

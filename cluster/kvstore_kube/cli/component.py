@@ -100,7 +100,8 @@ async def _in_servers_release(api: HttpApi, work: Callable[[], Awaitable[None]])
     version = await _server_version(api)
     text = string_at(version, "emulationMinor") or string_at(version, "minor")
     minor = int(text.rstrip("+") or release.DEFAULT.minor)
-    with release.serve(release.Release(min(release.MINORS, key=lambda one: abs(one - minor)))):
+    nearest = min(release.MINORS, key=lambda supported: abs(supported - minor))
+    with release.serve(release.Release(nearest)):
         await work()
 
 

@@ -93,7 +93,7 @@ def exit_code(pod: JsonObject, container: JsonObject) -> str | None:
     Raises:
         CannotStart: the annotation is malformed.
     """
-    if container["name"] in (one["name"] for one in list_at(pod, "spec", "initContainers")):
+    if container["name"] in (init["name"] for init in list_at(pod, "spec", "initContainers")):
         return None if container.get("restartPolicy") == "Always" else "0"
     is_of_job = any(
         string_at(owner, "kind") == "Job" and member(owner, "controller") is True
