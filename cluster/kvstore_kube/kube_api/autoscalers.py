@@ -107,10 +107,8 @@ def to_stored(scaler: JsonObject) -> JsonObject:
         spec["behavior"] = _recased(behavior, str.lower)
     current = status.pop("currentCPUUtilizationPercentage", None)
     status["currentMetrics"] = None
-    if currents := [
-        _from_draft(draft, _CURRENTS) for draft in _read_list(annotations, CURRENT_METRICS)
-    ]:
-        status["currentMetrics"] = currents
+    if drafts := _read_list(annotations, CURRENT_METRICS):
+        status["currentMetrics"] = [_from_draft(draft, _CURRENTS) for draft in drafts]
     elif current is not None:
         status["currentMetrics"] = [_cpu({"current": {"averageUtilization": current}})]
     if conditions := _read_list(annotations, CONDITIONS):
@@ -129,11 +127,8 @@ def to_served(scaler: JsonObject) -> JsonObject:
     percent = next((target for target in percents if target is not None), None)
     if percent is not None:
         spec["targetCPUUtilizationPercentage"] = percent
-    utilizations = [
-        current
-        for current in (_cpu_percent(metric, "current") for metric in currents)
-        if current is not None
-    ]
+    measured = [_cpu_percent(metric, "current") for metric in currents]
+    utilizations = [current for current in measured if current is not None]
     if utilizations:
         status["currentCPUUtilizationPercentage"] = utilizations[-1]
     others = [metric for metric, known in zip(metrics, percents, strict=True) if known is None]

@@ -144,8 +144,6 @@ def _requirement(requirement: Any) -> str:
     values = go_list(
         list_at(requirement, "values") if member(requirement, "values") is not None else None
     )
-    key, operator = (
-        quoted(string_at(requirement, "key")),
-        quoted(string_at(requirement, "operator")),
-    )
+    key = quoted(string_at(requirement, "key"))
+    operator = quoted(string_at(requirement, "operator"))
     return f"{_REQUIREMENT}{{Key:{key}, Operator:{operator}, Values:{values!s}}}"

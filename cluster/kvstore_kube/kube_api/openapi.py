@@ -165,9 +165,8 @@ def _with_defaults(name: str) -> JsonObject:
         if field.form is Form.LIST and not release.since(37):
             published["items"] = published["items"] | _zero(field.items)
         elif field.form is Form.MAP and not release.since(37):
-            published["additionalProperties"] = published["additionalProperties"] | _zero(
-                field.values
-            )
+            values = published["additionalProperties"]
+            published["additionalProperties"] = values | _zero(field.values)
     return {**struct.raw, **({"properties": properties} if properties else {})}
 
 

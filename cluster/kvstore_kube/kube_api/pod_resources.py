@@ -56,9 +56,8 @@ def can_overcommit(name: str) -> bool:
 
 def amounts(owner: JsonObject, part: str) -> Amounts:
     """Return the `limits` or the `requests` of a container, or of a pod's spec."""
-    return {
-        name: parse_quantity(text) for name, text in object_at(owner, "resources", part).items()
-    }
+    texts = object_at(owner, "resources", part)
+    return {name: parse_quantity(text) for name, text in texts.items()}
 
 
 def has_pod_level(spec: JsonObject) -> bool:

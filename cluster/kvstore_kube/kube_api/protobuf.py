@@ -191,9 +191,8 @@ def _read_message(data: bytes, table: dict[int, _Field], result: JsonObject, dep
         if declared.embedded:
             _read_message(_bytes(value), declared.embedded, result, depth - 1)
         elif declared.schema.form is Form.LIST:
-            result.setdefault(declared.name, []).extend(
-                _read_items(value, declared.schema.items, depth)
-            )
+            items = _read_items(value, declared.schema.items, depth)
+            result.setdefault(declared.name, []).extend(items)
         elif declared.schema.form is Form.MAP:
             key, item = _read_entry(_bytes(value), declared.schema.values, depth)
             result.setdefault(declared.name, {})[key] = item

@@ -64,10 +64,8 @@ def readings(
         scope, _, metric = name.partition("_")
         if scope in ("node", "container") and 0 <= value < _VALUE_MAX and 0 <= at < _VALUE_MAX:
             names = () if scope == "node" else ("namespace", "pod", "container")
-            by_key.setdefault(tuple(labels.get(label, "") for label in names), {})[metric] = (
-                value,
-                at,
-            )
+            key = tuple(labels.get(label, "") for label in names)
+            by_key.setdefault(key, {})[metric] = (value, at)
     return {
         key: Reading(cpu[1], cpu[0], memory[0], metrics.get("start_time_seconds", (0, 0))[0])
         for key, metrics in by_key.items()

@@ -106,18 +106,15 @@ def _without_directives(value: JsonValue) -> JsonValue:
             if child is not None and not name.startswith((_PATCH, _RETAIN, _DELETE, _ORDER))
         }
     if isinstance(value, list):
-        kept = [
-            element
-            for element in value
-            if not (isinstance(element, dict) and element.get(_PATCH) == "delete")
-        ]
-        kept = [
-            element
-            for element in kept
-            if not (isinstance(element, dict) and set(element) == {_PATCH})
-        ]
-        return [_without_directives(element) for element in kept]
+        return [_without_directives(element) for element in value if not _is_directive(element)]
     return value
+
+
+def _is_directive(element: JsonValue) -> bool:
+    """Whether an element of a list only instructs the merge, and sets nothing."""
+    if not isinstance(element, dict):
+        return False
+    return element.get(_PATCH) == "delete" or set(element) == {_PATCH}
 
 
 def _without_scalars(target: JsonValue, gone: JsonValue) -> JsonValue:

@@ -169,9 +169,7 @@ class PodInfo:
     @cached_property
     def host_ports(self) -> tuple[HostPort, ...]:
         """The host ports of the pod's containers and sidecars."""
-        sidecars = [
-            container for container in list_at(self.spec, "initContainers") if is_sidecar(container)
-        ]
+        sidecars = list(filter(is_sidecar, list_at(self.spec, "initContainers")))
         return tuple(_host_ports([*list_at(self.spec, "containers"), *sidecars], self.spec))
 
     @cached_property
@@ -249,9 +247,8 @@ def with_label_keys(
     more = [Requirement(key, Operator.IN, (str(labels[key]),)) for key in keys if key in labels]
     if not more:
         return selector
-    return LabelSelector(
-        tuple(sorted((*selector.requirements, *more), key=lambda requirement: requirement.key))
-    )
+    requirements = sorted((*selector.requirements, *more), key=lambda requirement: requirement.key)
+    return LabelSelector(tuple(requirements))
 
 
 def _host_ports(containers: Iterable[JsonObject], spec: JsonObject) -> Iterable[HostPort]:

@@ -149,9 +149,8 @@ class NodeRestriction(Plugin):
             bound = self._find("persistentvolumes", "", string_at(claim, "spec", "volumeName"))
             volumes.append(object_at(bound, "spec"))
         for volume in volumes:
-            driver = self._find(
-                "csidrivers", "", string_at(volume, "csi", "driver"), "storage.k8s.io"
-            )
+            name = string_at(volume, "csi", "driver")
+            driver = self._find("csidrivers", "", name, "storage.k8s.io")
             for wanted in list_at(driver, "spec", "tokenRequests"):
                 yield string_at(wanted, "audience")
 

@@ -70,9 +70,8 @@ def _built_in(
     call: RegistryCall, obj: JsonObject, api_version: str
 ) -> tuple[JsonObject, Schema] | None:
     _check_syntax(api_version)
-    versions = {
-        version.api_version: version for version in call.context.resources.versions(call.resource)
-    }
+    served = call.context.resources.versions(call.resource)
+    versions = {version.api_version: version for version in served}
     if api_version not in versions:
         return None
     conversion = conversion_of(versions.get(obj["apiVersion"], call.resource))

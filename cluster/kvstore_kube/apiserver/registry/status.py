@@ -5,7 +5,7 @@ Cloud providers set finalizers in this way.
 
 from collections.abc import Mapping
 
-from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.objects import JsonObject, without_member
 from kvstore_kube.kube_api.resource import Resource
 
 _ALL = frozenset({"annotations", "finalizers", "labels", "ownerReferences"})
@@ -38,7 +38,5 @@ def with_status_of(resource: Resource, new: JsonObject, old: JsonObject) -> Json
     fixed = fixed_metadata(resource)
     metadata = {name: value for name, value in new["metadata"].items() if name not in fixed}
     metadata |= {name: value for name, value in old["metadata"].items() if name in fixed}
-    result = {name: value for name, value in old.items() if name != "status"} | {
-        "metadata": metadata
-    }
+    result = without_member(old, ["status"]) | {"metadata": metadata}
     return result if new.get("status") is None else result | {"status": new["status"]}

@@ -40,9 +40,7 @@ async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
             f"requested expiration of {lifetime_s} seconds shortened to {limit_s} seconds"
         )
         lifetime_s = limit_s
-    audiences = [str(audience) for audience in list_at(spec, "audiences")] or [
-        context.signer.audience
-    ]
+    audiences = list(map(str, list_at(spec, "audiences"))) or [context.signer.audience]
     reference = spec.get("boundObjectRef")
     bound = {} if reference is None else await _bound(call, reference)
     token, end = context.signer.sign(

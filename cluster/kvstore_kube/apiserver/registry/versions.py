@@ -34,9 +34,8 @@ async def stored(call: RegistryCall, obj: JsonObject) -> JsonObject:
     """
     resource = call.resource
     if isinstance(resource, CustomResource):
-        version = next(
-            (version for version in resource.versions.values() if version.is_stored), resource
-        )
+        stored = (version for version in resource.versions.values() if version.is_stored)
+        version = next(stored, resource)
         (obj,) = await call.context.converter.objects(resource, [obj], version.api_version)
         return await call.computed(lambda: custom_stored(obj, version))
     conversion = conversion_of(resource)

@@ -35,9 +35,7 @@ class History:
 
     def decide(self, spec: JsonObject, current: int, wanted: int, now: float) -> Decision:
         """Record a recommendation, and return what the autoscaler's spec allows of it."""
-        up, down = (
-            object_at(spec, "behavior", direction) for direction in ("scaleUp", "scaleDown")
-        )
+        up, down = object_at(spec, "behavior", "scaleUp"), object_at(spec, "behavior", "scaleDown")
         down_s = integer_at(down, _WINDOW, default=SCALE_DOWN_WINDOW_S)
         stable = max([wanted, *_since(self._wanted, now - down_s)])
         stabilized = "ScaleDownStabilized"

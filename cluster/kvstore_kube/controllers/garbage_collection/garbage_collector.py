@@ -228,11 +228,8 @@ class GarbageCollector(Controller):
                 await self._drop_owners(dependent, [node.uid])
             await self._drop_finalizer(node, live, ORPHAN)
         elif FOREGROUND in finalizers:
-            blocking = [
-                dependent
-                for dependent in self._graph.dependents(node.uid)
-                if dependent.blocks(node.uid)
-            ]
+            dependents = self._graph.dependents(node.uid)
+            blocking = [dependent for dependent in dependents if dependent.blocks(node.uid)]
             for dependent in self._graph.dependents(node.uid):
                 self.enqueue(dependent.uid)
             if not blocking:
@@ -258,9 +255,8 @@ class GarbageCollector(Controller):
             if classified.dangling or classified.waiting:
                 await self._drop_owners(node, classified.dangling + classified.waiting)
             return
-        has_blockers = any(
-            not dependent.is_terminating for dependent in self._graph.dependents(node.uid)
-        )
+        dependents = self._graph.dependents(node.uid)
+        has_blockers = any(not dependent.is_terminating for dependent in dependents)
         finalizers = finalizers_of(live)
         if classified.waiting and has_blockers:
             policy = "Foreground"

@@ -103,11 +103,8 @@ class NamespaceController(Controller):
                 content.finalizers[finalizer] = content.finalizers.get(finalizer, 0) + 1
 
     async def _finalize(self, namespace: JsonObject) -> None:
-        kept = [
-            finalizer
-            for finalizer in list_at(namespace, "spec", "finalizers")
-            if finalizer != FINALIZER
-        ]
+        finalizers = list_at(namespace, "spec", "finalizers")
+        kept = [finalizer for finalizer in finalizers if finalizer != FINALIZER]
         spec = {**object_at(namespace, "spec"), "finalizers": kept}
         with Ignoring(is_not_found):
             await self._api.update(NAMESPACES, {**namespace, "spec": spec}, subresource="finalize")

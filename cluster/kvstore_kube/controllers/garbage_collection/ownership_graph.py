@@ -79,11 +79,9 @@ class OwnershipGraph:
     def dependents(self, uid: str) -> list[Node]:
         """Return the objects that name `uid` as an owner."""
         node = self._nodes.get(uid)
-        return (
-            [self._nodes[dependent] for dependent in sorted(node.dependents)]
-            if node is not None
-            else []
-        )
+        if node is None:
+            return []
+        return [self._nodes[dependent] for dependent in sorted(node.dependents)]
 
     def put(self, resource: Resource, value: JsonObject) -> set[str]:
         """Add or update an object, and return the UIDs to reconcile."""

@@ -27,10 +27,10 @@ PENDING_S = 24 * _HOUR_S
 
 
 def _condition(request: JsonObject, *types: str) -> JsonObject:
-    conditions = conditions_of(request)
-    return next(
-        (condition for condition in conditions if string_at(condition, "type") in types), {}
-    )
+    for condition in conditions_of(request):
+        if string_at(condition, "type") in types:
+            return condition
+    return {}
 
 
 class CertificateSigningController(Controller):

@@ -112,12 +112,10 @@ class SliceMirroringController(Controller):
         if service is not None and endpoints is not None and not has_selector(service):
             is_terminating = is_deleting(service) or is_deleting(endpoints)
             wanted = slices_of(endpoints) if is_mirrored(endpoints) and not is_terminating else ()
-        present = {
-            endpoint_slice["metadata"]["name"]: endpoint_slice
-            for endpoint_slice in self._slices.by_index("mirrored", key)
-        }
+        mirrored = self._slices.by_index("mirrored", key)
+        present = {name_of(endpoint_slice): endpoint_slice for endpoint_slice in mirrored}
         for endpoint_slice in wanted:
-            await self._write(endpoint_slice, present.pop(endpoint_slice["metadata"]["name"], None))
+            await self._write(endpoint_slice, present.pop(name_of(endpoint_slice), None))
         for endpoint_slice in present.values():
             ref = ref_to(ENDPOINT_SLICES, endpoint_slice)
             await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(endpoint_slice)))

@@ -71,12 +71,7 @@ class DeploymentController(Controller):
         if deployment is None:
             return
         owned = await self._claimed(deployment)
-        new = rollout.find_new(deployment, owned)
-        olds = [
-            replica_set
-            for replica_set in owned
-            if new is None or uid_of(replica_set) != uid_of(new)
-        ]
+        new, olds = _new_and_olds(deployment, owned)
         progress: Progress | None = None
         if is_deleting(deployment):
             pass
@@ -133,17 +128,9 @@ class DeploymentController(Controller):
             namespace=namespace_of(deployment),
             labels=str(label_selector(member(deployment, "spec", "selector"))),
         )
-        owned = [
-            replica_set
-            for replica_set in listed.items
-            if uid_of(deployment) in controller_uids(replica_set)
-        ]
-        new = rollout.find_new(deployment, owned)
-        return new, [
-            replica_set
-            for replica_set in owned
-            if new is None or uid_of(replica_set) != uid_of(new)
-        ]
+        uid = uid_of(deployment)
+        owned = [replica_set for replica_set in listed.items if uid in controller_uids(replica_set)]
+        return _new_and_olds(deployment, owned)
 
     def _has_running_pods(self, olds: Sequence[JsonObject]) -> bool:
         return any(
@@ -293,3 +280,10 @@ class DeploymentController(Controller):
         key = owner_key(replica_set, "Deployment") if replica_set is not None else None
         if key is not None:
             self.enqueue(key)
+
+
+def _new_and_olds(
+    deployment: JsonObject, owned: list[JsonObject]
+) -> tuple[JsonObject | None, list[JsonObject]]:
+    new = rollout.find_new(deployment, owned)
+    return new, [old for old in owned if new is None or uid_of(old) != uid_of(new)]

@@ -22,14 +22,11 @@ class Progress:
 def counts(new: JsonObject | None, olds: Sequence[JsonObject]) -> JsonObject:
     """Return the replica counts of the status."""
     everything = [*([new] if new else []), *olds]
+    statuses = [object_at(replica_set, "status") for replica_set in everything]
     numbers = {
-        "replicas": sum(
-            integer_at(replica_set, "status", "replicas") for replica_set in everything
-        ),
+        "replicas": sum(integer_at(status, "replicas") for status in statuses),
         "updatedReplicas": integer_at(new, "status", "replicas"),
-        "readyReplicas": sum(
-            integer_at(replica_set, "status", "readyReplicas") for replica_set in everything
-        ),
+        "readyReplicas": sum(integer_at(status, "readyReplicas") for status in statuses),
         "availableReplicas": available(everything),
         "unavailableReplicas": max(total(everything) - available(everything), 0),
     }

@@ -135,9 +135,8 @@ class Revisions:
                 {"revision": newest + 1},
                 kind=PatchKind.MERGE,
             )
-            return History(
-                again, [revision for revision in revisions if revision != equal[-1]] + [again]
-            )
+            others = [revision for revision in revisions if revision != equal[-1]]
+            return History(again, [*others, again])
         created = await self._create(owner, data, newest + 1)
         return None if created is None else History(created, [*revisions, created])
 

@@ -126,14 +126,10 @@ def by_age(replica_sets: Sequence[JsonObject]) -> list[JsonObject]:
 
 def find_new(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> JsonObject | None:
     """Return the ReplicaSet of the current template; the oldest if there are several."""
-    return next(
-        (
-            replica_set
-            for replica_set in by_age(replica_sets)
-            if same_template(deployment, replica_set)
-        ),
-        None,
-    )
+    for replica_set in by_age(replica_sets):
+        if same_template(deployment, replica_set):
+            return replica_set
+    return None
 
 
 def revision_of(value: JsonObject) -> int:
@@ -234,11 +230,8 @@ def available(replica_sets: Sequence[JsonObject]) -> int:
 
 def was_resized(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> bool:
     """Whether the Deployment's `spec.replicas` changed since its ReplicaSets were last scaled."""
-    return any(
-        _is_of_other_size(deployment, replica_set)
-        for replica_set in replica_sets
-        if wanted_replicas(replica_set)
-    )
+    active = filter(wanted_replicas, replica_sets)
+    return any(_is_of_other_size(deployment, replica_set) for replica_set in active)
 
 
 def _is_of_other_size(deployment: JsonObject, replica_set: JsonObject) -> bool:
@@ -322,11 +315,10 @@ def proportional(
     ordered = sorted(by_age(active), key=wanted_replicas, reverse=True)
     sizes: list[int] = []
     for replica_set in ordered:
-        share = _proportion(replica_set, allowed, wanted_replicas(replica_set)) - wanted_replicas(
-            replica_set
-        )
+        size = wanted_replicas(replica_set)
+        share = _proportion(replica_set, allowed, size) - size
         step = max(min(share, left), 0) if left > 0 else min(max(share, left), 0)
-        sizes.append(wanted_replicas(replica_set) + step)
+        sizes.append(size + step)
         left -= step
     sizes[0] = max(sizes[0] + left, 0)  # the largest takes the rounding error
     return [

@@ -197,9 +197,8 @@ def pod_of(owner: JsonObject, template: JsonObject, new_pod: NewPod) -> JsonObje
         spec["subdomain"] = service
     own = {name_of(claim) for claim in claim_templates(owner)}
     if own:
-        others = [
-            volume for volume in list_at(spec, "volumes") if string_at(volume, "name") not in own
-        ]
+        volumes = list_at(spec, "volumes")
+        others = [volume for volume in volumes if string_at(volume, "name") not in own]
         spec["volumes"] = others + [
             {
                 "name": claim,

@@ -16,19 +16,15 @@ Amounts = Mapping[str, Any]
 
 
 def _limits(limit_range: JsonObject, kind: str) -> list[JsonObject]:
-    return [
-        limit
-        for limit in list_at(limit_range, "spec", "limits")
-        if string_at(limit, "type") == kind
-    ]
+    limits = list_at(limit_range, "spec", "limits")
+    return [limit for limit in limits if string_at(limit, "type") == kind]
 
 
 def set_defaults(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> None:
     """Set missing requests and limits of a pod's containers, in place."""
     applied: list[str] = []
-    for limit in [
-        limit for limit_range in limit_ranges for limit in _limits(limit_range, "Container")
-    ]:
+    limits = [limit for limit_range in limit_ranges for limit in _limits(limit_range, "Container")]
+    for limit in limits:
         for field, word in (("containers", "container"), ("initContainers", "init container")):
             for container in list_at(pod, "spec", field):
                 applied += _given(container, limit, word)

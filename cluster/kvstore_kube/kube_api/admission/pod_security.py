@@ -389,9 +389,8 @@ def _seccomp_set(pod: _Pod) -> Violation | None:
 
 
 def _sysctls(pod: _Pod) -> Violation | None:
-    names = [
-        string_at(sysctl, "name") for sysctl in list_at(pod.spec, "securityContext", "sysctls")
-    ]
+    sysctls = list_at(pod.spec, "securityContext", "sysctls")
+    names = [string_at(sysctl, "name") for sysctl in sysctls]
     bad = [name for name in names if _SYSCTLS.get(name, _NEVER) > pod.minor]
     return Violation("forbidden sysctls", ", ".join(bad)) if bad else None
 

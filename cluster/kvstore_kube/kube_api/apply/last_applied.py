@@ -8,7 +8,13 @@ from kvstore_kube.kube_api.apply.structure import difference, field_set
 from kvstore_kube.kube_api.decoding import check_depth
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.metadata import ANNOTATIONS_BYTES_MAX
-from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at, with_member
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    object_at,
+    string_at,
+    with_member,
+    without_member,
+)
 
 KUBECTL = "kubectl"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -42,6 +48,4 @@ def with_last_applied(obj: JsonObject, config: JsonObject) -> JsonObject:
 
 
 def _other_annotations(obj: JsonObject) -> JsonObject:
-    return {
-        key: value for key, value in object_at(obj, *_ANNOTATIONS).items() if key != LAST_APPLIED
-    }
+    return without_member(object_at(obj, *_ANNOTATIONS), [LAST_APPLIED])

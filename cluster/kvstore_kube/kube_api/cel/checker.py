@@ -203,12 +203,10 @@ class _Checker:
             item_type = self._unwrapped(node, self.type_of(node))
             if joined is None:
                 joined = item_type
+            elif self._bindings.unify([joined], [item_type]):
+                joined = more_general(joined, item_type)
             else:
-                joined = (
-                    more_general(joined, item_type)
-                    if self._bindings.unify([joined], [item_type])
-                    else DYN
-                )
+                joined = DYN
         return joined or self._bindings.variable()
 
     def _unwrapped(self, node: Node, actual: Type) -> Type:
@@ -280,9 +278,8 @@ def _is_ruled_out(overload: Overload, arguments: Sequence[Type]) -> bool:
 def _renamed(generic: Type, fresh: Mapping[str, Type]) -> Type:
     if not generic.parameters:
         return fresh.get(generic.name, generic)
-    return Type(
-        generic.name, generic.kind, tuple(_renamed(inner, fresh) for inner in generic.parameters)
-    )
+    parameters = tuple(_renamed(inner, fresh) for inner in generic.parameters)
+    return Type(generic.name, generic.kind, parameters)
 
 
 _FORMS: Mapping[Form, Callable[[_Checker, Node], Type]] = {

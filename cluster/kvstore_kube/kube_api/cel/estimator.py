@@ -51,11 +51,9 @@ def _merged(left: _Entries | None, right: _Entries | None) -> _Entries | None:
 
 
 def _has_fixed_size(cel_type: Type) -> bool:
-    return (
-        _has_fixed_size(cel_type.parameters[0])
-        if cel_type.name == "optional_type"
-        else cel_type in _FIXED_SIZE
-    )
+    if cel_type.name == "optional_type":
+        return _has_fixed_size(cel_type.parameters[0])
+    return cel_type in _FIXED_SIZE
 
 
 def _type(node: Node) -> Type:

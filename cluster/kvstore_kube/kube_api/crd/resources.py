@@ -97,9 +97,7 @@ def _version(
     group, name = string_at(spec, "group"), string_at(version, "name")
     kind = Kind(group, name, string_at(accepted, "kind"))
     subresources = object_at(version, "subresources")
-    paths = [
-        string_at(selectable, "jsonPath") for selectable in list_at(version, "selectableFields")
-    ]
+    paths = [string_at(field, "jsonPath") for field in list_at(version, "selectableFields")]
     open_api = object_at(version, "schema", "openAPIV3Schema")
     return CustomResource(
         group=group,

@@ -78,9 +78,8 @@ class RuleRun:
             self._evaluate(place, tree)
         if isinstance(value, dict) and tree.values is not None:
             for key, child in value.items():
-                self._walk(
-                    place.below(child, former_member(old, key), f"{path}[{key}]"), tree.values
-                )
+                inner = place.below(child, former_member(old, key), f"{path}[{key}]")
+                self._walk(inner, tree.values)
         elif isinstance(value, dict):
             for name, child in tree.fields.items():
                 if name in value:

@@ -100,9 +100,8 @@ def set_pod_level_resources(spec: JsonObject) -> None:
     if limits or is_fixed:
         totals = aggregated(spec, "requests")
         derived = limits | {name: amount for name, amount in totals.items() if can_overcommit(name)}
-        requests = {
-            name: amount for name, amount in derived.items() if is_pod_level(name)
-        } | requests
+        pod_level = {name: amount for name, amount in derived.items() if is_pod_level(name)}
+        requests = pod_level | requests
     for name in filter(is_pod_level, requests if is_fixed else ()):
         is_limited = all(
             name in amounts(container, "limits") for container, _ in containers_of(spec)

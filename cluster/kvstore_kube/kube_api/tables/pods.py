@@ -53,9 +53,7 @@ def _row_conditions(pod: JsonObject) -> list[JsonObject]:
 
 def _cells(pod: JsonObject, now: datetime) -> Cells:
     summary = _summary(pod)
-    sidecars = [
-        container for container in list_at(pod, "spec", "initContainers") if is_sidecar(container)
-    ]
+    sidecars = list(filter(is_sidecar, list_at(pod, "spec", "initContainers")))
     total = len(list_at(pod, "spec", "containers")) + len(sidecars)
     restarts = str(summary.restarts)
     if summary.restarts and summary.restarted_at:

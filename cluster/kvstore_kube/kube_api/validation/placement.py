@@ -128,10 +128,8 @@ def _node_term(term: JsonObject, path: str, *, lax: bool) -> Errors:
                 "must be only one value when `operator` is 'In' or 'NotIn' for node field selector"
             )
             yield required(f"{where}.values", why)
-        if expression.get("key") != "metadata.name":
-            yield invalid(
-                f"{where}.key", string_at(expression, "key"), "not a valid field selector key"
-            )
+        if (key := string_at(expression, "key")) != "metadata.name":
+            yield invalid(f"{where}.key", key, "not a valid field selector key")
             continue
         for value, place in each(expression, where, "values"):
             yield from formatted(place, value, names.dns_subdomain)
@@ -200,12 +198,10 @@ def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> Errors:
                 ' "match all values and all keys"'
             )
             yield invalid(f"{where}.operator", operator, why)
-        if (
-            member(toleration, "tolerationSeconds") is not None
-            and string_at(toleration, "effect") != "NoExecute"
-        ):
+        effect = string_at(toleration, "effect")
+        if member(toleration, "tolerationSeconds") is not None and effect != "NoExecute":
             why = "effect must be 'NoExecute' when `tolerationSeconds` is set"
-            yield invalid(f"{where}.effect", string_at(toleration, "effect"), why)
+            yield invalid(f"{where}.effect", effect, why)
         yield from _tolerated_value(operator, string_at(toleration, "value"), where)
         if toleration.get("effect"):
             yield from among(toleration, where, "effect", _EFFECTS)

@@ -134,9 +134,8 @@ def _daemon_strategy(strategy: Field) -> None:
         shown = _shown_strategy(strategy, "DaemonSetUpdateStrategy")
         strategy.unsupported(("RollingUpdate", "OnDelete"), shown)
         return
-    unavailable, surge = (
-        strategy["rollingUpdate"][name] for name in ("maxUnavailable", "maxSurge")
-    )
+    rolling = strategy["rollingUpdate"]
+    unavailable, surge = rolling["maxUnavailable"], rolling["maxSurge"]
     for check in (check_share, check_at_most_all):
         check(unavailable)
         check(surge)

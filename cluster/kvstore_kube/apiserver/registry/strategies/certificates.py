@@ -126,9 +126,8 @@ class CertificateRequestStrategy(Strategy):
             for kind in DECISIONS
             if kind in after and kind not in before
         ]
-        issued, certificate = (
-            string_at(request, "status", "certificate") for request in (old, new)
-        )
+        issued = string_at(old, "status", "certificate")
+        certificate = string_at(new, "status", "certificate")
         if issued and issued != certificate:
             why = "updates may not modify existing certificate content"
             problems.append(forbidden("status.certificate", why))

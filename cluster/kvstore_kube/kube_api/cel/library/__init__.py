@@ -42,12 +42,11 @@ def functions(
 ) -> Mapping[str, Sequence[Overload]]:
     """Return the overloads of Kubernetes 1.`minor` and the `extra` ones, by name."""
     tables = [*_TABLES, ("strings", "JSON_PATCH", 0)] if has_patch_types else _TABLES
-    by_name: dict[str, list[Overload]] = {}
+    overloads: list[Overload] = []
     for module, table, since in tables:
-        for overload in (
-            getattr(import_module(f"{__name__}.{module}"), table) if since <= minor else ()
-        ):
-            by_name.setdefault(overload.name, []).append(overload)
-    for overload in extra:
+        if since <= minor:
+            overloads += getattr(import_module(f"{__name__}.{module}"), table)
+    by_name: dict[str, list[Overload]] = {}
+    for overload in (*overloads, *extra):
         by_name.setdefault(overload.name, []).append(overload)
     return by_name

@@ -167,13 +167,9 @@ def _is_link_local_multicast(ip: Ip) -> bool:
 
 def _is_global_unicast(ip: Ip) -> bool:
     address = ip.address
-    is_special = (
-        address.is_unspecified
-        or address.is_loopback
-        or address.is_multicast
-        or address.is_link_local
-    )
-    return not is_special and address != _BROADCAST
+    is_local = address.is_loopback or address.is_link_local
+    is_group = address.is_multicast or address == _BROADCAST
+    return not (address.is_unspecified or is_local or is_group)
 
 
 def _containment(*, is_cidr: bool, is_text: bool) -> Cost:

@@ -81,10 +81,8 @@ _SOURCES: Mapping[str, sources.SourceCheck] = {
 
 def _check_source(spec: Field, name: str) -> None:
     given = dict(spec.value or {})
-    if (
-        "flexVolume" in given
-        and next(source_name for source_name in _SOURCES if source_name in given) != "flexVolume"
-    ):
+    present = [source for source in _SOURCES if source in given]
+    if "flexVolume" in present[1:]:
         # Kubernetes lets a FlexVolume accompany the sources that it checks before it.
         spec.add(sources.flex(given.pop("flexVolume"), spec["flexVolume"].path))
     spec.add(sources.source_errors(given, spec.path, _SOURCES))

@@ -104,9 +104,8 @@ def _node_choices(owner: Field, empty_name: str, *flags: str) -> list[str]:
     for flag in flags:
         if owner[flag].value is False:
             owner[flag].invalid("must be either unset or set to true")
-    used = {"nodeName": name, "nodeSelector": selector.is_set} | {
-        flag: owner[flag] for flag in flags
-    }
+    used = {"nodeName": name, "nodeSelector": selector.is_set}
+    used |= {flag: owner[flag] for flag in flags}
     return [f"`{name}`" for name, is_used in used.items() if is_used]
 
 

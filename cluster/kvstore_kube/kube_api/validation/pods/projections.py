@@ -3,13 +3,7 @@
 from collections.abc import Mapping
 
 from kvstore_kube.kube_api import names
-from kvstore_kube.kube_api.field_errors import (
-    FieldError,
-    forbidden,
-    invalid,
-    required,
-    too_long,
-)
+from kvstore_kube.kube_api.field_errors import FieldError, forbidden, invalid, required, too_long
 from kvstore_kube.kube_api.metadata import ANNOTATIONS_BYTES_MAX
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.validation.pods.environment import field_reference, resource_reference
@@ -180,10 +174,8 @@ def _user_annotations(annotations: JsonObject, path: str) -> Errors:
         yield from problems
         if not problems and "/" not in key:
             yield invalid(path, key, 'must be a domain-prefixed key (such as "acme.io/foo")')
-    if (
-        sum(len(f"{key}{value}".encode()) for key, value in annotations.items())
-        > ANNOTATIONS_BYTES_MAX
-    ):
+    size = sum(len(f"{key}{value}".encode()) for key, value in annotations.items())
+    if size > ANNOTATIONS_BYTES_MAX:
         yield too_long(path, ANNOTATIONS_BYTES_MAX)
 
 

@@ -77,12 +77,8 @@ def status_errors(new: JsonObject, old: JsonObject) -> Errors:
                 why = "must not be specified in container status"
                 yield from unwanted(container_status, where, "allocatedResourcesStatus", why=why)
             else:
-                yield from _devices(
-                    container_status,
-                    where,
-                    containers.get(string_at(container_status, "name")),
-                    status,
-                )
+                container = containers.get(string_at(container_status, "name"))
+                yield from _devices(container_status, where, container, status)
     yield from _volume_health(status, spec)
 
 

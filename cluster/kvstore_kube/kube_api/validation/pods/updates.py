@@ -153,10 +153,8 @@ def ephemeral_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
     if is_mirror(old):
         return [forbidden(NO_PATH, "static pods do not support ephemeral containers")]
     errors = added(pod_errors(new), pod_errors(old))
-    kept = {
-        string_at(container, "name"): container
-        for container in list_at(new, "spec", "ephemeralContainers")
-    }
+    containers = list_at(new, "spec", "ephemeralContainers")
+    kept = {string_at(container, "name"): container for container in containers}
     for container in list_at(former_spec(old), "ephemeralContainers"):
         name = string_at(container, "name")
         if not equivalent(kept.get(name), container):

@@ -82,15 +82,12 @@ def _warnings(template: Field) -> Iterator[str]:
     for container in containers:
         yield from fractional_bytes(container["resources"], "memory", "ephemeral-storage")
         yield from _hidden_variables(container["env"])
-    yield from _ports(
-        [port for container in containers for port in container["ports"]][:_COMPARED_MAX]
-    )
+    ports = [port for container in containers for port in container["ports"]]
+    yield from _ports(ports[:_COMPARED_MAX])
     if (grace := spec["terminationGracePeriodSeconds"]).number < 0:
         yield f"{grace.path}: must be >= 0; negative values are invalid and will be treated as 1"
-    for address in (
-        *spec["dnsConfig"]["nameservers"],
-        *(alias["ip"] for alias in spec["hostAliases"]),
-    ):
+    aliased = [alias["ip"] for alias in spec["hostAliases"]]
+    for address in (*spec["dnsConfig"]["nameservers"], *aliased):
         yield from address_warnings(address)
 
 
