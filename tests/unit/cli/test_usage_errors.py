@@ -44,7 +44,7 @@ def _paths() -> Iterator[tuple[str, str]]:
 
 NEEDED = {
     "check": [__file__],
-    "kube kubelet": ["--root-dir", "."],
+    "kube kubelet": ["--root-dir", ".", "--host-root", "."],
     "kube load": [__file__],
     "kube nodes": ["--base-port", "1", "--nodes", "1"],
     "tls server": ["m1"],
