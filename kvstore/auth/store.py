@@ -141,6 +141,10 @@ class AuthStore:
             self._permissions[name] = self._restrictions_of(name)
         return self._permissions[name]
 
+    def has_user(self, name: str) -> bool:
+        """Whether the user exists."""
+        return name in self._users
+
     def has_role(self, user: str, role: str) -> bool:
         """Whether the user exists and has this role."""
         found = self._users.get(user)

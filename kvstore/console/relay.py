@@ -53,10 +53,13 @@ _READS = frozenset(
         "RoleGet",
         "RoleList",
         "Times",
+        "Authors",
         "Top",
+        "Largest",
+        "List",
     }
 )
-_UNTIMED = frozenset({"Lock", "Campaign", "Defragment"})
+_UNTIMED = frozenset({"Lock", "Campaign", "Defragment", "Largest"})
 """The unary methods that may take any time."""
 _PARSED_BYTES_MAX = 256 * KIB
 """A larger transaction is treated as a write, without parsing it."""

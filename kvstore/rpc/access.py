@@ -45,7 +45,7 @@ class AccessControl:
         self._keyspace = member.keyspace
         self._tokens = tokens
         self._trusts_certificates = trusts_certificates
-        self.refusals = RefusalLog(member.clock)
+        self.refusals = RefusalLog(member.clock, member.keyspace)
         self.clients = Clients(member.keyspace, tokens, trusts_certificates=trusts_certificates)
 
     @property

@@ -1,34 +1,56 @@
-"""Runs an administrator's long read of the keyspace, such as a hash."""
+"""Runs an administrator's long read of the keyspace, such as a hash, in its client's turns."""
 
 from collections.abc import Callable, Generator
 from functools import partial
 from typing import Generic, TypeVar
 
 from kvstore.base.errors import RpcError
+from kvstore.base.fair_queue import Requester
 from kvstore.member import Member
 from kvstore.mvcc import Handoff, ReadView
+from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import UnaryCall
-from kvstore.rpc.steps import run_step, step_soon
+from kvstore.rpc.step_queue import StepQueue
+from kvstore.rpc.steps import run_step
 
 _Result = TypeVar("_Result")
 
 
-class ViewJob(Generic[_Result]):
-    """Reads a view that includes every write acknowledged before the request.
+class ViewJobs:
+    """Starts reads of a view that includes every write acknowledged before the request."""
 
-    The work is done in steps; the view stays open until the last one.
-    """
+    def __init__(self, member: Member, access: AccessControl, queue: StepQueue) -> None:
+        self._member = member
+        self._access = access
+        self._queue = queue
 
-    def __init__(
+    def begin(
         self,
-        member: Member,
         call: UnaryCall,
         read: Callable[[ReadView, Handoff], Generator[None, None, _Result]],
         done: Callable[[_Result, float], None],
     ) -> None:
         """`done` receives the result and the elapsed seconds."""
+        job = _Job(self._member, self._queue, call, self._access.requester(call), read, done)
+        self._member.read_best_effort(partial(run_step, job.start, job.fail))
+
+
+class _Job(Generic[_Result]):
+    """The work is done in steps; the view stays open until the last one."""
+
+    def __init__(  # noqa: PLR0913, PLR0917  # the call and injected dependencies
+        self,
+        member: Member,
+        queue: StepQueue,
+        call: UnaryCall,
+        requester: Requester,
+        read: Callable[[ReadView, Handoff], Generator[None, None, _Result]],
+        done: Callable[[_Result, float], None],
+    ) -> None:
         self._member = member
+        self._queue = queue
         self._call = call
+        self._requester = requester
         self._read = read
         self._done = done
         self._view: ReadView | None = None
@@ -36,13 +58,16 @@ class ViewJob(Generic[_Result]):
         self._handoff = Handoff()
         self._started = 0.0
 
-    def begin(self) -> None:
-        """Catch up with the writes that other members have acknowledged, then start reading."""
-        self._member.read_best_effort(partial(run_step, self._open, self._fail))
+    def start(self) -> None:
+        self._queue.start(self._requester, self._queue.paid_by(self._call, self._open), self.fail)
+
+    def fail(self, error: RpcError) -> None:
+        self._release()
+        self._call.fail(error.code, error.message)
 
     def _open(self) -> None:
         self._started = self._member.clock.monotonic()
-        self._view = self._member.keyspace.open_view()
+        self._view = self._queue.readers.open(self._requester)
         self._slices = self._read(self._view, self._handoff)
         self._step()
 
@@ -57,16 +82,14 @@ class ViewJob(Generic[_Result]):
             self._done(end.value, self._member.clock.monotonic() - self._started)
             self._release()
         else:
-            resume = partial(step_soon, self._member.scheduler, self._step, self._fail)
-            self._member.scans.then(self._handoff, resume)
-
-    def _fail(self, error: RpcError) -> None:
-        self._release()
-        self._call.fail(error.code, error.message)
+            step = self._queue.paid_by(self._call, self._step)
+            resume = partial(self._queue.soon, self._requester, step, self.fail)
+            self._member.scans.then(self._handoff, resume, self._requester)
 
     def _release(self) -> None:
         view, self._view = self._view, None
         if self._slices is not None:
             self._slices.close()
         if view is not None:
-            self._member.keyspace.close(view)
+            self._queue.readers.close(self._requester, view)
+            self._queue.reader_freed()

@@ -44,6 +44,7 @@ from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.standby import guarded_on_standby
 from kvstore.rpc.streams import StreamRegistry
 from kvstore.rpc.throttle.methods import Throttle
+from kvstore.rpc.view_job import ViewJobs
 from kvstore.server.config.auth import AuthSettings, token_provider
 
 
@@ -100,18 +101,21 @@ class Services:
         self.meters = self._accounting.meters
         requests = RequestLog(self.meters, access.clients, slow_rpc_s)
         self._log_limits = (requests.limit, access.refusals.limit)
+        jobs = ViewJobs(member, access, kv.queue)
         methods: dict[str, Method] = {
             **kv.methods(),
             **ClientLoadService(member, self._accounting.report, headers, pipeline).methods(),
             **ClusterService(member, node.reconfiguration, headers, pipeline).methods(),
             **ClusterVersionService(member, node.versions, headers, pipeline).methods(),
-            **MaintenanceService(member, headers, pipeline, access, node.defragmentation).methods(),
+            **MaintenanceService(
+                member, headers, pipeline, access, node.defragmentation, jobs=jobs
+            ).methods(),
             **RangeStreamService(member, headers, pipeline, access, kv.queue).methods(),
             **RateLimitsService(member, node.versions, headers, pipeline, access).methods(),
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
             **AuthorsService(member, headers, pipeline, access, kv.queue).methods(),
             **SnapshotService(member, pipeline).methods(),
-            **UsageService(member, headers, pipeline).methods(),
+            **UsageService(member, headers, pipeline, jobs).methods(),
             **watches.methods(),
             **leases.methods(),
             **users.methods(),

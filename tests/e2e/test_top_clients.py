@@ -157,11 +157,12 @@ def test_the_command_prints_text_and_json(cluster):
 
 def test_the_log_names_clients_and_changes_but_no_secret(cluster):
     first = cluster.members[0]
-    with (
-        Client(first.endpoint, user="polite", password=f"{PASSWORD}?") as guesser,
-        pytest.raises(AuthenticationFailed),
-    ):
-        guesser.get("/k")
+    for user, password in (("polite", f"{PASSWORD}?"), (PASSWORD, "polite")):
+        with (
+            Client(first.endpoint, user=user, password=password) as guesser,
+            pytest.raises(AuthenticationFailed),
+        ):
+            guesser.get("/k")
     with contextlib.closing(http.client.HTTPConnection(first.endpoint)) as connection:
         for _ in range(60):
             post(connection, "/v3/kv/range", {"key": "Lw=="}, "a-secret-token.1")
@@ -180,6 +181,10 @@ def test_the_log_names_clients_and_changes_but_no_secret(cluster):
     assert (listed["key"], listed["range end"]) == (FOLDER, FOLDER[:-1] + "0")
     assert listed["response size"] > 1_900_000
     assert logged(first, "refused a login")[0]["remote"].startswith("127.0.0.1:")
+    assert {line["user"] for line in logged(first, "refused a login")} == {
+        "polite",
+        "(no such user)",
+    }
     assert {line["remote"] for line in logged(first, "invalid auth token")} == {address}
 
 

@@ -25,6 +25,7 @@ from kvstore.rpc.fast import requests
 from kvstore.rpc.fast.gathered import GatheredReads, GatheredWrites
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.kv_checks import PUT_COST_BYTES
+from kvstore.rpc.list_reply import fail_call
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.quota import Quota
 from kvstore.rpc.services.kv import KvService
@@ -131,7 +132,7 @@ class FastKvService(KvService):
         for index, key in enumerate(keys):
             call = calls.one(index)
             if call.is_open:
-                run_step(partial(self._reply_key, call, key, None), partial(_fail, call))
+                run_step(partial(self._reply_key, call, key, None), partial(fail_call, call))
 
     def _reply_key(self, call: UnaryCall, key: bytes, error: RpcError | None) -> None:
         """Respond to a single-key read."""
@@ -229,7 +230,9 @@ class FastKvService(KvService):
         if checked is None:
             for index, plan in enumerate(plans):
                 call = calls.one(index)
-                run_step(partial(self._planned_txn, call, raw[index], plan), partial(_fail, call))
+                run_step(
+                    partial(self._planned_txn, call, raw[index], plan), partial(fail_call, call)
+                )
             return
         cost, changes = checked
         self._check_quota(cost)
@@ -308,14 +311,10 @@ def _range_response(header: bytes, key_value: bytes | None) -> bytes:
     return b"%b\x12%b%b\x20\x01" % (header, encode_varint(len(key_value)), key_value)
 
 
-def _fail(call: UnaryCall, error: RpcError) -> None:
-    call.fail(error.code, error.message)
-
-
 def _one_by_one(
     calls: UnaryCalls, messages: list[bytes], handle: Callable[[UnaryCall, bytes], None]
 ) -> None:
     """Handle each call separately."""
     for index, message in enumerate(messages):
         call = calls.one(index)
-        run_step(partial(handle, call, message), partial(_fail, call))
+        run_step(partial(handle, call, message), partial(fail_call, call))

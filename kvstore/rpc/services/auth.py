@@ -35,6 +35,7 @@ from kvstore.member.interfaces import Worker
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.list_reply import fail_call
 from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.steps import run_step
 from kvstore.rpc.tokens import TokenProvider
@@ -145,7 +146,7 @@ class AuthService:
 
         def done(result: bytes | BaseException) -> None:
             if isinstance(result, PasswordTooLong):
-                _fail(call, PasswordRefused(str(result)))
+                fail_call(call, PasswordRefused(str(result)))
             elif isinstance(result, BaseException):
                 raise result
             else:
@@ -153,7 +154,7 @@ class AuthService:
                 try:
                     self._propose(call, kind, request.SerializeToString())
                 except RpcError as refusal:
-                    _fail(call, refusal)
+                    fail_call(call, refusal)
 
         self._off_loop(call, partial(hashed, password, cost=self._bcrypt_cost), done)
 
@@ -166,7 +167,7 @@ class AuthService:
             header = self._headers.field(outcome.revision, self._member.consensus.term)
             call.reply(header + outcome.body)
         else:
-            _fail(call, outcome)
+            fail_call(call, outcome)
 
     # --- tokens
 
@@ -175,13 +176,13 @@ class AuthService:
 
         def confirmed(error: RpcError | None) -> None:
             if error is not None:
-                _fail(call, error)
+                fail_call(call, error)
                 return
             try:
                 self._check_password(call, request.name, request.password)
             except RpcError as refusal:
                 self._access.refusals.login(call.origin, request.name, refusal)
-                _fail(call, refusal)
+                fail_call(call, refusal)
 
         self._member.read(confirmed)
 
@@ -205,9 +206,9 @@ class AuthService:
                 return
             if token is None:
                 self._access.refusals.login(call.origin, name, AuthenticationFailed())
-                _fail(call, AuthenticationFailed())
+                fail_call(call, AuthenticationFailed())
             elif isinstance(token, RpcError):
-                _fail(call, token)
+                fail_call(call, token)
             elif isinstance(token, BaseException):
                 raise token
             else:
@@ -263,7 +264,7 @@ class AuthService:
         try:
             self._check_password(call, checked.name, password)
         except RpcError as refusal:
-            _fail(call, refusal)
+            fail_call(call, refusal)
 
     def _off_loop(
         self,
@@ -283,7 +284,7 @@ class AuthService:
             raise TooManyRequests
 
         def finished(result: _Result | BaseException) -> None:
-            run_step(partial(done, result), partial(_fail, call))
+            run_step(partial(done, result), partial(fail_call, call))
 
         worker.submit(requester, work, finished)
 
@@ -308,7 +309,7 @@ class AuthService:
                 identity = self._access.identity(call) if self._access.is_on else _NO_IDENTITY
                 body = build(identity, parsed)
             except RpcError as refusal:
-                _fail(call, refusal)
+                fail_call(call, refusal)
                 return
             header = self._headers.field(self._revision, self._member.consensus.term)
             call.reply(header + body.SerializeToString())
@@ -351,7 +352,3 @@ class AuthService:
 
 _NO_IDENTITY = Identity("", 0)
 """The identity used for reads while authentication is disabled."""
-
-
-def _fail(call: UnaryCall, error: RpcError) -> None:
-    call.fail(error.code, error.message)

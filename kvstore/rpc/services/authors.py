@@ -16,7 +16,7 @@ from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.list_reply import fail_call
 from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.step_queue import StepQueue
-from kvstore.rpc.steps import run_step
+from kvstore.rpc.steps import Step, run_step
 from kvstore.wire.pb import revisions_pb2
 
 _CHANGES_MAX: Final = 1000
@@ -83,7 +83,10 @@ class AuthorsService:
     def _start(self, lookup: _Lookup, read_error: RpcError | None) -> None:
         if read_error is not None:
             raise read_error
-        self._queue.start(lookup.requester, partial(self._step, lookup), lookup.failed)
+        self._queue.start(lookup.requester, self._next_step(lookup), lookup.failed)
+
+    def _next_step(self, lookup: _Lookup) -> Step:
+        return self._queue.paid_by(lookup.call, partial(self._step, lookup))
 
     def _step(self, lookup: _Lookup) -> None:
         call, pending, keyspace = lookup.call, lookup.pending, self._member.keyspace
@@ -98,7 +101,7 @@ class AuthorsService:
             pending.popleft()
             lookup.response.authors.add(kind=_KINDS[author[:1]], name=author[1:])
         if pending:
-            self._queue.soon(lookup.requester, partial(self._step, lookup), lookup.failed)
+            self._queue.soon(lookup.requester, self._next_step(lookup), lookup.failed)
             return
         header = self._headers.field(keyspace.revision, self._member.consensus.term)
         call.reply(header + lookup.response.SerializeToString())

@@ -27,7 +27,7 @@ from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline, decoded, malformed
 from kvstore.rpc.steps import step_later
-from kvstore.rpc.view_job import ViewJob
+from kvstore.rpc.view_job import ViewJobs
 from kvstore.wire.pb import rpc_pb2
 
 _TRANSFER_ELECTIONS = 3
@@ -41,14 +41,17 @@ ALARM_NAMES = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 class MaintenanceService:
     """The handlers of `/etcdserverpb.Maintenance/*`, except Snapshot."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         member: Member,
         headers: ResponseHeaders,
         pipeline: Pipeline,
         access: AccessControl,
         defragmentation: Defragmentation,
+        *,
+        jobs: ViewJobs,
     ) -> None:
+        self._jobs = jobs
         self._defragmentation = defragmentation
         self._member = member
         self._headers = headers
@@ -93,7 +96,7 @@ class MaintenanceService:
         def slices(view: ReadView, handoff: Handoff) -> Generator[None, None, HashResult]:
             return view.hash_kv(request.revision, handoff)
 
-        ViewJob(self._member, call, slices, done).begin()
+        self._jobs.begin(call, slices, done)
 
     def _hash(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.HashRequest, raw)
@@ -102,7 +105,7 @@ class MaintenanceService:
             self._member.metrics.hash.observe(seconds)
             call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
 
-        ViewJob(self._member, call, lambda view, _handoff: view.hash_all(), done).begin()
+        self._jobs.begin(call, lambda view, _handoff: view.hash_all(), done)
 
     def _defragment(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.DefragmentRequest, raw)

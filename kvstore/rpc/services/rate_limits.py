@@ -1,4 +1,4 @@
-"""The RateLimits service, an extension of etcd's API. `rpc/throttle.py` enforces the limits."""
+"""The RateLimits service, an extension of etcd's API. `rpc/throttle` enforces the limits."""
 
 from collections.abc import Callable
 from functools import partial

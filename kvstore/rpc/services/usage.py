@@ -9,7 +9,7 @@ from kvstore.rpc.access import Need
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline, decoded
-from kvstore.rpc.view_job import ViewJob
+from kvstore.rpc.view_job import ViewJobs
 from kvstore.wire.pb import usage_pb2
 
 _DEPTH_MAX = 32
@@ -20,7 +20,10 @@ _SHARE_MIN = 0.01
 class UsageService:
     """The handlers of `/kvstorepb.Usage/*`."""
 
-    def __init__(self, member: Member, headers: ResponseHeaders, pipeline: Pipeline) -> None:
+    def __init__(
+        self, member: Member, headers: ResponseHeaders, pipeline: Pipeline, jobs: ViewJobs
+    ) -> None:
+        self._jobs = jobs
         self._member = member
         self._headers = headers
         self._pipeline = pipeline
@@ -63,4 +66,4 @@ class UsageService:
             header = self._headers.field(revision, member.consensus.term)
             call.reply(header + body.SerializeToString())
 
-        ViewJob(member, call, slices, done).begin()
+        self._jobs.begin(call, slices, done)

@@ -39,8 +39,6 @@ _MAY_READ_RANGES: Final = (
     "/etcdserverpb.KV/Txn",
     "/etcdserverpb.KV/DeleteRange",
 )
-_WATCH: Final = "/etcdserverpb.Watch/Watch"
-"""Its messages wait for any length of time, because an error would end all its watchers."""
 
 
 class Throttle:
@@ -105,9 +103,7 @@ class Throttle:
         user = self._access.clients.of(call).user
         if not user:
             return method.open(call)
-        stream = ThrottledStream(
-            call, user, self._budgets, self._accounting, is_patient=path == _WATCH
-        )
+        stream = ThrottledStream(call, path, user, self._budgets, self._accounting)
         stream.open(method.open)
         return stream
 

@@ -14,6 +14,10 @@ from kvstore.wire.origin import Origin
 
 _FULL_BYTES: Final = 8 * MIB
 """With this much unsent, every handler stops sending until `drained`."""
+_WATCH: Final = "/etcdserverpb.Watch/Watch"
+"""Its messages wait for any length of time, because an error would end all its watchers."""
+_RANGE_STREAM: Final = "/etcdserverpb.KV/RangeStream"
+"""Paid for like a range, and never paused: its view keeps LMDB from reusing pages."""
 
 
 class ThrottledStream:
@@ -26,23 +30,23 @@ class ThrottledStream:
     def __init__(
         self,
         call: StreamCall,
+        path: str,
         user: str,
         budgets: dict[str, Budget],
         accounting: Accounting,
-        *,
-        is_patient: bool,
     ) -> None:
-        """With `is_patient`, messages wait for any length of time."""
         self._call = call
         self._user = user
         self._budgets = budgets
         self._accounting = accounting
-        self._is_patient = is_patient
+        self._is_patient = path == _WATCH
+        self._is_range = path == _RANGE_STREAM
         self._handler: StreamHandler = IGNORED_STREAM
         self._held: deque[bytes] | None = None
         """The messages that wait. Only the first has a place in the budget's queue."""
         self._is_half_close_held = False
         self._is_blocked = False
+        self._sent_bytes = 0
         self._last_sent_bytes = 0
         self._prepaid_bytes = 0
         """Taken when the stream's turn came, so that it may send even if others have since."""
@@ -78,7 +82,7 @@ class ThrottledStream:
         """The call's unsent bytes, or more than any handler allows; `drained` follows then."""
         unsent = self._call.unsent_bytes
         budget = self._budgets.get(self._user)
-        if budget is None or self._prepaid_bytes:
+        if budget is None or self._prepaid_bytes or self._is_range:
             return unsent
         owed = budget.owed_bytes
         if not owed and not self._is_blocked:
@@ -98,6 +102,7 @@ class ThrottledStream:
         budget = self._budgets.get(self._user)
         if budget is not None:
             self._last_sent_bytes = size = sum(map(len, heads)) + len(heads) * len(body)
+            self._sent_bytes += size
             prepaid = min(size, self._prepaid_bytes)
             self._prepaid_bytes -= prepaid
             budget.take(0, size - prepaid)
@@ -106,6 +111,7 @@ class ThrottledStream:
     def finish(self, code: int = 0, text: str = "") -> None:
         """Close the stream with a status."""
         self._handler = IGNORED_STREAM  # breaks the reference cycle
+        self._settle()
         self._call.finish(code, text)
 
     def pause_reading(self) -> None:
@@ -151,6 +157,7 @@ class ThrottledStream:
         held, self._held = self._held, None
         for message in held or ():
             self._budgets[self._user].drop(len(message))
+        self._settle()
         handler, self._handler = self._handler, IGNORED_STREAM
         handler.closed()
 
@@ -159,7 +166,16 @@ class ThrottledStream:
     def _deliver(self, budget: Budget | None, message: bytes) -> None:
         if budget is not None:
             budget.take(1, len(message))
+            if self._is_range:
+                self._prepaid_bytes += budget.take_advance(_RANGE_STREAM)
         self._handler.message_received(message)
+
+    def _settle(self) -> None:
+        """Refund what is left of a range's advance."""
+        budget = self._budgets.get(self._user)
+        if budget is not None and self._is_range:
+            budget.settle(_RANGE_STREAM, self._sent_bytes + self._prepaid_bytes, self._sent_bytes)
+            self._sent_bytes = self._prepaid_bytes = 0
 
     def _wait(self, budget: Budget) -> None:
         budget.wait(Waiter(lambda: self._deliver_held(budget), self._fail, self._is_patient))

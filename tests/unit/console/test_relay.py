@@ -146,6 +146,22 @@ async def test_requests_leave_a_frozen_endpoint_and_no_write_is_sent_to_it() -> 
 
 
 @pytest.mark.slow
+async def test_the_reads_of_an_incident_are_sent_again_to_the_next_endpoint() -> None:
+    paths = [f"/v3/kvstore/{name}" for name in ("clients", "authors", "usage", "limit/list")]
+
+    async def status_of(endpoint: str, path: str) -> int:
+        async with relayed(endpoint) as (_, relay):
+            browser = send(relay, path)
+            await browser.responded.wait()
+            return browser.status
+
+    async with frozen_member() as (endpoint, received):
+        statuses = await asyncio.gather(*(status_of(endpoint, path) for path in paths))
+    assert statuses == [400] * len(paths), "the fake cluster's response"
+    assert all(path.encode() in received for path in paths)
+
+
+@pytest.mark.slow
 async def test_a_write_that_gets_no_response_is_reported_as_unknown() -> None:
     async with frozen_member() as (name, received), asyncio.TaskGroup() as tasks:
         endpoint = Endpoint.parse(name, tls=False)

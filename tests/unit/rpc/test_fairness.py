@@ -98,6 +98,37 @@ def test_a_list_is_not_behind_sixteen_longer_ones(tmp_path, method, flood):
     run(tmp_path, test)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("path", ["/kvstorepb.Usage/Largest", "/etcdserverpb.Maintenance/Hash"])
+def test_reads_of_the_whole_keyspace_take_turns_and_are_charged(tmp_path, path):
+    async def flooded_list_s(member, jobs):
+        calls, charged_s = [FakeUnaryCall() for _ in range(jobs)], []
+        for call in calls:
+            call.origin, call.charge = FLOODER, charged_s.append
+            member.services.methods[path].handle(call, b"")
+        await until(member, lambda: member.member.keyspace.readers > 0)
+        started = member.clock.monotonic()
+        await finished(member, send(member, POLITE, "Range", SMALL))
+        seconds = member.clock.monotonic() - started
+        await finished(member, *calls)
+        assert {call.status for call in calls} == {(0, "")}
+        assert member.member.keyspace.readers == 0
+        return seconds, sum(charged_s)
+
+    async def test(member):
+        keys = [b"large/%d" % n for n in range(2000)] + [b"small/%d" % n for n in range(1000)]
+        puts = [rpc_pb2.PutRequest(key=key, value=bytes(200)).SerializeToString() for key in keys]
+        await member.calls("/etcdserverpb.KV/Put", puts)
+
+        beside_one_s, _ = await flooded_list_s(member, 1)
+        beside_many_s, charged_s = await flooded_list_s(member, 16)
+
+        assert beside_many_s < 2 * beside_one_s
+        assert charged_s > 0
+
+    run(tmp_path, test)
+
+
 def test_a_client_cannot_take_all_reader_slots(tmp_path, monkeypatch):
     monkeypatch.setattr(reader_slots, "CLIENT_READERS_MAX", 30)
 

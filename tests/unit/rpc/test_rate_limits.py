@@ -13,9 +13,11 @@ from kvstore.client import (
     TooManyRequests,
     UserNotFound,
     admin_calls,
+    calls,
     prefix,
 )
 from kvstore.rpc.throttle import budget
+from kvstore.wire.pb import rpc_pb2
 from tests.support.virtual_store import simulate
 
 pytestmark = pytest.mark.slow
@@ -51,11 +53,11 @@ async def limit(root, **rates):
     await asyncio.sleep(0.2)  # members take it over at their next tick
 
 
-async def timed(*calls):
+async def timed(*requests):
     """Return the seconds that concurrent calls take, and their results."""
     loop = asyncio.get_running_loop()
     started = loop.time()
-    results = await asyncio.gather(*calls, return_exceptions=True)
+    results = await asyncio.gather(*requests, return_exceptions=True)
     return loop.time() - started, results
 
 
@@ -84,8 +86,8 @@ async def test_others_renewals_and_probes_pass_a_user_in_debt(root, noisy, polit
     await limit(root, bytes_per_s=100)
     await noisy.put("k", bytes(10_000))
 
-    calls = [noisy.keep_alive_once(lease), noisy.status(), noisy.member_list(linearizable=False)]
-    seconds, results = await timed(*calls, root.get("k"), polite.get("k"), polite.put("k", "v"))
+    exempt = [noisy.keep_alive_once(lease), noisy.status(), noisy.member_list(linearizable=False)]
+    seconds, results = await timed(*exempt, root.get("k"), polite.get("k"), polite.put("k", "v"))
     assert (refusals(results), seconds < 0.2) == (0, True)
     _, results = await timed(noisy.get("k"), noisy.grant(5), noisy.delete("k"))
     assert refusals(results) == 3
@@ -198,3 +200,29 @@ async def test_only_root_manages_limits_which_go_with_their_users(root, noisy, p
     await root.user_delete("polite")
     await root.user_add("polite", "secret")
     assert await root.rate_limit_list() == (RateLimit("noisy", 100, 0),)
+
+
+@with_users
+async def test_a_range_stream_is_sent_whole_so_that_its_view_closes(root, noisy, polite):
+    for number in range(8):
+        await root.put(f"large/{number}", bytes(1_000_000))
+    await limit(root, bytes_per_s=1_000_000)
+    stream = calls.range_stream(rpc_pb2.RangeRequest(key=b"large/", range_end=b"large0"))
+
+    seconds, (reply,) = await timed(noisy.exchange(stream))
+    assert (len(reply.range_response.kvs), seconds < 1) == (8, True)
+    _, results = await timed(noisy.get("k"))
+    assert refusals(results) == 1, "its user pays afterwards"
+
+
+@with_users
+async def test_range_streams_that_arrive_together_count_and_small_ones_pass(root, noisy, polite):
+    await root.put("large", bytes(100_000))
+    await limit(root, bytes_per_s=100_000)
+    small, large = (calls.range_stream(rpc_pb2.RangeRequest(key=key)) for key in (b"k", b"large"))
+
+    _, results = await timed(*(noisy.exchange(large) for _ in range(16)))
+    assert 16 - refusals(results) in (4, 5)
+    await asyncio.sleep(3)
+    seconds, results = await timed(*(noisy.exchange(small) for _ in range(50)))
+    assert (refusals(results), seconds < 1) == (0, True)
