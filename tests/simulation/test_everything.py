@@ -30,11 +30,12 @@ def test_the_cluster_survives(episode) -> None:
 
 
 def test_a_cluster_from_a_snapshot_survives_a_stale_member() -> None:
-    async def wait_for_a_snapshot(site) -> None:
+    async def restore_a_snapshot(site) -> None:
         while not site.root.snapshots:
             await site.linger(1.0)
+        await restore_with_stale_member(site, snapshot_share=1.0)
 
-    outcome = run_seed(0, episodes=[wait_for_a_snapshot, restore_with_stale_member])
+    outcome = run_seed(0, episodes=[restore_a_snapshot])
     assert not outcome.guarantee, outcome.detail
     assert outcome.counts["restore of a snapshot"]
 

@@ -18,6 +18,7 @@ from tests.simulation.everything.histories import Endpoint, History
 from tests.simulation.everything.hosts import Host, initial_cluster
 from tests.simulation.everything.site import Site
 
+_SNAPSHOT_SHARE = 0.5
 _BUMP = 1_000_000_000
 """The guide's."""
 _RESTORED = re.compile(r"restored revision (\d+)")
@@ -138,9 +139,9 @@ async def drill(site: Site) -> None:
 class _Restore:
     """One restore of the cluster, from either source."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Site, snapshot_share: float = _SNAPSHOT_SHARE) -> None:
         self._site = site
-        has_file = bool(site.root.snapshots) and site.rng.random() < 0.5
+        has_file = bool(site.root.snapshots) and site.rng.random() < snapshot_share
         kind = _FromSnapshot if has_file else _FromBackup
         self._source = kind(site, is_bumped=site.rng.random() < 0.6)
         self.history: History | None = None
@@ -181,9 +182,9 @@ class _Restore:
         stray.start()
 
 
-async def _after_a_disaster(site: Site) -> _Restore:
+async def _after_a_disaster(site: Site, snapshot_share: float = _SNAPSHOT_SHARE) -> _Restore:
     """Stop all members, and restore two."""
-    restore = _Restore(site)
+    restore = _Restore(site, snapshot_share)
     await site.linger(0.1, 2.0)
     for host in site.members:
         await host.stop()
@@ -208,9 +209,9 @@ async def restore_twice(site: Site) -> None:
     await restore_all(site)
 
 
-async def restore_with_stale_member(site: Site) -> None:
+async def restore_with_stale_member(site: Site, snapshot_share: float = _SNAPSHOT_SHARE) -> None:
     """Restore two members. The third boots with its old disk."""
-    restore = await _after_a_disaster(site)
+    restore = await _after_a_disaster(site, snapshot_share)
     await site.linger(0.1, 6.0)
     restore.hosts[2].start()
     await restore.bring_in(restore.hosts[2])
