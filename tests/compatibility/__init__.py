@@ -23,8 +23,8 @@ release's guide, with users, TLS and a continuous backup.
 
 `backups/` has a continuous backup in each format version, which `test_backups` restores.
 
-After a release, put its commit into `released.py` and `kube/objects.py`, and the modules that it
-documents into `surface.py`. Run `python -m tests.compatibility.record`, then
+After a release, put its commit into `released.py` and `kube/objects.py`. Before anything is added
+to docs/reference/api.md, which `surface` reads, run `python -m tests.compatibility.record`, then
 `python -m tests.compatibility.kube.upgrade --record`.
 The directories of earlier releases never change.
 """

@@ -1,7 +1,8 @@
 """Describes the public surface of the installed version: Python API, protobuf, CLI and HTTP.
 
-`python tests/compatibility/surface.py` prints it as JSON. The file is standalone, so that the
-interpreter of the last release can run it on the version that it has installed.
+`python tests/compatibility/surface.py` prints it as JSON. docs/reference/api.md says what is
+public. This file imports no other test code, so that the interpreter of the last release can run it
+on the version that it has installed.
 """
 
 import ast
@@ -16,6 +17,7 @@ import urllib.request
 from collections.abc import Iterator
 from enum import Enum
 from importlib.metadata import entry_points
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -32,67 +34,28 @@ from kvstore_kube.cli.kube_apiserver import kube_apiserver
 
 Described = dict[str, Any]
 
-_KUBE_MODULES: dict[str, tuple[str, ...]] = {
-    "informer": (),
-    "informer.api": ("ApiError", "Ref", "is_not_found"),
-    "informer.connection": ("from_kubeconfig",),
-    "informer.http_api": ("HttpApi",),
-    "informer.resources": (),
-    "testing": (),
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "api.md"
+
+
+def listed(heading: str) -> dict[str, tuple[str, ...]]:
+    """Return the table under a heading of `PAGE`: each first cell, and the names in the second."""
+    section = PAGE.read_text().split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+    rows = re.findall(r"^\| `([^`]+)` \|([^|]*)\|", section, re.MULTILINE)
+    return {first: tuple(re.findall(r"`(\w+)`", second)) for first, second in rows}
+
+
+MESSAGES = listed("Protobuf modules")
+"""The public protobuf modules, and their stubs."""
+MODULES = listed("Modules") | {f"{path}_grpc": stubs for path, stubs in MESSAGES.items() if stubs}
+"""The other public modules, and their public names; no names means all that a module exports."""
+_FORMER_MODULES = {
+    path.replace("kvstore_kube", "cluster"): names
+    for path, names in MODULES.items()
+    if path.startswith(("kvstore_kube.informer", "kvstore_kube.testing"))
 }
-_CALLS = tuple(
-    name
-    for names in (
-        "get range_call put put_call delete delete_call txn txn_call compact",
-        "grant revoke keep_alive time_to_live leases",
-        "member_list status hash_kv alarms disarm authenticate",
-    )
-    for name in names.split()
-)
-"""The functions that build the argument of `Client.exchange`."""
-MODULES: dict[str, tuple[str, ...]] = {
-    "kvstore.base.clock": ("SystemClock",),
-    "kvstore.base.entropy": ("SystemEntropy",),
-    "kvstore.check": (),
-    "kvstore.client": (),
-    "kvstore.client.calls": _CALLS,
-    "kvstore.embed": (),
-    "kvstore.simulation": (),
-    "kvstore.testing": (),
-    "kvstore.testing.chaos": (),
-    "kvstore.testing.chaos.recipes.checks": ("check_recipes",),
-    "kvstore.testing.stateful": (
-        "SETTINGS",
-        "ConsistencyTest",
-        "NotConsistent",
-        "run_consistency_test",
-    ),
-    "kvstore.torchrun": ("create_store", "handler_factory"),
-    "kvstore.wire.pb.rpc_pb2_grpc": tuple(
-        f"{service}Stub" for service in ("Auth", "Cluster", "KV", "Lease", "Maintenance", "Watch")
-    ),
-    "kvstore_kube.kube_api.resource": ("Kind", "Resource", "Subresource"),
-    "kvstore_kube.simulation": (),
-    **{
-        f"{package}.{module}": names
-        for package in ("kvstore_kube", "cluster")
-        for module, names in _KUBE_MODULES.items()
-    },
-}
-"""The documented modules and their public names; no names means all that a module exports."""
 
 PACKAGES = frozenset(("kvstore", "kvstore_kube", "cluster"))
 """The packages whose classes are described; `cluster` is the former name of kvstore_kube."""
-MESSAGES = (
-    "auth_pb2",
-    "health_pb2",
-    "kv_pb2",
-    "rpc_pb2",
-    "v3election_pb2",
-    "v3lock_pb2",
-    "revisions_pb2",
-    "versions_pb2",
-)
 GROUPS = (
     "console_scripts",
     "kvstore.commands",
@@ -126,7 +89,7 @@ def surface() -> dict[str, Described]:
 
 def python_names() -> Iterator[tuple[str, Described]]:
     """Yield the description of each documented name, and those of its members."""
-    for path, chosen in MODULES.items():
+    for path, chosen in (MODULES | _FORMER_MODULES).items():
         module = importlib.import_module(path)
         for name in chosen or _exported(module):
             found = getattr(module, name)
@@ -228,8 +191,8 @@ def _has_stable_repr(value: object) -> bool:
 
 def messages() -> Iterator[tuple[str, Described]]:
     """Yield the fields, enums and methods of the protobuf contract, with numbers and types."""
-    for name in MESSAGES:
-        file = importlib.import_module(f"kvstore.wire.pb.{name}").DESCRIPTOR
+    for path in MESSAGES:
+        file = importlib.import_module(path).DESCRIPTOR
         for message in file.message_types_by_name.values():
             yield from _fields(message)
         for enum in file.enum_types_by_name.values():
@@ -279,8 +242,9 @@ def flags() -> dict[str, Described]:
 def commands() -> Iterator[tuple[str, Described]]:
     """Yield every command with its options and arguments."""
     roots = {"kvstore": kvstore, "kvstorectl": kvstorectl, "kube-apiserver": kube_apiserver}
-    for name, root in roots.items():
-        yield from _commands(root, click.Context(root, info_name=name))
+    for name in listed("Commands"):
+        if name != "kvstored":  # `flags` describes it
+            yield from _commands(roots[name], click.Context(roots[name], info_name=name))
 
 
 def _commands(command: click.Command, context: click.Context) -> Iterator[tuple[str, Described]]:

@@ -2,7 +2,6 @@
 
 import json
 import lzma
-import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -10,8 +9,8 @@ from typing import Any
 import pytest
 
 from tests.compatibility.losses import losses
-from tests.compatibility.surface import python_names, surface
-from tests.support.readme import RELEASES, ROOT
+from tests.compatibility.surface import surface
+from tests.support.readme import RELEASES
 
 CORRECTED: Mapping[str, str] = {
     f"commands: kvstore kube {command} --endpoints: it was '127.0.0.1:2379' unless given, "
@@ -51,19 +50,6 @@ def test_the_surface_of_a_release_is_still_there(release: Path, today: Mapping[s
     lost = [loss for loss in losses(before, today) if loss not in CORRECTED]
 
     assert not lost, "\n".join([f"since {release.name}:", *lost])
-
-
-def test_the_surface_has_every_name_that_the_manual_imports() -> None:
-    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
-    imported = {
-        f"{module}.{name}"
-        for page in pages
-        for module, names in re.findall(r"from (kvstore[\w.]*) import ([\w, ]+)", page.read_text())
-        for name in names.replace(",", " ").split()
-        if module != "kvstore.wire.pb"  # modules, which are described by their messages
-    }
-
-    assert imported - dict(python_names()).keys() == set()
 
 
 CALL = {"is": "function"}
