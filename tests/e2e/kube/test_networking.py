@@ -26,9 +26,9 @@ PROBE = """
 import json, socket, sys
 from concurrent.futures import ThreadPoolExecutor
 QUERY = bytes(5) + b"\\1" + bytes(6) + b"\\7cluster\\5local\\0\\0\\1\\0\\1"
-def is_open(protocol, host, port):
+def is_open(protocol, host, port, timeout_s):
     with socket.socket(type=socket.SOCK_DGRAM if protocol == "UDP" else socket.SOCK_STREAM) as link:
-        link.settimeout(2)
+        link.settimeout(timeout_s)
         try: link.connect((host, port)); link.send(QUERY); return bool(link.recv(9))
         except OSError: return False
 targets = json.loads(sys.argv[1])
@@ -110,11 +110,13 @@ def test_policies_hold_through_services_and_across_restarts(tmp_path):
             "dns": ("UDP", dns.spec.cluster_ip, 53),
         }
 
-        def reached(app):
-            return set(cluster.run(app, "python3", "-c", PROBE, json.dumps(targets))[0].split())
+        def reached(app, awaited=("dns",)):
+            """A closed target takes its whole timeout, so only those `awaited` get a long one."""
+            probes = {name: (*to, 3 if name in awaited else 0.5) for name, to in targets.items()}
+            return set(cluster.run(app, "python3", "-Sc", PROBE, json.dumps(probes))[0].split())
 
         def expect(app, names):
-            until(f"{app} reaches {names}", lambda: reached(app) == names)
+            until(f"{app} reaches {names}", lambda: reached(app, names) == names)
 
         expect("far", set(targets))
         create_policy(cluster, "deny", "", policyTypes=["Ingress", "Egress"])
@@ -135,7 +137,7 @@ def test_policies_hold_through_services_and_across_restarts(tmp_path):
         try:
             start(cluster, "late", "n1")
             cluster.until_ready("late", 1)  # the node's probes pass
-            assert reached("late") == set()
+            assert reached("late", ()) == set()
         finally:
             os.kill(proxy, signal.SIGTERM)
             os.kill(proxy, signal.SIGCONT)
@@ -149,3 +151,12 @@ def test_policies_hold_through_services_and_across_restarts(tmp_path):
         assert balancer_address(cluster) == balancer
         expect("far", allowed)
         assert reached("near") == {"dns"}
+
+        # A proxy that may not read the policies keeps their rules, and still leads to Services.
+        rbac = client.RbacAuthorizationV1Api(core.api_client)
+        rbac.delete_cluster_role_binding("system:kvstore:network-policy")
+        pattern = f"kube proxy --node-name=n2 .*{cluster.directory}"
+        (proxy,) = processes(pattern)
+        os.kill(proxy, signal.SIGTERM)
+        until("it has removed its Services", lambda: proxy not in processes(pattern))
+        expect("far", allowed)
