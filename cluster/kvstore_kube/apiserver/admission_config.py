@@ -69,8 +69,8 @@ def read(file: Path) -> AdmissionConfig:
     ignored = tuple(sorted(plugins))
     if plugin is not None and plugin.configuration is not None:
         settings = converted(plugin.configuration, _PodSecurity)
-    elif plugin is not None and plugin.path:
-        settings = parsed((file.parent / plugin.path).read_bytes(), _PodSecurity)
+    elif plugin is not None and plugin.path and (text := (file.parent / plugin.path).read_bytes()):
+        settings = parsed(text, _PodSecurity)
     else:
         return AdmissionConfig(ignored=ignored)
     return AdmissionConfig(_policy(settings.defaults), settings.exemptions, ignored)

@@ -7,7 +7,7 @@ import msgspec
 
 from kvstore.base.saved_text import text_of
 from kvstore_kube.apiserver.lazy_import import LazyModule
-from kvstore_kube.kube_api.yaml_text import load_yaml
+from kvstore_kube.kube_api.yaml_text import load_first_yaml
 
 if TYPE_CHECKING:
     import yaml
@@ -24,13 +24,13 @@ class InvalidFile(Exception):
 
 
 def parsed(content: bytes, form: type[_Parsed]) -> _Parsed:
-    """Return a file's content as a `form`. As in Go, a field that is null is missing.
+    """Return a file's first document as a `form`. As in Go, a field that is null is missing.
 
     Raises:
         InvalidFile: it is not one.
     """
     try:
-        document = _without_nulls(load_yaml(text_of(content).encode()))
+        document = _without_nulls(load_first_yaml(text_of(content).encode()))
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         raise InvalidFile(_LIKE_A_SECRET.sub("...", str(error))) from None
     return converted(document, form)

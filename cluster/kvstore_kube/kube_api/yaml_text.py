@@ -27,6 +27,13 @@ def load_yaml(text: bytes | str, *, has_numbers: bool = True) -> Any:
     return yaml.load(text, _loader(has_numbers=has_numbers))  # noqa: S506  # a CSafeLoader subclass
 
 
+def load_first_yaml(text: bytes | str) -> Any:
+    """Like `load_yaml`, but ignore any further documents, as Go does."""
+    import yaml  # noqa: PLC0415  # as above
+
+    return next(yaml.load_all(text, _loader(has_numbers=True)), None)
+
+
 def read_yaml(text: bytes | str) -> tuple[Any, str]:
     """Parse a YAML document; return its content, and Go's error text for duplicate keys.
 

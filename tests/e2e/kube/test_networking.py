@@ -85,6 +85,15 @@ def balancer_address(cluster):
     return ingress[0].ip if ingress else ""
 
 
+def restart_proxy_without_policy_rights(cluster, node):
+    rbac = client.RbacAuthorizationV1Api(cluster.core.api_client)
+    rbac.delete_cluster_role_binding("system:kvstore:network-policy")
+    pattern = f"kube proxy --node-name={node} .*{cluster.directory}"
+    (proxy,) = processes(pattern)
+    os.kill(proxy, signal.SIGTERM)
+    until("it has removed its Services", lambda: proxy not in processes(pattern))
+
+
 def test_policies_hold_through_services_and_across_restarts(tmp_path):
     with nodes_cluster(tmp_path / "cluster", nodes=2, network="namespaces") as cluster:
         core = cluster.core
@@ -152,11 +161,5 @@ def test_policies_hold_through_services_and_across_restarts(tmp_path):
         expect("far", allowed)
         assert reached("near") == {"dns"}
 
-        # A proxy that may not read the policies keeps their rules, and still leads to Services.
-        rbac = client.RbacAuthorizationV1Api(core.api_client)
-        rbac.delete_cluster_role_binding("system:kvstore:network-policy")
-        pattern = f"kube proxy --node-name=n2 .*{cluster.directory}"
-        (proxy,) = processes(pattern)
-        os.kill(proxy, signal.SIGTERM)
-        until("it has removed its Services", lambda: proxy not in processes(pattern))
-        expect("far", allowed)
+        restart_proxy_without_policy_rights(cluster, "n2")
+        expect("far", allowed)  # the rules have stayed, and the Services are back

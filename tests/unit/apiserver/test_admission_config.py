@@ -28,6 +28,14 @@ def test_a_path_is_relative_to_the_file_and_other_plugins_warn(tmp_path):
     assert warning.endswith("EventRateLimit, which gives NO PROTECTION")
 
 
+def test_a_final_separator_and_an_empty_file_are_accepted_as_by_kube_apiserver(tmp_path):
+    found = read(tmp_path, "defaults: {enforce: baseline}\n---\n")
+    assert str(found.defaults.enforce) == "baseline:latest"
+    (tmp_path / "pods.yaml").write_text("")
+    found = admission_config.read(tmp_path / "admission.yaml")
+    assert found.defaults == admission_config.AdmissionConfig().defaults
+
+
 @pytest.mark.parametrize(
     "settings",
     [
