@@ -41,6 +41,10 @@ from kvstore.local.view import MemberStatus, local_command, member_lines, state_
 
 DIRECTORY_DEFAULT = Path(".kvstore") / "local"
 _FOLLOW_POLL_S = 0.2
+_ADD_ON_FILES = {
+    "kube": "the Kubernetes API server's keys, kubeconfig and log",
+    "kube-nodes": "the nodes' files, with all volumes, images and logs of pods",
+}
 _directory_option = click.option(
     "--dir",
     "directory",
@@ -220,8 +224,7 @@ def stop(directory: Path) -> None:
         stop_pids([launcher_pid], timeout_s=timeout_s)
     companion.stop(directory)
     stop_pids(running_members(state).values(), timeout_s=STOP_TIMEOUT_S)
-    port, profile = state.topology.base_port, state.topology.profile
-    place = companion.Place(directory=directory, base_port=port, profile=profile)
+    place = _place(directory, state)
     names = [*map(companion.short, companions), *pids, *companion.stop_leftovers(place)]
     click.echo(f"stopped: {', '.join(names)}" if names or launcher_pid else "nothing is running")
 
@@ -267,21 +270,35 @@ def ls(directory: Path, *, as_json: bool) -> None:
 @_directory_option
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new lines.")
 def logs(name: str | None, directory: Path, *, follow: bool) -> None:
-    """Print the logs of all members, or of the member NAME."""
-    plans = _existing(directory).topology.members
-    chosen = [plan for plan in plans if name in (None, plan.name)]
-    if not chosen:
-        raise click.ClickException(
-            f"no member {name}; the members are {', '.join(plan.name for plan in plans)}"
-        )
-    offsets = dict.fromkeys((plan.name for plan in chosen), 0)
+    """Print the logs of all members, or of NAME: a member or an add-on process that `ls` lists."""
+    chosen = _log_files(directory, name)
+    offsets = dict.fromkeys(chosen, 0)
     while True:
-        for plan in chosen:
-            prefix = f"{plan.name}: " if len(chosen) > 1 else ""
-            offsets[plan.name] = _print_log(plan.log_file, offsets[plan.name], prefix)
+        for process, file in chosen.items():
+            prefix = f"{process}: " if len(chosen) > 1 else ""
+            offsets[process] = _print_log(file, offsets[process], prefix)
         if not follow:
             return
         time.sleep(_FOLLOW_POLL_S)
+
+
+def _log_files(directory: Path, name: str | None) -> dict[str, Path]:
+    state = _existing(directory)
+    members = {plan.name: plan.log_file for plan in state.topology.members}
+    if name is None:
+        return members
+    if name in members:
+        return {name: members[name]}
+    add_ons = companion.log_files(_place(directory, state))
+    if name in add_ons:
+        return {name: add_ons[name]}
+    others = f", and the add-on processes {', '.join(add_ons)}" if add_ons else ""
+    raise click.ClickException(f"no member {name}; the members are {', '.join(members)}{others}")
+
+
+def _place(directory: Path, state: LocalState) -> companion.Place:
+    port, profile = state.topology.base_port, state.topology.profile
+    return companion.Place(directory=directory, base_port=port, profile=profile)
 
 
 @local.command(epilog="Examples: `kvstore local rm`, `kvstore local rm --yes`")
@@ -296,10 +313,13 @@ def rm(directory: Path, *, yes: bool) -> None:
         raise click.ClickException(f"still running: {', '.join(running)}; run `{stop_it}` first")
     plans = state.topology.members
     if not yes:
-        click.echo("This removes the data and logs of " + ", ".join(plan.name for plan in plans))
+        removed = [f"the data and logs of {', '.join(plan.name for plan in plans)}"]
+        removed += ["the TLS certificates and keys"] if state.topology.is_tls else []
+        for add_on in map(companion.short, companion.remembered(directory)):
+            removed.append(_ADD_ON_FILES.get(add_on, f"the files of {add_on}"))
+        click.echo("This removes " + ",\nand ".join(removed))
         click.confirm(f"in {directory}. Continue?", abort=True)
-    port, profile = state.topology.base_port, state.topology.profile
-    companion.clean_up(companion.Place(directory=directory, base_port=port, profile=profile))
+    companion.clean_up(_place(directory, state))
     for plan in plans:
         for data in (plan.data_dir, *old_data_dirs(plan)):
             _remove_folder(data)
@@ -308,7 +328,7 @@ def rm(directory: Path, *, yes: bool) -> None:
         _remove_folder(state.topology.tls_directory)
     for name in companion.remembered(directory):
         _remove_folder(directory / companion.short(name))
-    Contexts().remove_local(directory, profile)
+    Contexts().remove_local(directory, state.topology.profile)
     for name in (companion.STATE_FILE, STATE_FILE, LOCK_FILE, PROFILE_FILE, LOG_FILE):
         directory.joinpath(name).unlink(missing_ok=True)
     if not any(directory.iterdir()):  # keep the user's own files

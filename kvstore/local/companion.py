@@ -3,6 +3,7 @@
 An add-on registers a function from `Place` to `Plan` in the entry-point group `kvstore.companions`.
 A state file lists a cluster's add-ons, so that the next `up` starts them again. If the
 function's module has a `stop_leftovers(place)`, `stop` calls it; if a `clean_up(place)`, `rm` does.
+Its `log_files(place)` returns the logs of its processes by name, for `logs`.
 """
 
 import json
@@ -132,6 +133,11 @@ def clean_up(place: Place) -> None:
     _stop_orphans(place.directory)
     for hook in _hooks(place, "clean_up"):
         hook()
+
+
+def log_files(place: Place) -> dict[str, Path]:
+    """Return the logs of the add-ons and of their processes, by the names that `ls` shows."""
+    return {name: file for hook in _hooks(place, "log_files") for name, file in hook().items()}
 
 
 def _stop_orphans(directory: Path) -> list[str]:

@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client, prefix
+from kvstore_kube.apiserver.request.negotiation import JSON, PROTOBUF
+from kvstore_kube.kube_api.protobuf import MAGIC
 from tests.e2e.kube.test_protections import *  # noqa: F403  # the tests, which get the `api` below
 from tests.e2e.kube.test_protections import admin, protected_server, stand_in
 from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
@@ -45,15 +47,18 @@ def api(tmp_path_factory):
         yield client
 
 
-@pytest.mark.parametrize("provider", PROVIDERS)
-def test_each_server_reads_what_the_other_has_encrypted(tmp_path, provider):
+@pytest.mark.parametrize(
+    ("provider", "media_type"),
+    [*((provider, JSON) for provider in PROVIDERS), ("aescbc", PROTOBUF)],
+)
+def test_each_server_reads_what_the_other_has_encrypted(tmp_path, provider, media_type):
     file = write_config(tmp_path / "keys.json", f"secrets {provider}:one", f"*.* {provider}:two")
     kinds = ((SECRETS, "v1", "Secret"), (WIDGETS, "example.com/v1", "Widget"))
     with ClusterProcess(KVSTORED, 1) as store, Client(store.members[0].endpoint) as client:
         flags = [
             f"--etcd-servers=http://{store.members[0].endpoint}",
             f"--encryption-provider-config={file}",
-            "--storage-media-type=application/json",
+            f"--storage-media-type={media_type}",
         ]
         with (
             real_api_server(PROGRAM, flags, tmp_path / "real") as real_port,
@@ -80,10 +85,9 @@ def test_each_server_reads_what_the_other_has_encrypted(tmp_path, provider):
     for key, value in stored.items():
         name = "one" if key.startswith("/registry/secrets/") else "two"
         is_clear = key.startswith(("/registry/kvstore.release", "/registry/ranges/"))
-        assert value.startswith(b"{" if is_clear else f"k8s:enc:{provider}:v1:{name}:".encode()), (
-            key
-        )
-    if os.environ.get("KVSTORE_RECORD"):
+        header = f"k8s:enc:{provider}:v1:{name}:".encode()
+        assert value.startswith((b"{", MAGIC) if is_clear else header), key
+    if os.environ.get("KVSTORE_RECORD") and media_type == JSON:
         recorded = json.loads(RECORDED.read_text()) if RECORDED.exists() else {}
         for key in (key for key in stored if key.endswith(f"/{provider}")):
             recorded[key] = base64.b64encode(stored[key]).decode()

@@ -51,7 +51,9 @@ from kvstore_kube.apiserver.service_repair import ServiceRepair
 from kvstore_kube.apiserver.serviceaccount.keys import verification_keys
 from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
 from kvstore_kube.apiserver.storage import compactor
-from kvstore_kube.apiserver.storage.encryption import Encryption, Undecryptable
+from kvstore_kube.apiserver.storage.codec import Unreadable
+from kvstore_kube.apiserver.storage.encryption import Encryption
+from kvstore_kube.apiserver.storage.encryption_checks import EncryptionChecks
 from kvstore_kube.apiserver.storage.store import (
     OutcomeUnknown,
     RpcError,
@@ -182,9 +184,7 @@ class ApiServer:
             await self.context.cache.is_ready.wait()
             if not encryption.warnings:  # what a KMS has encrypted is no reason not to start
                 for entry in self.context.cache.locked():
-                    entry.decoded()  # raises, before anything is written with the wrong keys
-            if self.config.reloads_encryption:
-                background.append(tasks.create_task(encryption.keep_reloading()))
+                    entry.check_key()  # raises, before anything is written with the wrong keys
             await self._bootstrap_authorization()
             await bootstrap.ensure(
                 self.context, bootstrap.objects(self.context.service_network, self.config.port)
@@ -195,6 +195,10 @@ class ApiServer:
             custom = CustomResources(self.context)
             await custom.refresh()
             background.append(tasks.create_task(custom.run()))
+            checks = EncryptionChecks(self.context.store, self.context.resources, self.config.root)
+            checks.warn_of_unknown_resources()
+            if self.config.reloads_encryption:
+                background.append(tasks.create_task(encryption.keep_reloading(checks.after_reload)))
             if self.config.serves_resource_metrics:
                 self._aggregation.offer(resource_metrics.resources())
             background += [
@@ -271,7 +275,7 @@ class ApiServer:
             return error_response(request, error)
         except RpcError as failure:
             return error_response(request, _store_error(info, failure))
-        except Undecryptable as error:
+        except Unreadable as error:
             logger.warning("%s", error)
             return error_response(request, internal(str(error)))
         except (ConnectionError, asyncio.CancelledError):

@@ -16,7 +16,7 @@ import uvloop
 
 from kvstore_kube.apiserver.config import Config
 from kvstore_kube.apiserver.config_files import InvalidFile
-from kvstore_kube.apiserver.storage.encryption import Undecryptable
+from kvstore_kube.apiserver.storage.codec import Unreadable
 from kvstore_kube.cli import addition_options, release_options, server_options
 from kvstore_kube.cli.logs import log_to_standard_error
 from kvstore_kube.cli.path_types import FILE
@@ -104,7 +104,7 @@ def serve(config: Config, additions: Additions | None = None) -> None:
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(_serve(config, additions or Additions()))
-    except* (OSError, ReleaseError, InvalidFile, Undecryptable) as group:
+    except* (OSError, ReleaseError, InvalidFile, Unreadable) as group:
         problem = "\n".join(map(str, _single(group)))
     if problem:  # `except*` would wrap an exception raised inside it in a group
         raise click.ClickException(problem)

@@ -9,7 +9,8 @@ import click
 from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
 from kvstore_kube.apiserver.config_files import InvalidFile
-from kvstore_kube.apiserver.storage.encryption import Encryption, Undecryptable
+from kvstore_kube.apiserver.storage.codec import Unreadable
+from kvstore_kube.apiserver.storage.encryption import Encryption
 from kvstore_kube.apiserver.storage.store import AsyncClient, RpcError
 from kvstore_kube.cli import object_history
 from kvstore_kube.cli.path_types import FILE
@@ -70,7 +71,7 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
             if not versions:
                 raise click.ClickException(f"no history found for {resource} {name}")
             command(versions, **own)
-        except (InvalidFile, Undecryptable) as error:
+        except (InvalidFile, Unreadable) as error:
             raise click.ClickException(str(error)) from error
         except Stop as stop:
             raise click_error(stop) from stop
@@ -99,6 +100,9 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
 def history(versions: list[object_history.Version], *, limit: int) -> None:
     """List an object's revisions, newest first, with the field manager that wrote last."""
     for moment in versions[:limit]:
+        if problem := moment.problem:
+            click.echo(f"{moment.revision}\t{problem}")
+            continue
         if (obj := moment.obj) is None:
             click.echo(f"{moment.revision}\tdeleted")
             continue
@@ -109,6 +113,12 @@ def history(versions: list[object_history.Version], *, limit: int) -> None:
         )
         columns = (f"generation {metadata.get('generation', '-')}", last.get("manager", "-"))
         click.echo("\t".join((str(moment.revision), last.get("time", "-"), *columns)))
+    _require_readable(versions[0])
+
+
+def _require_readable(version: object_history.Version) -> None:
+    if problem := version.problem:
+        raise click.ClickException(f"revision {version.revision} is {problem}")
 
 
 @_with_login
@@ -123,5 +133,6 @@ def diff(versions: list[object_history.Version], *, revision: int | None) -> Non
         versions = [version for version in versions if version.revision <= revision]
     if not versions:
         raise click.ClickException("the revision does not exist or has been compacted")
+    _require_readable(versions[0])
     older = versions[1] if len(versions) > 1 else object_history.Version(0, None)
     click.echo(object_history.difference(older, versions[0]), nl=False)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import yaml
 
 from kvstore.base.clock import SystemClock
-from kvstore_kube.apiserver.storage.codec import decode
+from kvstore_kube.apiserver.storage.codec import Unreadable, decode
 from kvstore_kube.apiserver.storage.encryption import Encryption
 from kvstore_kube.apiserver.storage.store import AsyncClient, Compacted, Store, StoreWatch
 from kvstore_kube.kube_api.catalogue import BUILT_IN
@@ -38,8 +38,18 @@ class Version:
 
     @property
     def obj(self) -> JsonObject | None:
-        """The object; None if the revision deleted it. Raises Undecryptable."""
+        """The object; None if the revision deleted it. Raises Unreadable."""
         return None if self.value is None else decode(self.value())
+
+    @property
+    def problem(self) -> str:
+        """Why the object cannot be read; empty if it can."""
+        try:
+            if self.value is not None:
+                self.value()
+        except Unreadable as error:
+            return error.reason
+        return ""
 
 
 def read(
@@ -106,7 +116,7 @@ async def _since(store: Store, key: str, first: int) -> list[Version]:
     """
 
     def version(revision: int, stored: bytes) -> Version:
-        return Version(revision, lambda: store.encryption.decrypt(key, stored)[0])
+        return Version(revision, lambda: store.readable(key, stored))
 
     found = []
     if first:
@@ -139,12 +149,12 @@ async def _poll_progress(watch: StoreWatch) -> None:
 
 
 def difference(older: Version, newer: Version) -> str:
-    """Return a unified diff of two versions as YAML."""
-    return "".join(
-        difflib.unified_diff(
-            _lines(older), _lines(newer), f"revision {older.revision}", f"revision {newer.revision}"
-        )
-    )
+    """Return a unified diff of two versions as YAML. An unreadable `older` counts as empty."""
+    labels = f"revision {older.revision}", f"revision {newer.revision}"
+    problem = older.problem
+    note = f"{labels[0]} is left out: it is {problem}\n" if problem else ""
+    before = [] if problem else _lines(older)
+    return note + "".join(difflib.unified_diff(before, _lines(newer), *labels))
 
 
 def _lines(moment: Version) -> list[str]:

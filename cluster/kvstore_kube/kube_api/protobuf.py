@@ -78,6 +78,17 @@ def decode(raw: bytes, schema: Schema) -> JsonObject:
     return result
 
 
+def decode_range_allocation(raw: bytes) -> JsonObject:
+    """Decode a RangeAllocation. It is stored but never served, so it has no schema.
+
+    Raises:
+        ProtobufError: as for `decode`.
+    """
+    parts = {number: value for number, _, value in _fields(raw)}
+    bitmap = _READERS[Form.BYTES](parts.get(3, b""))
+    return {"metadata": {}, "range": _text(parts.get(2, b"")), "data": bitmap}
+
+
 def encode(value: Mapping[str, Any], schema: Schema) -> bytes:
     """Encode an object, byte for byte as Go does."""
     return _message(value, _table(schema))

@@ -6,6 +6,8 @@ HEADLESS = "None"
 """The cluster IP of a Service that has none."""
 SERVICE_NAME = "kubernetes.io/service-name"
 """The label of an EndpointSlice that names its Service."""
+SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
+"""The annotation that preceded `spec.loadBalancerSourceRanges`."""
 
 
 def has_address(service: JsonObject) -> bool:

@@ -130,10 +130,15 @@ def plan(place: Place) -> Plan:
             *(_FOR_NODES if place.options.get("kube-nodes") else ()),
             *([f"--emulated-version=1.{minor}"] if minor else []),
         ),
-        log_file=place.directory / DIRECTORY / "apiserver.log",
+        log_file=log_files(place)["kube"],
         announcement=(
             f"kubeconfig: {path}",
             f"  export KUBECONFIG={shlex.quote(str(path))}",
             "  kubectl get namespaces",
         ),
     )
+
+
+def log_files(place: Place) -> dict[str, Path]:
+    """Return the API server's log, under the add-on's name."""
+    return {"kube": place.directory / DIRECTORY / "apiserver.log"}

@@ -74,7 +74,7 @@ def plan(place: Place) -> Plan:
             *([] if has_process_pods else ["--no-process-pods"]),
             *([] if has_node_namespaces else ["--no-node-namespaces"]),
         ),
-        log_file=directory / "nodes.log",
+        log_file=log_files(place)[NAME],
         announcement=("  kubectl get nodes", *notes),
     )
 
@@ -148,6 +148,14 @@ def clean_up(place: Place) -> None:
     """Remove the nodes' containers and files, also if the cluster was killed."""
     _release(place)
     rootless.remove(place.directory / companion.DIRECTORY)
+
+
+def log_files(place: Place) -> dict[str, Path]:
+    """Return the logs of the supervisor, and of each process that it has ever run."""
+    directory = place.directory / companion.DIRECTORY
+    own = directory / "nodes.log"
+    others = set(directory.glob("*.log")) - {own, *companion.log_files(place).values()}
+    return {NAME: own} | {file.stem: file for file in sorted(others)}
 
 
 def _release(place: Place) -> None:

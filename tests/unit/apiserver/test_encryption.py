@@ -19,6 +19,26 @@ def configured(tmp_path):
     return lambda *rules: Encryption(write_config(tmp_path / "keys.json", *rules))
 
 
+@pytest.mark.parametrize(
+    ("name", "meant"),
+    [
+        ("secret", "secrets"),
+        ("secrets.v1", "secrets"),
+        ("secrets.core", "secrets"),
+        ("deployments", "deployments.apps"),
+        ("*.app", "*.apps"),
+        ("widget.example.com", "widgets.example.com"),
+    ],
+)
+def test_a_misspelled_resource_gives_a_warning(configured, name, meant):
+    custom = [("example.com", "widgets")]
+    (warning,) = configured(f"{name} aesgcm:one").unknown_resources(custom)
+    assert warning.startswith(f'"{name}" is no known resource')
+    assert warning.endswith(f'did you mean "{meant}"?')
+    right = configured(f"{meant} aesgcm:one", "*. aesgcm:one", "*.* aesgcm:one")
+    assert right.unknown_resources(custom) == []
+
+
 @pytest.mark.parametrize("provider", PROVIDERS)
 def test_what_kube_apiserver_has_encrypted_is_read_and_written_alike(
     configured, monkeypatch, provider

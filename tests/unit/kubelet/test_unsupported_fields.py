@@ -111,8 +111,13 @@ def test_an_ordinary_pod_has_no_warnings():
 @pytest.mark.parametrize(
     ("spec", "where", "path"),
     [
-        ({"hostUsers": False}, Where.ALL, "hostUsers"),
-        ({"volumes": [{"emptyDir": {"sizeLimit": "1Mi"}}]}, Where.ALL, "volumes.emptyDir"),
+        ({"hostUsers": False}, Where.ALL, "hostUsers=false"),
+        ({"os": {"name": "windows"}}, Where.ALL, "os.name=windows"),
+        (
+            {"volumes": [{"emptyDir": {"sizeLimit": "1Mi"}}]},
+            Where.ALL,
+            "volumes.emptyDir.sizeLimit",
+        ),
         (
             {"volumes": [{"secret": {"items": [{"user": 0}]}}]},
             Where.ALL,
@@ -125,6 +130,12 @@ def test_a_warning_names_its_field(spec, where, path):
     (message,) = warnings({"spec": spec}, {}, [where])
     assert message.startswith(f"{path} is not supported")
     assert not warnings({"spec": spec}, {}, [Where.PROCESS])
+
+
+def test_a_warning_names_the_limit_that_is_not_enforced():
+    container = {"name": "c", "resources": {"limits": {"cpu": "1", "ephemeral-storage": "1Gi"}}}
+    (message,) = warnings({"spec": {}}, container, [Where.ALL])
+    assert message.startswith("container c: resources.limits.ephemeral-storage is not supported")
 
 
 async def test_a_pod_with_gaps_runs_and_gets_one_event_for_each(tmp_path):

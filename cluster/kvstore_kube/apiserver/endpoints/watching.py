@@ -13,7 +13,7 @@ from kvstore_kube.apiserver.registry.reading import at_least, filtered
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.versions import needs_webhook, served_changes, served_entries
 from kvstore_kube.apiserver.request.options import ListOptions
-from kvstore_kube.apiserver.storage.encryption import Undecryptable
+from kvstore_kube.apiserver.storage.codec import Unreadable
 from kvstore_kube.apiserver.storage.store import Compacted, RpcError, WatchBatch
 from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Change, Entry, WatchCache, Watcher
 from kvstore_kube.kube_api.errors import ApiError, expired, internal
@@ -100,7 +100,7 @@ class Watch:
                     yield chunk
         except ApiError as error:
             yield error_line(error.status())
-        except Undecryptable as error:  # 410, so that the client lists and does not resume here
+        except Unreadable as error:  # 410, so that the client lists and does not resume here
             yield error_line(expired(str(error)).status())
         except Exception:
             logger.exception("a watch failed", extra={"prefix": self._prefix})

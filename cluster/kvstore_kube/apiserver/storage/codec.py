@@ -10,7 +10,12 @@ from collections.abc import Iterable
 
 import msgspec
 
+from kvstore_kube.kube_api import protobuf
+from kvstore_kube.kube_api.decoding import decoded
+from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.resource import Kind
+from kvstore_kube.kube_api.schema import schema_of
 
 _METADATA = b'"metadata":{'
 _HEAD_BYTES_MAX = 512
@@ -18,7 +23,47 @@ _ESCAPED_BY_GO = tuple(
     (character.encode(), b"\\u%04x" % ord(character)) for character in "<>&\u2028\u2029"
 )
 """Escaped as in Go, because clients compare DaemonSet and revision templates byte by byte."""
+_SAME_IN_V1 = frozenset({"IPAddress", "ServiceCIDR", "VolumeAttributesClass"})
+"""Kinds that kube-apiserver may store as v1beta1, which has the fields of v1."""
 _decode = msgspec.json.Decoder().decode
+
+
+class Unreadable(Exception):
+    """A stored value cannot be turned into an object; the message names its key."""
+
+    def __init__(self, key: str, reason: str, advice: str) -> None:
+        super().__init__(f"{key} is {reason}; {advice}")
+        self.reason = reason
+
+
+def as_json(key: str, value: bytes) -> bytes:
+    """Return a decrypted value as JSON. By default, kube-apiserver stores protobuf.
+
+    Raises:
+        Unreadable: the protobuf is damaged, or of an unknown kind.
+    """
+    if not value.startswith(protobuf.MAGIC):
+        return value
+    try:
+        return stored_bytes(_from_protobuf(protobuf.opened(value)))
+    except (protobuf.ProtobufError, ApiError) as error:
+        raise Unreadable(
+            key,
+            f"stored as protobuf that cannot be decoded ({error})",
+            "rewrite it through a kube-apiserver with --storage-media-type=application/json",
+        ) from None
+
+
+def _from_protobuf(envelope: protobuf.Envelope) -> JsonObject:
+    head = {"apiVersion": envelope.api_version, "kind": envelope.kind, "metadata": {}}
+    if envelope.kind == "RangeAllocation":
+        return head | protobuf.decode_range_allocation(envelope.raw)
+    group, _, version = envelope.api_version.rpartition("/")
+    kind = Kind(group, "v1" if envelope.kind in _SAME_IN_V1 else version, envelope.kind)
+    schema = schema_of(kind)
+    if schema is None:
+        raise protobuf.ProtobufError(f"unknown kind {kind.kind} in {kind.api_version}")
+    return head | decoded(protobuf.decode(envelope.raw, schema), schema, kind)[0]
 
 
 def encode(value: object) -> bytes:

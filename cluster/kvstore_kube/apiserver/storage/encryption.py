@@ -7,7 +7,7 @@ the provider `identity`: earlier releases accepted a configuration, and stored v
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,8 +20,10 @@ from cryptography.hazmat.primitives.padding import PKCS7
 from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.apiserver.storage import encryption_config
+from kvstore_kube.apiserver.storage.codec import Unreadable
 from kvstore_kube.apiserver.storage.encryption_config import IDENTITY, KMS, GroupResource, Key
 from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api.protobuf import MAGIC
 
 if TYPE_CHECKING:
     from nacl import exceptions as nacl_errors
@@ -35,14 +37,13 @@ FLAG = "--encryption-provider-config"
 PREFIX = b"k8s:enc:"
 RELOAD_EVERY_S = 1.0
 _AES_BLOCK_BITS = 128
-_PROTOBUF = b"k8s\0"
 _CLEAR = (Key(IDENTITY),)
 _BY_KEY_PREFIX = {  # reversed, so that Events are those of the core group
     resource.key_prefix: (resource.group, resource.plural) for resource in reversed(BUILT_IN)
 }
 
 
-class Undecryptable(Exception):
+class Undecryptable(Unreadable):
     """No configured key decrypts a stored value; the message names both."""
 
 
@@ -57,7 +58,7 @@ def _cbc_decrypt(secret: bytes, nonce: bytes, sealed: bytes, _: bytes) -> bytes:
     cipher = Cipher(algorithms.AES(secret), modes.CBC(nonce)).decryptor()
     clear = unpadder.update(cipher.update(sealed) + cipher.finalize()) + unpadder.finalize()
     # CBC is not authenticated, and one wrong key in 256 yields a valid padding.
-    if not clear.startswith(_PROTOBUF):
+    if not clear.startswith(MAGIC):
         msgspec.json.decode(clear, type=msgspec.Raw)
     return clear
 
@@ -141,8 +142,8 @@ class Encryption:
         ]
         return True
 
-    async def keep_reloading(self) -> None:
-        """Follow changes of the file until cancelled."""
+    async def keep_reloading(self, check: Callable[[], Awaitable[None]]) -> None:
+        """Follow changes of the file until cancelled, and call `check` after each."""
         reported = ""
         while True:
             await asyncio.sleep(RELOAD_EVERY_S)
@@ -151,11 +152,17 @@ class Encryption:
                     logger.info("reloaded the encryption configuration")
                     for warning in self.warnings:
                         logger.warning("%s", warning)
+                    await check()
                 reported = ""
             except InvalidFile as error:
                 if reported != str(error):
                     reported = str(error)
                     logger.warning("keeping the former encryption keys: %s", reported)
+
+    def unknown_resources(self, custom: Iterable[GroupResource]) -> list[str]:
+        """Return a warning for each name in the file that is neither built in nor in `custom`."""
+        known = {*((resource.group, resource.plural) for resource in BUILT_IN), *custom}
+        return encryption_config.unknown_resources(self._keys, known)
 
     def encrypt(self, key: str, value: bytes) -> bytes:
         """Return what to store under a key."""
@@ -190,8 +197,9 @@ class Encryption:
         name, _version, key_name, *_ = (*stored[len(PREFIX) : 256].split(b":"), b"", b"")
         used = f'the {name.decode(errors="replace")} key "{key_name.decode(errors="replace")}"'
         raise Undecryptable(
-            f"{key} is encrypted with {used}, but {why}; configure the key for this resource, or"
-            " give up the object with `kvstorectl del`"
+            key,
+            f"encrypted with {used}, but {why}",
+            "configure the key for this resource, or give up the object with `kvstorectl del`",
         )
 
     def _keys_of(self, key: str) -> tuple[Key, ...]:
@@ -214,7 +222,6 @@ def _header(key: Key) -> bytes:
 
 
 def _kms_warning(resource: GroupResource, first: Key) -> str:
-    group, plural = resource
-    name = f"{plural}.{group}" if group or plural == "*" else plural
+    name = encryption_config.name_of(resource)
     how = "UNENCRYPTED" if first.provider == IDENTITY else f'with the key "{first.name}"'
     return f"kvstore ignores the kms provider, which gives NO PROTECTION: {name} are stored {how}"

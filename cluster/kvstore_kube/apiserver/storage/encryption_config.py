@@ -4,8 +4,9 @@ No error message has a value from the file that could be a secret.
 """
 
 import base64
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from difflib import get_close_matches
 from typing import Annotated, Literal
 
 import msgspec
@@ -85,6 +86,31 @@ def parse(text: bytes) -> Mapping[GroupResource, tuple[Key, ...]]:
 def covering(resource: GroupResource) -> tuple[GroupResource, ...]:
     """Return what a rule may name to cover a resource, from the most specific."""
     return resource, (resource[0], "*"), ("*", "*")
+
+
+def name_of(resource: GroupResource) -> str:
+    """Return a resource or a wildcard as the file names it."""
+    group, plural = resource
+    return f"{plural}.{group}" if group or plural == "*" else plural
+
+
+def unknown_resources(
+    configured: Iterable[GroupResource], known: Collection[GroupResource]
+) -> list[str]:
+    """Return a warning for each configured name that covers no known resource."""
+    names = sorted({name_of(rule) for resource in known for rule in covering(resource)})
+    warnings = []
+    for name in map(name_of, configured):
+        if name in names:
+            continue
+        plural = name.partition(".")[0]
+        namesakes = [other for other in names if other.partition(".")[0] == plural]
+        close = get_close_matches(name, namesakes or names, n=1, cutoff=0 if namesakes else 0.6)
+        warnings.append(
+            f'"{name}" is no known resource, so it encrypts nothing unless a CRD defines it later'
+            + (f'; did you mean "{close[0]}"?' if close else "")
+        )
+    return warnings
 
 
 def _resource(name: str, path: str) -> GroupResource:

@@ -1,8 +1,7 @@
 """Reads and writes objects in the store: keys, transactions, leases, watches, compaction.
 
-Keys and transactions are those of kube-apiserver. So a real one can use the same data (with
-`--storage-media-type=application/json`), and this server can use a real etcd. Only this module uses
-the store's client.
+Keys and transactions are those of kube-apiserver. So a real one can use the same data, and this
+server can use a real etcd. Only this module uses the store's client.
 """
 
 import logging
@@ -36,6 +35,7 @@ from kvstore.client import (
     prefix,
 )
 from kvstore.client import Version as KeyVersion
+from kvstore_kube.apiserver.storage.codec import as_json
 from kvstore_kube.apiserver.storage.encryption import Encryption
 
 __all__ = [
@@ -115,8 +115,8 @@ def connect(endpoints: str, *, tls: Tls | None = None) -> AsyncClient:
 class Store:
     """The API server's operations on the store. Client errors propagate unchanged.
 
-    Values are passed and returned in clear, and whatever returns one may raise `Undecryptable`.
-    Only watches yield them as they are stored.
+    Values are passed and returned as JSON in clear, and whatever returns one may
+    raise `Unreadable`. Only watches yield them as they are stored.
     """
 
     def __init__(
@@ -127,6 +127,10 @@ class Store:
         self._clock = clock
         self._lease_id = 0
         self._lease_until = 0.0
+
+    def readable(self, key: str, stored: bytes) -> bytes:
+        """Return a value, given as it is stored, as JSON in clear. Raises Unreadable."""
+        return as_json(key, self.encryption.decrypt(key, stored)[0])
 
     async def revision(self) -> int:
         """Return a revision that covers every write acknowledged before the call."""
@@ -263,7 +267,7 @@ class Store:
     def _decrypted(self, kv: KeyValue) -> Stored:
         key = kv.key.decode()
         value, is_stale = self.encryption.decrypt(key, kv.value)
-        return Stored(key, value, kv.mod_revision, is_stale)
+        return Stored(key, as_json(key, value), kv.mod_revision, is_stale)
 
     def _found(self, result: object) -> Stored | None:
         assert isinstance(result, RangeResult)

@@ -20,8 +20,8 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from kvstore_kube.apiserver.storage.codec import decode
-from kvstore_kube.apiserver.storage.encryption import PREFIX, Encryption, Undecryptable
+from kvstore_kube.apiserver.storage.codec import Unreadable, decode
+from kvstore_kube.apiserver.storage.encryption import PREFIX
 from kvstore_kube.apiserver.storage.store import (
     Compacted,
     RpcError,
@@ -31,6 +31,7 @@ from kvstore_kube.apiserver.storage.store import (
     WatchBatch,
 )
 from kvstore_kube.kube_api.objects import JsonObject
+from kvstore_kube.kube_api.protobuf import MAGIC
 
 logger = logging.getLogger(__name__)
 
@@ -99,31 +100,35 @@ class Entry:
 
 
 class LockedEntry(Entry):
-    """An object whose encryption key is missing. It exists, but whatever reads it fails.
+    """An object that cannot be decrypted or decoded. It exists, but whatever reads it fails.
 
     So no list, watch or admission plugin can take it for deleted.
     """
 
-    __slots__ = ("_encryption", "_stored")
+    __slots__ = ("_store", "_stored")
 
-    def __init__(self, key: str, stored: bytes, revision: int, encryption: Encryption) -> None:
+    def __init__(self, key: str, stored: bytes, revision: int, store: Store) -> None:
         self.key, self.revision, self._labels, self.fields = key, revision, None, {}
         self._stored = stored
-        self._encryption = encryption
+        self._store = store
 
     @property
     def value(self) -> bytes:  # type: ignore[override]  # no entry is ever changed
-        """Raises Undecryptable, until a reload of the configuration brings the key."""
-        return self._encryption.decrypt(self.key, self._stored)[0]
+        """Raises Unreadable, unless a reload of the configuration has brought the key."""
+        return self._store.readable(self.key, self._stored)
+
+    def check_key(self) -> None:
+        """Raise Undecryptable if what is missing is its encryption key."""
+        self._store.encryption.decrypt(self.key, self._stored)
 
     @property
     def size(self) -> int:
-        """The size of the encrypted object in bytes."""
+        """The size of the stored value in bytes."""
         return len(self._stored)
 
     def at(self, revision: int) -> Entry:
         """Return the same object with another revision."""
-        return LockedEntry(self.key, self._stored, revision, self._encryption)
+        return LockedEntry(self.key, self._stored, revision, self._store)
 
 
 class Change:
@@ -343,17 +348,16 @@ class WatchCache:
     # --- reading ---
 
     def entry(self, key: str, stored: bytes, revision: int) -> Entry:
-        """Return the entry for a value as the store has it, which may be encrypted."""
-        if not stored.startswith(PREFIX):
+        """Return the entry for a value as the store has it, which may be encrypted, or protobuf."""
+        if not stored.startswith((PREFIX, MAGIC)):
             return Entry(key, stored, revision)
-        encryption = self._store.encryption
         try:
-            return Entry(key, encryption.decrypt(key, stored)[0], revision)
-        except Undecryptable:
-            return LockedEntry(key, stored, revision, encryption)
+            return Entry(key, self._store.readable(key, stored), revision)
+        except Unreadable:
+            return LockedEntry(key, stored, revision, self._store)
 
     def locked(self) -> list[LockedEntry]:
-        """Return the objects that could not be decrypted when they were read."""
+        """Return the objects that were unreadable when they arrived."""
         return [
             entry
             for partition in self._partitions.values()

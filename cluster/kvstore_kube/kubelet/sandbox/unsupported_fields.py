@@ -41,6 +41,8 @@ class Gap:
     where: Where = Where.ALL
     only: tuple[str, Callable[[JsonValue], bool]] | None = None
     """If other values are implemented: words for those that are not, and a test for them."""
+    parts: Callable[[JsonObject], list[str]] | None = None
+    """If the field is an object: returns those of its members that are not implemented."""
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:
@@ -52,6 +54,14 @@ class Gap:
         if not self.pattern.match(path) or value in (None, "", [], {}):
             return False
         return self.only[1](value) if self.only else value is not False
+
+    def subjects(self, path: str, value: JsonValue) -> list[str]:
+        """Return what exactly is not implemented in a field that the gap concerns."""
+        if self.parts:
+            return [f"{path}.{name}" for name in self.parts(value)]
+        if self.only:
+            return [f"{path}={str(value).lower() if isinstance(value, bool) else value}"]
+        return [path]
 
 
 def _is(wanted: str) -> tuple[str, Callable[[JsonValue], bool]]:
@@ -66,8 +76,8 @@ def _is_limited_on_disk(source: JsonValue) -> bool:
     return isinstance(source, dict) and "sizeLimit" in source and source.get("medium") != "Memory"
 
 
-def _has_other_resources(limits: JsonValue) -> bool:
-    return isinstance(limits, dict) and bool(limits.keys() - {"cpu", "memory"})
+def _other_resources(limits: JsonValue) -> list[str]:
+    return sorted(limits.keys() - {"cpu", "memory"}) if isinstance(limits, dict) else []
 
 
 _IGNORED = "Ignored."
@@ -91,7 +101,8 @@ GAPS = (
     Gap(
         "container.resources.limits",
         "Only CPU and memory are limited.",
-        only=("with other resources", _has_other_resources),
+        only=("with other resources", lambda limits: bool(_other_resources(limits))),
+        parts=_other_resources,
     ),
     Gap(
         "container.restartPolicyRules.action",
@@ -111,8 +122,9 @@ GAPS = (
     Gap("container.volumeMounts.recursiveReadOnly", _IGNORED, only=_is("Enabled")),
     Gap(
         "volumes.emptyDir",
-        "Its sizeLimit is not enforced.",
+        "Only the size of a volume in memory is limited.",
         only=("on disk, with `sizeLimit`", _is_limited_on_disk),
+        parts=lambda _: ["sizeLimit"],
     ),
     Gap(
         "volumes.emptyDir.medium",
@@ -174,10 +186,11 @@ def warnings(pod: JsonObject, container: JsonObject, where: Collection[Where]) -
     gaps = [gap for gap in GAPS if gap.where in where]
     shown = f"container {string_at(container, 'name')}: "
     messages = (
-        f"{path.replace('container.', shown, 1)} is not supported here. {gap.effect}"
+        f"{subject.replace('container.', shown, 1)} is not supported here. {gap.effect}"
         for path, value in _fields({**spec, "container": container}, "")
         for gap in gaps
         if gap.concerns(path, value)
+        for subject in gap.subjects(path, value)
     )
     return list(dict.fromkeys(messages))
 

@@ -8,6 +8,7 @@ from kvstore_kube.apiserver.registry.strategies.generations import EmptinessStra
 from kvstore_kube.kube_api.built_in import NODES
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
 from kvstore_kube.kube_api.own_nodes import NETWORK_ANNOTATION, SHARED_NETWORK
+from kvstore_kube.kube_api.service_types import SOURCE_RANGES
 
 IGNORED_SERVICE_FIELDS = {
     "healthCheckNodePort": "the port is reserved, but nothing answers there",
@@ -36,10 +37,17 @@ def warn_of_ignored_fields(call: RegistryCall, service: JsonObject, old: JsonObj
         if (value := member(service, "spec", name))
         and value not in (member(old, "spec", name), "PreferSameNode")
     ]
+    if _annotated_ranges(service) not in ("", _annotated_ranges(old)):
+        effect = IGNORED_SERVICE_FIELDS["loadBalancerSourceRanges"]
+        warnings.append(f"metadata.annotations[{SOURCE_RANGES}]: {effect}")
     if _has_sctp(service) and not _has_sctp(old) and SHARED_NETWORK in _node_networks(call):
         warnings.append("spec.ports: a proxy in userspace mode does not forward SCTP")
     if warnings and _node_networks(call):  # a conflict repeats an update
         call.warnings += [warning for warning in warnings if warning not in call.warnings]
+
+
+def _annotated_ranges(service: JsonObject | None) -> str:
+    return string_at(service, "metadata", "annotations", SOURCE_RANGES).strip()
 
 
 def _has_sctp(service: JsonObject | None) -> bool:

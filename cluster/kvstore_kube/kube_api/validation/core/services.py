@@ -3,7 +3,12 @@
 from kvstore_kube.kube_api import names, release
 from kvstore_kube.kube_api.field_errors import Printed
 from kvstore_kube.kube_api.objects import JsonObject, compact
-from kvstore_kube.kube_api.service_types import HEADLESS, is_external, needs_health_check
+from kvstore_kube.kube_api.service_types import (
+    HEADLESS,
+    SOURCE_RANGES,
+    is_external,
+    needs_health_check,
+)
 from kvstore_kube.kube_api.validation.core.endpoints import check_routable
 from kvstore_kube.kube_api.validation.fields import Field
 from kvstore_kube.kube_api.validation.formats import check_port
@@ -20,7 +25,6 @@ from kvstore_kube.kube_api.validation.rules import port_errors, shown
 TOPOLOGY_HINTS = "service.kubernetes.io/topology-aware-hints"
 TOPOLOGY_MODE = "service.kubernetes.io/topology-mode"
 FAMILIES = ("IPv4", "IPv6")
-_SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _POLICIES = ("Cluster", "Local")
 _ONLY_BALANCED = "may only be used when `type` is 'LoadBalancer'"
 _FIXED = "may not change once set"
@@ -152,7 +156,7 @@ def _balancer(new: Field) -> None:
     field = spec["loadBalancerSourceRanges"].at("spec.LoadBalancerSourceRanges")
     ranges = list(field)
     if not ranges:
-        field = _annotation(new, _SOURCE_RANGES)
+        field = _annotation(new, SOURCE_RANGES)
         ranges = [field.holding(text) for text in field.text.split(",") if field.text.strip()]
     for setting in (field, spec["allocateLoadBalancerNodePorts"], spec["loadBalancerClass"]):
         if setting.is_set and spec["type"].text != "LoadBalancer":
