@@ -55,7 +55,7 @@ export class AccessView {
 function permissionsOf(role, permissions) {
   if (role === "root") return "all";
   if (permissions.length === 0) return "none";
-  return h("div", {}, permissions.map((one) => h("div", {}, `${PERMISSION_NAMES[one.permType ?? "READ"]} `, h("span", { class: "mono" }, rangeName(fromBase64(one.key), fromBase64(one.range_end))))));
+  return h("div", {}, permissions.map((grant) => h("div", {}, `${PERMISSION_NAMES[grant.permType ?? "READ"]} `, h("span", { class: "mono" }, rangeName(fromBase64(grant.key), fromBase64(grant.range_end))))));
 }
 
 function rangeName(from, end) {

@@ -95,7 +95,7 @@ export class Api {
   /** Send all `requests` on a stream, and yield its responses until `signal` aborts it. */
   async *stream(path, requests, signal) {
     const token = this.#token;
-    const body = requests.map((one) => JSON.stringify(one)).join("\n");
+    const body = requests.map((request) => JSON.stringify(request)).join("\n");
     let pieces = [];
     let hasBegun = false;
     try {
@@ -217,8 +217,8 @@ export class Api {
   /** Read one key: `kv` is null if it does not exist, and `asOf` is the response's revision. */
   async get(key, revision = 0) {
     const response = await this.call("kv/range", { key: toBase64(key), revision });
-    const found = response.kvs?.[0];
-    return { kv: found ? readKeyValue(found) : null, asOf: Number(response.header.revision) };
+    const kv = response.kvs?.[0];
+    return { kv: kv ? readKeyValue(kv) : null, asOf: Number(response.header.revision) };
   }
 
   async txn(compare, success, failure = []) {
@@ -249,8 +249,8 @@ export class Api {
 function errorOf(response, text) {
   let problem = { code: CODES[response.status] ?? CODE_UNKNOWN, message: text || response.statusText };
   try {
-    const found = JSON.parse(text);
-    problem = found.error?.code ? found.error : found;
+    const body = JSON.parse(text);
+    problem = body.error?.code ? body.error : body;
   } catch {
     // Not JSON: use the body as the message.
   }
@@ -271,14 +271,14 @@ export function readRange(response) {
   };
 }
 
-export function readKeyValue(found) {
+export function readKeyValue(kv) {
   return {
-    key: fromBase64(found.key),
-    value: fromBase64(found.value),
-    created: Number(found.create_revision ?? 0),
-    changed: Number(found.mod_revision ?? 0),
-    version: Number(found.version ?? 0),
-    lease: found.lease ?? "0",
+    key: fromBase64(kv.key),
+    value: fromBase64(kv.value),
+    created: Number(kv.create_revision ?? 0),
+    changed: Number(kv.mod_revision ?? 0),
+    version: Number(kv.version ?? 0),
+    lease: kv.lease ?? "0",
   };
 }
 

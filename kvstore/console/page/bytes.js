@@ -46,7 +46,7 @@ export function decode(bytes) {
 export const isPrintable = (text) => text.search(HIDDEN_IN_TEXT) < 0;
 
 /** Make text safe to show, by escaping control and direction characters as \uNNNN. */
-export const shownText = (text) => text.replace(HIDDEN_IN_TEXT, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`);
+export const shownText = (text) => text.replace(HIDDEN_IN_TEXT, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** Format a key on one line, escaping unprintable bytes as \xNN. The inverse of `readKey`. */
 export function shownKey(bytes) {
@@ -58,7 +58,7 @@ export function shownKey(bytes) {
     shown += character === "\\" ? "\\\\" : (character ?? hexEscape(bytes[i]));
     i += character === null ? 1 : length;
   }
-  return shown.replace(HIDDEN_IN_KEY, (one) => [...encode(one)].map(hexEscape).join(""));
+  return shown.replace(HIDDEN_IN_KEY, (char) => [...encode(char)].map(hexEscape).join(""));
 }
 
 /** Parse a key typed by the user, with \xNN for a byte and \\ for a backslash. */

@@ -75,14 +75,14 @@ export class ComparePanel {
         if (run === this.#run) this.status.textContent = `Comparing … ${number(compared)} keys`;
       };
       let hasMore = false;
-      for await (const one of differences({ older: Number(older), newer: asOf, from, read, onPage })) {
+      for await (const change of differences({ older: Number(older), newer: asOf, from, read, onPage })) {
         if (run !== this.#run) return;
         if (this.#found.length === FOUND_MAX) {
           hasMore = true;
           break;
         }
-        this.#found.push(one);
-        this.list.append(this.#drawn(one, Number(older), asOf));
+        this.#found.push(change);
+        this.list.append(this.#drawn(change, Number(older), asOf));
       }
       const permissions = await this.#api.permissions();
       if (run !== this.#run) return;
@@ -95,7 +95,7 @@ export class ComparePanel {
 
   #summarize({ older, newer, mayRestore, hasMore }) {
     const counts = new Map();
-    for (const one of this.#found) counts.set(kindOf(one), (counts.get(kindOf(one)) ?? 0) + 1);
+    for (const change of this.#found) counts.set(kindOf(change), (counts.get(kindOf(change)) ?? 0) + 1);
     const words = [...counts].map(([kind, count]) => `${number(count)} ${kind}`).join(", ");
     if (this.#found.length === 0) this.status.textContent = "Nothing changed.";
     else this.status.textContent = hasMore ? `More than ${number(FOUND_MAX)} keys changed; only the first are shown. Use a longer prefix.` : `Keys: ${words}.`;
@@ -104,8 +104,8 @@ export class ComparePanel {
     }
   }
 
-  #drawn(one, older, newer) {
-    const kind = kindOf(one);
+  #drawn(change, older, newer) {
+    const kind = kindOf(change);
     const open = async (event) => {
       const details = event.target;
       if (!details.open || details.children.length > 1) return;
@@ -113,8 +113,8 @@ export class ComparePanel {
       details.append(place);
       try {
         const [before, after] = await Promise.all([
-          one.before && this.#api.get(one.key, older),
-          one.after && this.#api.get(one.key, newer),
+          change.before && this.#api.get(change.key, older),
+          change.after && this.#api.get(change.key, newer),
         ]);
         await prepareFor((before ?? after).kv.value);
         place.replaceChildren(changeOf(before?.kv.value ?? null, after?.kv.value ?? null));
@@ -122,7 +122,7 @@ export class ComparePanel {
         place.replaceChildren(error.message);
       }
     };
-    return h("li", {}, h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind}` }, kind), h("span", { class: "mono wide" }, shownKey(one.key)))));
+    return h("li", {}, h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind}` }, kind), h("span", { class: "mono wide" }, shownKey(change.key)))));
   }
 
   /** Describe the restore, and wait for confirmation. */

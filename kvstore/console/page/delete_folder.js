@@ -18,15 +18,15 @@ export function deleteFolder(api, prefix) {
 
   async function count() {
     try {
-      const found = await api.keys(prefix, end, { limit: EXAMPLES });
-      countedAt = found.asOf;
-      const rest = found.count - found.keys.length;
+      const listing = await api.keys(prefix, end, { limit: EXAMPLES });
+      countedAt = listing.asOf;
+      const rest = listing.count - listing.keys.length;
       content.replaceChildren(
-        h("p", {}, found.count ? `This deletes ${counted(found.count, "key")}, including those in subfolders:` : "This folder has no keys."),
-        h("ul", { class: "mono wide" }, found.keys.map(({ key }) => h("li", {}, shownKey(key))), rest > 0 && h("li", { class: "quiet" }, `and ${number(rest)} more`)),
+        h("p", {}, listing.count ? `This deletes ${counted(listing.count, "key")}, including those in subfolders:` : "This folder has no keys."),
+        h("ul", { class: "mono wide" }, listing.keys.map(({ key }) => h("li", {}, shownKey(key))), rest > 0 && h("li", { class: "quiet" }, `and ${number(rest)} more`)),
       );
-      confirm.textContent = `Delete ${counted(found.count, "key")}`;
-      confirm.disabled = found.count === 0;
+      confirm.textContent = `Delete ${counted(listing.count, "key")}`;
+      confirm.disabled = listing.count === 0;
     } catch (error) {
       message.textContent = error.message;
     }

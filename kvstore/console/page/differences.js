@@ -74,14 +74,14 @@ function compareMiddle(left, right) {
       lengths[at] = left[i] === right[j] ? lengths[at + width + 1] + 1 : Math.max(lengths[at + width], lengths[at + 1]);
     }
   }
-  const found = [];
+  const lines = [];
   let [i, j] = [0, 0];
   while (i < left.length && j < right.length) {
     if (left[i] === right[j]) {
-      found.push([" ", left[i++]]);
+      lines.push([" ", left[i++]]);
       j += 1;
-    } else if (lengths[(i + 1) * width + j] >= lengths[i * width + j + 1]) found.push(removed(left[i++]));
-    else found.push(added(right[j++]));
+    } else if (lengths[(i + 1) * width + j] >= lengths[i * width + j + 1]) lines.push(removed(left[i++]));
+    else lines.push(added(right[j++]));
   }
-  return [...found, ...left.slice(i).map(removed), ...right.slice(j).map(added)];
+  return [...lines, ...left.slice(i).map(removed), ...right.slice(j).map(added)];
 }

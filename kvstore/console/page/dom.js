@@ -32,10 +32,10 @@ export function table(headings, rows, name) {
 export const number = (value) => Number(value).toLocaleString("en");
 
 /** counted(2, "key") is "2 keys". */
-export const counted = (count, one, many = `${one}s`) => `${number(count)} ${count === 1 ? one : many}`;
+export const counted = (count, singular, many = `${singular}s`) => `${number(count)} ${count === 1 ? singular : many}`;
 
 export function duration(seconds) {
-  const [unit, length] = [["days", 86_400], ["h", 3600], ["min", 60]].find(([, one]) => seconds >= 2 * one) ?? ["s", 1];
+  const [unit, length] = [["days", 86_400], ["h", 3600], ["min", 60]].find(([, size]) => seconds >= 2 * size) ?? ["s", 1];
   return `${number(Math.round(seconds / length))} ${unit}`;
 }
 

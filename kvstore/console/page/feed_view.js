@@ -96,8 +96,8 @@ export class FeedView {
     this.#drawing = 0;
     if (this.#isPaused && this.list.children.length > 0 && document.activeElement !== this.filter) return;
     const wanted = this.filter.value;
-    const found = this.#events.map((event) => ({ ...event, name: shownKey(event.key), text: event.isDeleted ? "" : (decode(event.value.slice(0, 4 * VALUE_MAX)) ?? `${number(event.value.length)} bytes`) }));
-    const shown = found.filter(({ name, text }) => name.includes(wanted) || text.includes(wanted)).slice(-SHOWN_MAX);
+    const rows = this.#events.map((event) => ({ ...event, name: shownKey(event.key), text: event.isDeleted ? "" : (decode(event.value.slice(0, 4 * VALUE_MAX)) ?? `${number(event.value.length)} bytes`) }));
+    const shown = rows.filter(({ name, text }) => name.includes(wanted) || text.includes(wanted)).slice(-SHOWN_MAX);
     this.status.textContent = this.#isSampled ? "Too many changes to display: this is a sample. Enter a prefix to narrow the feed." : `${number(this.#count)} changes since you opened this page.`;
     this.list.replaceChildren(...shown.reverse().map(rowOf));
   }

@@ -94,7 +94,7 @@ export function hexLines(value) {
   const lines = [];
   for (let i = 0; i < value.length; i += 16) {
     const bytes = value.slice(i, i + 16);
-    const hex = [...bytes].map((one) => one.charCodeAt(0).toString(16).padStart(2, "0"));
+    const hex = [...bytes].map((char) => char.charCodeAt(0).toString(16).padStart(2, "0"));
     const left = hex.slice(0, 8).join(" ").padEnd(23);
     const text = bytes.replace(/[^\x20-\x7e]/g, "·");
     lines.push(`${i.toString(16).padStart(8, "0")}  ${left}  ${hex.slice(8).join(" ").padEnd(23)}  ${text}`);
@@ -110,4 +110,4 @@ export function readHex(text) {
 }
 
 export const asHex = (value) =>
-  [...value].map((one, i) => one.charCodeAt(0).toString(16).padStart(2, "0") + (i % 16 === 15 ? "\n" : " ")).join("").trim();
+  [...value].map((char, i) => char.charCodeAt(0).toString(16).padStart(2, "0") + (i % 16 === 15 ? "\n" : " ")).join("").trim();

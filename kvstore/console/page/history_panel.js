@@ -56,8 +56,8 @@ export class HistoryPanel {
       for await (const message of this.#api.stream("watch", [watch], stopping.signal)) {
         if (message.canceled) throw new Error("The history was compacted while it was read.");
         for (const event of message.events ?? []) {
-          const found = readKeyValue(event.kv);
-          this.#add({ kv: found, isDeleted: event.type === "DELETE" });
+          const changed = readKeyValue(event.kv);
+          this.#add({ kv: changed, isDeleted: event.type === "DELETE" });
         }
         if (message.created) this.#draw();
       }

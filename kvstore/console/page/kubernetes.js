@@ -41,12 +41,12 @@ export function objectOf(value) {
 function* fieldsOf(bytes) {
   let at = 0;
   const varint = () => {
-    let found = 0n;
+    let number = 0n;
     for (let shift = 0n; shift < 70n; shift += 7n) {
       if (at >= bytes.length) break;
       const byte = bytes.charCodeAt(at++);
-      found |= BigInt(byte & 127) << shift;
-      if (byte < 128) return found;
+      number |= BigInt(byte & 127) << shift;
+      if (byte < 128) return number;
     }
     throw new RangeError("unterminated varint");
   };
@@ -101,7 +101,7 @@ const READERS = {
   text: (value) => JSON.stringify(decode(value) ?? ""),
   bytes: (value) => JSON.stringify(toBase64(value)),
   integer: (value) => String(BigInt.asIntN(64, value || 0n)),
-  number: (value) => String(new DataView(Uint8Array.from(value, (one) => one.charCodeAt(0)).buffer).getFloat64(0, true)),
+  number: (value) => String(new DataView(Uint8Array.from(value, (char) => char.charCodeAt(0)).buffer).getFloat64(0, true)),
   boolean: (value) => String(Boolean(value)),
   time: (value) => timeOf(new Map(fieldsOf(value))),
   quantity: (value) => JSON.stringify(decode(new Map(fieldsOf(value)).get(1) ?? "") || "0"),
@@ -116,9 +116,9 @@ function valueOf(value = "", form = "") {
   if (form in READERS) return READERS[form](value);
   if (form.startsWith("[]")) return `[${[...fieldsOf(value)].flatMap(([, item]) => itemsOf(item, form.slice(2))).join(",")}]`;
   if (!form.startsWith("?")) return written(read(value, form));
-  const found = read(value, form.slice(1));
-  const other = found.get("jSONSchemas") ?? found.get("property");
-  return other ? `[${other.join(",")}]` : (found.get("schema") ?? found.get("allows") ?? "false");
+  const fields = read(value, form.slice(1));
+  const other = fields.get("jSONSchemas") ?? fields.get("property");
+  return other ? `[${other.join(",")}]` : (fields.get("schema") ?? fields.get("allows") ?? "false");
 }
 
 function timeOf(parts) {

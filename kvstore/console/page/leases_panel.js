@@ -64,8 +64,8 @@ export class LeasesPanel {
   /** Fetch a lease with its keys; null if the user lacks permission. `left` is -1 if it has expired. */
   async #lease(id) {
     try {
-      const found = await this.#api.call("lease/timetolive", { ID: id, keys: true });
-      return { id, left: Number(found.TTL ?? 0), granted: Number(found.grantedTTL ?? 0), keys: (found.keys ?? []).map(fromBase64) };
+      const lease = await this.#api.call("lease/timetolive", { ID: id, keys: true });
+      return { id, left: Number(lease.TTL ?? 0), granted: Number(lease.grantedTTL ?? 0), keys: (lease.keys ?? []).map(fromBase64) };
     } catch (error) {
       if (error.isDenied) return null;
       throw error;

@@ -8,7 +8,7 @@ const LINE_END = /\r\n|\r|\n/g;
 export function withLineEnds(original, edited) {
   if (!original.includes("\r")) return edited;
   const ends = original.match(LINE_END);
-  const count = (end) => ends.filter((one) => one === end).length;
+  const count = (end) => ends.filter((other) => other === end).length;
   const usual = ["\r\n", "\n", "\r"].sort((a, b) => count(b) - count(a))[0];
   const parts = [];
   const replaced = []; // the endings of removed lines, which the lines that replace them inherit

@@ -13,7 +13,7 @@ const WORDS = { "-": "removed: ", "+": "added: ", " ": "" };
 /** Return an element with the diff of two values; null means that the key is absent. */
 export function changeOf(before, after) {
   const formats = [before, after].filter((value) => value !== null).map((value) => formatsOf(value)[0]);
-  const format = formats.every((one) => one === formats[0]) ? formats[0] : formats.includes("hex") ? "hex" : "text";
+  const format = formats.every((other) => other === formats[0]) ? formats[0] : formats.includes("hex") ? "hex" : "text";
   const text = (value) => (value === null ? "" : inFormat(value, format).slice(0, TEXT_MAX));
   if (before === null || after === null) {
     const sign = before === null ? "+" : "-";

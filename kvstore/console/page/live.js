@@ -91,7 +91,7 @@ export class Live {
   async #watch(followers) {
     const stopping = new AbortController();
     this.#stopping = stopping;
-    const owners = followers.flatMap((one) => one.ranges.map(() => one));
+    const owners = followers.flatMap((follower) => follower.ranges.map(() => follower));
     const creates = followers.flatMap(({ ranges }) => ranges).map((range, i) => ({ create_request: { ...range, watch_id: i + 1 } }));
     const sent = performance.now();
     let waiting = creates.length;
@@ -118,7 +118,7 @@ export class Live {
 }
 
 async function refresh(followers, revision) {
-  for (const one of followers) {
-    if (one.since < revision) one.since = Math.max(one.since, (await one.refresh()) ?? 0);
+  for (const follower of followers) {
+    if (follower.since < revision) follower.since = Math.max(follower.since, (await follower.refresh()) ?? 0);
   }
 }

@@ -14,12 +14,12 @@ export const CHARTS = [
 
 /** Parse the Prometheus text format into values by name, summed over labels. */
 export function readMetrics(text) {
-  const found = new Map();
+  const totals = new Map();
   for (const line of text.split("\n")) {
     const match = /^([a-zA-Z_:]+)(?:\{.*\})? (\S+)/.exec(line);
-    if (match && !match[1].endsWith("_bucket")) found.set(match[1], (found.get(match[1]) ?? 0) + Number(match[2]));
+    if (match && !match[1].endsWith("_bucket")) totals.set(match[1], (totals.get(match[1]) ?? 0) + Number(match[2]));
   }
-  return found;
+  return totals;
 }
 
 /** Return a chart's value between two scrapes: a rate per second, or a mean in milliseconds. */

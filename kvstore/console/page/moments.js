@@ -44,7 +44,7 @@ export class Moments {
 
   /** Return a Map from revisions to their times, omitting the unknown ones. */
   async of(revisions) {
-    const missing = [...new Set(revisions)].filter((one) => one && !this.#times.has(one)).slice(0, 1000);
+    const missing = [...new Set(revisions)].filter((revision) => revision && !this.#times.has(revision)).slice(0, 1000);
     if (missing.length > 0) {
       const response = await this.#query({ revisions: missing.map(String) });
       for (const { revision, unix_ms: time } of response?.revisions ?? []) {

@@ -42,16 +42,16 @@ export class Outline {
 
   /** Return `count` rows starting at `first`. A row in a gap has its offset in the gap. */
   rows(first, count) {
-    const found = [];
+    const rows = [];
     let skipped = 0;
     const walk = (level, depth) => {
       for (const [index, part] of level.parts.entries()) {
-        if (found.length >= count) return;
+        if (rows.length >= count) return;
         const length = part.kind === GAP ? part.count : 1;
         const skip = Math.min(length, first - skipped);
         skipped += skip;
-        for (let i = skip; i < length && found.length < count; i++) {
-          found.push({ part, level, index, depth, offset: i });
+        for (let i = skip; i < length && rows.length < count; i++) {
+          rows.push({ part, level, index, depth, offset: i });
         }
         if (part.isOpen) {
           const inside = sizeOf(part.level);
@@ -61,7 +61,7 @@ export class Outline {
       }
     };
     walk(this.top, 0);
-    return found;
+    return rows;
   }
 
   /** Return the row index of a key or folder; -1 if it is not loaded. */
@@ -84,14 +84,14 @@ export class Outline {
   /** Return the deepest part that covers `key`, with its level; null if there is none. */
   around(key) {
     let level = this.top;
-    let found = null;
+    let place = null;
     while (level !== null) {
       const part = level.parts.find(({ from, end }) => from <= key && isBefore(key, end));
       if (part === undefined) break;
-      found = { part, level, offset: 0 };
+      place = { part, level, offset: 0 };
       level = part.isOpen ? part.level : null;
     }
-    return found;
+    return place;
   }
 
   open(folder) {
@@ -121,8 +121,8 @@ export class Outline {
    * of new and modified parts.
    */
   absorb(level, from, end, response, { place = null, now = 0 } = {}) {
-    const found = this.#grouped(level, response.keys);
-    const last = found.at(-1);
+    const loaded = this.#grouped(level, response.keys);
+    const last = loaded.at(-1);
     const covered = response.hasMore && last ? last.end : end;
     const old = new Map();
     const before = [];
@@ -139,13 +139,13 @@ export class Outline {
       }
     }
     if (last?.kind === FOLDER) last.isPartial = response.hasMore;
-    for (const part of found) {
+    for (const part of loaded) {
       keep(old.get(part.from), part, now);
       if (part.kind === FOLDER && !part.isOpen && this.opened.has(part.from)) this.open(part);
     }
     const rest = response.count - response.keys.length;
     if (isBefore(covered, end) && covered !== end && rest > 0) after.unshift(newGap(covered, end, rest));
-    level.parts = [...before, ...found, ...after];
+    level.parts = [...before, ...loaded, ...after];
     return response.hasMore && last?.kind === FOLDER ? last : null;
   }
 
@@ -216,22 +216,22 @@ export class Outline {
   }
 
   #grouped(level, keys) {
-    const found = [];
+    const parts = [];
     for (const kv of keys) {
-      const last = found.at(-1);
+      const last = parts.at(-1);
       if (last?.kind === FOLDER && isBefore(kv.key, last.end)) {
         last.count += 1;
         continue;
       }
       const cut = this.separator ? kv.key.indexOf(this.separator, level.base.length) : -1;
       if (cut < 0) {
-        found.push({ kind: KEY, from: kv.key, end: `${kv.key}\0`, kv });
+        parts.push({ kind: KEY, from: kv.key, end: `${kv.key}\0`, kv });
       } else {
         const name = kv.key.slice(0, cut + this.separator.length);
-        found.push(newFolder(name, prefixEnd(name), 1));
+        parts.push(newFolder(name, prefixEnd(name), 1));
       }
     }
-    return found;
+    return parts;
   }
 }
 

@@ -24,11 +24,11 @@ function rangeOf(grant) {
 }
 
 function merged(ranges) {
-  const found = [];
+  const joined = [];
   for (const range of ranges.sort((a, b) => (a.from < b.from ? -1 : 1))) {
-    const last = found.at(-1);
-    if (!last || (last.end !== null && last.end < range.from)) found.push(range);
+    const last = joined.at(-1);
+    if (!last || (last.end !== null && last.end < range.from)) joined.push(range);
     else if (last.end !== null && !isBefore(range.end, last.end)) last.end = range.end;
   }
-  return found;
+  return joined;
 }

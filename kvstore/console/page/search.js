@@ -30,17 +30,17 @@ export class Search {
       const range = this.#ranges[0];
       const { keys, hasMore } = await this.#read(range.from, range.end, signal);
       if (signal.aborted) return;
-      const found = [];
+      const matches = [];
       let used = 0;
-      while (used < keys.length && found.length < room) {
+      while (used < keys.length && matches.length < room) {
         const { key } = keys[used++];
-        if (shownKey(key).toLowerCase().includes(this.wanted)) found.push(key);
+        if (shownKey(key).toLowerCase().includes(this.wanted)) matches.push(key);
       }
       this.searched += used;
-      room -= found.length;
+      room -= matches.length;
       if (used > 0 && (hasMore || used < keys.length)) range.from = `${keys[used - 1].key}\0`;
       else this.#ranges.shift();
-      yield found;
+      yield matches;
     }
   }
 }

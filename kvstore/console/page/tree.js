@@ -168,8 +168,8 @@ export class Tree {
       const count = (ranges) => this.#count(ranges, revision);
       const wanted = isEnd ? Math.max(0, part.count - BACK_KEYS) : offset;
       const slack = isEnd ? BACK_KEYS / 2 : Math.max(PAGE_KEYS / 4, part.count / 500);
-      const found = await seek({ from, end: part.end, wanted, slack, count });
-      from = this.#outline.startOf(found.key, level, part);
+      const sought = await seek({ from, end: part.end, wanted, slack, count });
+      from = this.#outline.startOf(sought.key, level, part);
       if (isEnd) limit = 2 * BACK_KEYS;
       else place = offset;
     }
@@ -185,7 +185,7 @@ export class Tree {
       request_range: { ...rangeOf(from, end), count_only: true, revision },
     }));
     const response = await this.#api.txn([], requests);
-    return response.responses.map((one) => Number(one.response_range.count ?? 0));
+    return response.responses.map((reply) => Number(reply.response_range.count ?? 0));
   }
 
   /** Fall back to the ranges that the user has permission to read. */
@@ -219,11 +219,11 @@ export class Tree {
     this.#asOf = Number(response.header.revision);
     const now = Date.now();
     for (const [i, { level, from, end, folder }] of queries.entries()) {
-      const found = readRange(response.responses[i].response_range);
+      const listing = readRange(response.responses[i].response_range);
       if (folder) {
-        if (level.parts.includes(folder)) outline.setCount(level, folder, found.count, now);
+        if (level.parts.includes(folder)) outline.setCount(level, folder, listing.count, now);
       } else {
-        const open = outline.absorb(level, from, end, found, { now });
+        const open = outline.absorb(level, from, end, listing, { now });
         if (open) outline.setCount(level, open, await this.#api.count(open.from, open.end));
       }
     }
@@ -319,10 +319,10 @@ export class Tree {
 
   /** Open the next folder on the path to the goal, or focus the goal's row. */
   #approach() {
-    const found = this.#outline.around(this.#goal);
-    if (found?.part.kind === GAP) return; // loaded next
-    if (found?.part.kind === FOLDER && !found.part.isOpen) {
-      this.#outline.open(found.part);
+    const place = this.#outline.around(this.#goal);
+    if (place?.part.kind === GAP) return; // loaded next
+    if (place?.part.kind === FOLDER && !place.part.isOpen) {
+      this.#outline.open(place.part);
       this.scroller.length = this.#outline.size;
       return;
     }

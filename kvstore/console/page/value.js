@@ -132,7 +132,7 @@ export class ValuePanel {
       h(
         "div",
         { class: "actions" },
-        h("div", { class: "choice", role: "group", "aria-label": "Format" }, formats.map((one) => this.#formatButton(one, one === format))),
+        h("div", { class: "choice", role: "group", "aria-label": "Format" }, formats.map((choice) => this.#formatButton(choice, choice === format))),
         h("span", { class: "space" }),
         !this.#mayWrite && !this.#revision && h("span", { class: "badge", title: "Your roles do not allow writing this key." }, "read-only"),
         this.#historyButton(),

@@ -45,6 +45,6 @@ async function change(api, key, seen, operation) {
   const response = await api.txn([isUnchanged(key, seen)], [operation], [read]);
   const asOf = Number(response.header.revision);
   if (response.succeeded) return { isDone: true, asOf };
-  const found = response.responses[0].response_range.kvs?.[0];
-  return { isDone: false, asOf, now: found ? readKeyValue(found) : null };
+  const current = response.responses[0].response_range.kvs?.[0];
+  return { isDone: false, asOf, now: current ? readKeyValue(current) : null };
 }
