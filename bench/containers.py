@@ -71,7 +71,7 @@ def _round(home: Path, registry: Registry) -> tuple[float, float]:
 @click.option("--rounds", type=click.IntRange(1), default=5, show_default=True)
 def main(rounds: int) -> None:
     """Measure, in a network namespace of its own."""
-    missing = [one for one in (*_NEEDED, *_FOR_THE_PAGE) if shutil.which(one) is None]
+    missing = [name for name in (*_NEEDED, *_FOR_THE_PAGE) if shutil.which(name) is None]
     if missing or os.geteuid():
         raise click.ClickException(f"missing: {', '.join(missing) or 'root'}")
     if "KVSTORE_OWN_NETWORK" not in os.environ:

@@ -279,11 +279,11 @@ def report_clusters(directory: Path, rounds: int, seconds: float) -> None:
     for title, (syncs, kind) in SYSTEMS.items():
         with cluster(kind, directory) as nodes:
             failovers = [failover_s(nodes) for _ in range(rounds)]
-            one, many = (
+            single, many = (
                 spread([puts_per_s(nodes, count, seconds) for _ in range(rounds)], ",.0f")
                 for count in (1, IN_FLIGHT)
             )
-        print(f"| {title} | {syncs} | {one} | {many} | {spread(failovers, '.2f')} |", flush=True)
+        print(f"| {title} | {syncs} | {single} | {many} | {spread(failovers, '.2f')} |", flush=True)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

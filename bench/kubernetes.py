@@ -237,14 +237,14 @@ def store(program: Program, directory: Path) -> Iterator[str]:
 
 def memory_mib() -> Metrics:
     """Return the anonymous memory of the servers that this process has started."""
-    found = {"API server memory, MiB": 0.0, "store memory, MiB": 0.0}
+    memory = {"API server memory, MiB": 0.0, "store memory, MiB": 0.0}
     for pid in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
         name = "API server memory, MiB" if b"apiserver" in command else "store memory, MiB"
         for line in Path(f"/proc/{pid}/status").read_text().splitlines():
             if line.startswith("RssAnon:"):
-                found[name] += int(line.split()[1]) / 1024
-    return found
+                memory[name] += int(line.split()[1]) / 1024
+    return memory
 
 
 def run(

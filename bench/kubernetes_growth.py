@@ -67,16 +67,16 @@ class Spent(NamedTuple):
 
 def spent() -> dict[str, Spent]:
     """Return the resource usage of each server that this process has started."""
-    found = {}
+    by_program = {}
     for pid in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         command = Path(f"/proc/{pid}/cmdline").read_text()
-        name = next((one for part, one in PROGRAMS.items() if part in command), None)
+        name = next((program for part, program in PROGRAMS.items() if part in command), None)
         if name is not None:
             times = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
             status = Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2]
             cpu_s = sum(map(int, times)) / os.sysconf("SC_CLK_TCK")
-            found[name] = Spent(cpu_s, int(status.split()[0]) / 1024)
-    return found
+            by_program[name] = Spent(cpu_s, int(status.split()[0]) / 1024)
+    return by_program
 
 
 def settled() -> dict[str, Spent]:
@@ -86,7 +86,7 @@ def settled() -> dict[str, Spent]:
     while time.monotonic() < deadline:
         time.sleep(QUIET_S)
         after = spent()
-        if sum(after[one].cpu_s - before[one].cpu_s for one in after) < QUIET_CORES * QUIET_S:
+        if sum(after[name].cpu_s - before[name].cpu_s for name in after) < QUIET_CORES * QUIET_S:
             return after
         before = after
     raise TimeoutError("the servers are still busy")
@@ -152,9 +152,9 @@ def add_services(client: KubeClient, size: Size) -> None:
         slices = client.get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices")
         return sum(
             bool(endpoint["conditions"].get("ready"))
-            for one in slices["items"]
-            if one["metadata"]["name"].startswith("app-")
-            for endpoint in one["endpoints"] or ()
+            for item in slices["items"]
+            if item["metadata"]["name"].startswith("app-")
+            for endpoint in item["endpoints"] or ()
         )
 
     wanted = size.services * (size.pods // size.services)
@@ -180,15 +180,15 @@ def run(
             idle_nodes(directory, config, -(-size.pods // PODS_OF_A_NODE)),
         ):
             before = settled()
-            results |= {f"empty: {name} memory, MiB": one.mib for name, one in before.items()}
+            results |= {f"empty: {name} memory, MiB": used.mib for name, used in before.items()}
             for what, grow in (("kinds", add_kinds), ("pods", add_services)):
                 started = time.perf_counter()
                 grow(client, size)
                 results[f"{what}: time until ready, s"] = time.perf_counter() - started
                 after = settled()
-                for name, one in after.items():
-                    results[f"{what}: {name} CPU time, s"] = one.cpu_s - before[name].cpu_s
-                    results[f"{what}: {name} memory, MiB"] = one.mib
+                for name, used in after.items():
+                    results[f"{what}: {name} CPU time, s"] = used.cpu_s - before[name].cpu_s
+                    results[f"{what}: {name} memory, MiB"] = used.mib
                 before = after
     shutil.rmtree(directory)
     return results

@@ -97,15 +97,15 @@ def measure(program: Program, sizes: list[int], rounds: int, directory: Path) ->
             server.prepare(put)
             server.measure(put, warm_up_s=SETTLING_S, seconds=1)
             servers.append(server)
-        found = [list(map(one_round, servers, sizes)) for _ in range(rounds)]
-    return [list(of_one) for of_one in zip(*found, strict=True)]
+        by_round = [list(map(one_round, servers, sizes)) for _ in range(rounds)]
+    return [list(of_one) for of_one in zip(*by_round, strict=True)]
 
 
 def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
     """Return a store's table row, with its throughput relative to that of `first`."""
 
     def rate(of: Callable[[Round], Measurement]) -> str:
-        rates = [of(one).load.rate for one in rounds]
+        rates = [of(round_).load.rate for round_ in rounds]
         text = f"{median(rates):,.0f}"
         if rounds is first:
             return text
@@ -115,10 +115,10 @@ def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
     cells = (
         f"{keys:,}",
         name,
-        rate(lambda one: one.puts),
-        f"{median(one.puts.load.p99_ms for one in rounds):.0f}",
-        rate(lambda one: one.reads),
-        f"{median(one.page_ms for one in rounds):.2f}",
+        rate(lambda round_: round_.puts),
+        f"{median(round_.puts.load.p99_ms for round_ in rounds):.0f}",
+        rate(lambda round_: round_.reads),
+        f"{median(round_.page_ms for round_ in rounds):.2f}",
         f"{rounds[-1].puts.anonymous_mib:,.0f}",
     )
     return f"| {' | '.join(cells)} |"
@@ -135,9 +135,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     print(f"{host.commit}, values of 200 bytes, 256 in flight, pages of {PAGE_KEYS}")
     print("| keys | | puts/s | p99 ms | reads/s | page ms | MiB |\n|---|---|---|---|---|---|---|")
     for name, program in (("etcd", reference(None)), ("kvstore", KVSTORED)):
-        found = measure(program, given.keys, given.rounds, given.directory)
-        for keys, rounds in zip(given.keys, found, strict=True):
-            print(line(name, keys, rounds, found[0]), flush=True)
+        by_size = measure(program, given.keys, given.rounds, given.directory)
+        for keys, rounds in zip(given.keys, by_size, strict=True):
+            print(line(name, keys, rounds, by_size[0]), flush=True)
     return 0
 
 

@@ -104,7 +104,7 @@ async def compare(
     given: argparse.Namespace, workload: Workload, cluster: ClusterProcess, endpoint: str
 ) -> list[tuple[Rate, Rate]]:
     """Return the results of each round, without and with open tabs."""
-    found = []
+    pairs = []
     url = f"http://{endpoint}/ui/#/keys/{quote(workload.key(0), safe='')}"
 
     async def rate() -> Rate:
@@ -130,14 +130,14 @@ async def compare(
             await asyncio.to_thread(pages.open)
             beside = await rate()
             requests = await asyncio.to_thread(pages.close)
-            found.append((alone, beside))
+            pairs.append((alone, beside))
             print(
                 f"  {alone.puts_per_s:,.0f} puts/s, {beside.puts_per_s:,.0f} with "
                 f"{given.pages} tabs ({requests} requests); {alone.cpu_us:.0f} µs CPU per put, "
                 f"{beside.cpu_us:.0f} with tabs",
                 flush=True,
             )
-    return found
+    return pairs
 
 
 def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:

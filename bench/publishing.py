@@ -55,7 +55,9 @@ def publish(results: Results, root: Path) -> list[Path]:
     else:
         markers = PRODUCTION
         tables = {README: _readme_table(results), PERFORMANCE: _production_table(results)}
-    texts = {root / path: _with_table(root / path, one, markers) for path, one in tables.items()}
+    texts = {
+        root / path: _with_table(root / path, table, markers) for path, table in tables.items()
+    }
     for path, text in texts.items():
         path.write_text(text)
     return list(texts)
@@ -115,8 +117,10 @@ def flaw(results: Results) -> str:
     """Say how a run falls short of what the documents describe; empty if it does not."""
     cells = set(results.cells)
     if _is_of_workloads(results):
-        needed = [one for one in load_workloads().values() if one.driver != Driver.ETCD_BENCHMARK]
-        main = {(one.name, level) for one in needed for level in one.default_levels}
+        needed = [
+            load for load in load_workloads().values() if load.driver != Driver.ETCD_BENCHMARK
+        ]
+        main = {(load.name, level) for load in needed for level in load.default_levels}
         return "" if main <= cells else "it lacks some of the main workloads"
     if missing := [name for name, row in ROWS.items() if not cells.issuperset(row.cells)]:
         return f"it lacks rows of `make bench`: {', '.join(missing)}"

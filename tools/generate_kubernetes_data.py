@@ -75,13 +75,13 @@ class Source:
     @cached_property
     def types(self) -> Types:
         """The types of the stable API versions, and of the others that can be served."""
-        found = Types()
+        parsed = Types()
         for name, pattern in MODULES.items():
             root = self.module(name)
             for directory in sorted(root.glob(pattern)):
                 if self._is_wanted(directory) and (directory / "generated.proto").exists():
-                    found.read(directory, f"k8s.io/{name}/{directory.relative_to(root)}")
-        return found
+                    parsed.read(directory, f"k8s.io/{name}/{directory.relative_to(root)}")
+        return parsed
 
     def _is_wanted(self, package: Path) -> bool:
         served = f"api/discovery/apis__{package.parent.name}.*__{package.name}.json"
@@ -90,14 +90,14 @@ class Source:
     @cached_property
     def structs(self) -> Mapping[str, list[Field]]:
         """The structs of stable and beta versions, and those of alpha versions that they use."""
-        known, found = self.types.structs, {}
+        known, reached = self.types.structs, {}
         waiting = [name for name in known if "alpha" not in name.split(".")[-2]]
         while waiting:
             name = self.types.resolved(waiting.pop())
-            if name in known and name not in found:
-                found[name] = known[name]
+            if name in known and name not in reached:
+                reached[name] = known[name]
                 waiting += [field.type for field in known[name]]
-        return found
+        return reached
 
     @cached_property
     def gates(self) -> Mapping[str, Mapping[str, Any]]:
@@ -128,10 +128,10 @@ def resources(source: Source) -> Rows:
     for file in (source.root / "api" / "discovery").glob("api*__v*.json"):
         document = json.loads(file.read_bytes())
         group, _, version = document["groupVersion"].rpartition("/")
-        for one in document["resources"]:
+        for resource in document["resources"]:
             yield (
-                f"{group}/{version}/{one['name']}",
-                f"{one['kind']} {one.get('storageVersionHash', '')}".strip(),
+                f"{group}/{version}/{resource['name']}",
+                f"{resource['kind']} {resource.get('storageVersionHash', '')}".strip(),
             )
 
 
@@ -139,7 +139,7 @@ def go_fields(source: Source) -> Rows:
     """Yield the encoded fields of each struct."""
     for name, fields in source.structs.items():
         words, expected = [], 1
-        for number, field in sorted({one.number: one for one in fields if one.number}.items()):
+        for number, field in sorted({item.number: item for item in fields if item.number}.items()):
             place = "" if number == expected else f":{number}"
             expected = number + 1
             if field.name:
@@ -226,14 +226,17 @@ def roles(source: Source) -> Rows:
 
 def _rule(rule: Mapping[str, list[str]]) -> str:
     parts = ("verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs")
-    return " | ".join(" ".join(one or "-" for one in rule[part]) for part in parts if part in rule)
+    return " | ".join(
+        " ".join(word or "-" for word in rule[part]) for part in parts if part in rule
+    )
 
 
 def role_bindings(source: Source) -> Rows:
     """Yield the role and the subjects of the default bindings."""
     for key, binding in _policy(source, "role-bindings"):
         subjects = [
-            f"{one['kind']}:{_key(one).removeprefix('/')}" for one in binding.get("subjects", ())
+            f"{subject['kind']}:{_key(subject).removeprefix('/')}"
+            for subject in binding.get("subjects", ())
         ]
         yield key, " ".join([binding["roleRef"]["name"], *subjects])
 
@@ -288,8 +291,8 @@ def gate_lines(sources: list[Source]) -> Iterator[str]:
     """Yield the lines of `feature_gates.txt`."""
     yield "# t, f: the default. T, F: locked to it. '.': the release does not have the gate."
     states = [dict(gate_states(source)) for source in sources]
-    for name in sorted({name for one in states for name in one}):
-        yield f"{name} {''.join(one.get(name, '.') for one in states)}"
+    for name in sorted({name for gates in states for name in gates}):
+        yield f"{name} {''.join(gates.get(name, '.') for gates in states)}"
 
 
 def main() -> None:

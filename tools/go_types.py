@@ -74,11 +74,11 @@ class Types:
 
     def flattened(self, name: str) -> Iterator[Field]:
         """Yield the fields that a struct has in JSON, including those of embedded structs."""
-        for one in self.structs.get(self.resolved(name), ()):
-            if one.name:
-                yield one
+        for member in self.structs.get(self.resolved(name), ()):
+            if member.name:
+                yield member
             else:
-                yield from self.flattened(one.type)
+                yield from self.flattened(member.type)
 
 
 def definition_prefix(import_path: str) -> str:

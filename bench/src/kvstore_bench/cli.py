@@ -126,14 +126,14 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
 
     workloads = _possible(_chosen(names, profile))
     if in_flight:
-        some = [one for one in workloads if one.against == "in_flight"]
-        workloads = [replace(one, levels=in_flight) for one in some]
+        some = [workload for workload in workloads if workload.against == "in_flight"]
+        workloads = [replace(workload, levels=in_flight) for workload in some]
     if members:
-        workloads = [replace(one, members=members) for one in workloads]
+        workloads = [replace(workload, members=members) for workload in workloads]
     directory = directory or Path(tempfile.gettempdir())
     peer = found_reference(etcd_path)
     host = announced(directory, peer)
-    if not h2load.is_available() and any(one.takes_h2load for one in workloads):
+    if not h2load.is_available() and any(workload.takes_h2load for workload in workloads):
         click.echo("h2load not found (Debian: nghttp2-client); using the Python load generator")
     report = Report(host, version(peer), profile or "default", out)
     programs = {REFERENCE: peer, OURS: peer if etcd_twice else KVSTORED}
@@ -340,14 +340,14 @@ def _possible(workloads: "list[Workload]") -> "list[Workload]":
     from kvstore_bench.reference import benchmark_program
     from kvstore_bench.workload import Driver
 
-    left_out = [one for one in workloads if one.driver is Driver.ETCD_BENCHMARK]
+    left_out = [workload for workload in workloads if workload.driver is Driver.ETCD_BENCHMARK]
     if not left_out or benchmark_program() is not None:
         return workloads
     why = "etcd's `benchmark` tool not found (set KVSTORE_ETCD_BENCHMARK)"
     if len(left_out) == len(workloads):
         raise click.ClickException(why)
-    click.echo(f"{why}; skipping {', '.join(one.name for one in left_out)}")
-    return [one for one in workloads if one not in left_out]
+    click.echo(f"{why}; skipping {', '.join(workload.name for workload in left_out)}")
+    return [workload for workload in workloads if workload not in left_out]
 
 
 def _chosen(names: tuple[str, ...], profile: str | None) -> "list[Workload]":

@@ -28,8 +28,8 @@ def counted(ordered_us: list[int]) -> Latencies:
 def together(rounds: Iterable[Latencies]) -> Latencies:
     """Merge histograms."""
     total = Counter[int]()
-    for one in rounds:
-        total.update(one)
+    for counts in rounds:
+        total.update(counts)
     return total
 
 

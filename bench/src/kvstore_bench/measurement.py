@@ -299,19 +299,19 @@ def _is_right(call: Call, response: bytes, workload: Workload) -> bool:
                 return len(done.responses) == len(request.success)
             if workload.shape is Shape.CREATE_OR_PUT:
                 return [op.HasField("response_put") for op in done.responses] == [True]
-            found = [op.response_range.kvs[0].key for op in done.responses]
-            return found == [one.request_range.key for one in request.failure] != []
+            keys_read = [op.response_range.kvs[0].key for op in done.responses]
+            return keys_read == [op.request_range.key for op in request.failure] != []
         case rpc_pb2.LeaseGrantRequest():
             return rpc_pb2.LeaseGrantResponse.FromString(response).TTL == request.TTL
         case _:
             return rpc_pb2.PutResponse.FromString(response).header.revision > 1
 
 
-def _holds(request: rpc_pb2.RangeRequest, found: rpc_pb2.RangeResponse, keys: int) -> bool:
+def _holds(request: rpc_pb2.RangeRequest, response: rpc_pb2.RangeResponse, keys: int) -> bool:
     if not request.range_end:
-        return [one.key for one in found.kvs] == [request.key]
+        return [kv.key for kv in response.kvs] == [request.key]
     expected = 0 if request.count_only else min(keys, request.limit or keys)
-    return found.count == keys and len(found.kvs) == expected
+    return response.count == keys and len(response.kvs) == expected
 
 
 def fill(endpoint: Endpoint, workload: Workload) -> None:

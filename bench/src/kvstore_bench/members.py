@@ -129,17 +129,17 @@ class Members:
 
     def leader(self) -> int:
         """Wait until all members agree on a leader, and return its index."""
-        found: list[int] = []
+        indexes: list[int] = []
 
         def is_found() -> bool:
             responses = [client.status() for client in self._clients]
             ids = [response.header.member_id for response in responses]
             leaders = {response.leader for response in responses}
-            found[:] = [ids.index(one) for one in leaders if one in ids]
-            return len(leaders) == len(found) == 1
+            indexes[:] = [ids.index(leader) for leader in leaders if leader in ids]
+            return len(leaders) == len(indexes) == 1
 
         wait_until(is_found, timeout_s=START_TIMEOUT_S, what="a leader")
-        return found[0]
+        return indexes[0]
 
     def client(self, endpoint: str) -> Client:
         """Return an administrator's client, with a timeout long enough for a compaction."""
@@ -239,7 +239,7 @@ class Members:
             *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
             f"--listen-peer-urls={peers[number]}",
             f"--initial-advertise-peer-urls={peers[number]}",
-            f"--initial-cluster={','.join(f'm{one}={url}' for one, url in enumerate(peers))}",
+            f"--initial-cluster={','.join(f'm{at}={url}' for at, url in enumerate(peers))}",
             f"--initial-cluster-token={self._directory.name}",
             *self._flags,
         ]

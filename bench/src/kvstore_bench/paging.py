@@ -31,8 +31,8 @@ class Pages(Conversation):
         left = keys.keys - self._seen
         size = min(left, self._request.limit)
         if (page.count, len(page.kvs), page.more) != (left, size, size < left):
-            found = f"{len(page.kvs)} of {page.count} keys"
-            raise LoadFailed(f"a page has {found} where {left} are left")
+            contents = f"{len(page.kvs)} of {page.count} keys"
+            raise LoadFailed(f"a page has {contents} where {left} are left")
         last = page.kvs[-1].key
         self._seen += size
         if last != keys.key(self._seen - 1):
@@ -51,7 +51,7 @@ def read_pages(endpoint: Endpoint, workload: Workload) -> Load:
     started, cpu_started = time.perf_counter(), time.process_time()
     took_s = own_client.send_all(endpoint, Pages(workload), 1, TIMEOUT_S)
     return Load.of(
-        [int(1e6 * one) for one in took_s],
+        [int(1e6 * seconds) for seconds in took_s],
         seconds=time.perf_counter() - started,
         driver="own",
         driver_cpu_s=time.process_time() - cpu_started,

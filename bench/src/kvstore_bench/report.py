@@ -102,9 +102,13 @@ def number_text(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
 
-def _with_goal(one: Comparison) -> str:
-    goal = "" if one.goal is None else f" ({one.goal:g}x{', missed' if one.is_missed else ''})"
-    return f"{one.label}{one.ratio:.2f}x{goal}"
+def _with_goal(result: Comparison) -> str:
+    goal = (
+        ""
+        if result.goal is None
+        else f" ({result.goal:g}x{', missed' if result.is_missed else ''})"
+    )
+    return f"{result.label}{result.ratio:.2f}x{goal}"
 
 
 def _columns(cell: Cell, side: dict[str, float]) -> str:

@@ -93,10 +93,10 @@ class Results:
     def of(self, cell: Cell, server: str) -> dict[str, float]:
         """Return one server's medians for a cell; the p99 is over all rounds."""
         rounds = self.rounds[cell, server]
-        found = {name: statistics.median(one[name] for one in rounds) for name in rounds[0]}
+        medians = {name: statistics.median(round_[name] for round_ in rounds) for name in rounds[0]}
         if latencies := self.latencies.get((cell, server)):
-            found["p99_ms"] = percentile_ms(latencies, 0.99)
-        return found
+            medians["p99_ms"] = percentile_ms(latencies, 0.99)
+        return medians
 
     def ratio(self, cell: Cell) -> float:
         """Return kvstore's throughput divided by etcd's."""
@@ -121,20 +121,20 @@ class Results:
         rates = self._ratios(cell, "rate", OURS, REFERENCE)
         if workload is None:
             return [Comparison("rate", self.ratio(cell), None, rates)]
-        found = [Comparison("rate", statistics.median(rates), workload.goals.get(level), rates)]
+        compared = [Comparison("rate", statistics.median(rates), workload.goals.get(level), rates)]
         if workload.has_latencies:
             p99 = self.of(cell, REFERENCE)["p99_ms"] / self.of(cell, OURS)["p99_ms"]
             each = self._ratios(cell, "p99_ms", REFERENCE, OURS)
-            found.append(Comparison("p99", p99, workload.latency_goals.get(level), each))
+            compared.append(Comparison("p99", p99, workload.latency_goals.get(level), each))
         if level in workload.memory_goals:
             each = self._ratios(cell, "anonymous_mib", REFERENCE, OURS)
             memory = statistics.median(each)
-            found.append(Comparison("memory", memory, workload.memory_goals[level], each))
-        return found
+            compared.append(Comparison("memory", memory, workload.memory_goals[level], each))
+        return compared
 
     def is_close(self, cell: Cell) -> bool:
         """Whether the rounds disagree about one of the cell's goals."""
-        return any(one.is_close for one in self.comparisons(cell))
+        return any(comparison.is_close for comparison in self.comparisons(cell))
 
     def round_count(self, cell: Cell) -> int:
         """Return the number of rounds in which both servers were measured."""
@@ -143,15 +143,15 @@ class Results:
     def missed_goals(self) -> list[str]:
         """Describe the results that are below their workload's goals."""
         return [
-            f"{cell[0]} at {cell[1]}: {one.what} {one.ratio:.2f}x, goal {one.goal}x"
+            f"{cell[0]} at {cell[1]}: {result.what} {result.ratio:.2f}x, goal {result.goal}x"
             for cell in self.cells
-            for one in self.comparisons(cell)
-            if one.is_missed
+            for result in self.comparisons(cell)
+            if result.is_missed
         ]
 
     def _ratios(self, cell: Cell, name: str, above: str, below: str) -> list[float]:
         pairs = zip(self.rounds[cell, above], self.rounds[cell, below], strict=False)
-        return [one[name] / other[name] for one, other in pairs]
+        return [own[name] / other[name] for own, other in pairs]
 
 
 def load_results(file: Path) -> Results:

@@ -91,11 +91,11 @@ def run(
         MemberDidNotStart: a server exited, or was not ready in time.
         LoadFailed: a request failed.
     """
-    cells = sum(len(one.levels) * min(profile.rounds, one.rounds_max) for one in workloads)
+    cells = sum(len(load.levels) * min(profile.rounds, load.rounds_max) for load in workloads)
     progress = Progress(2 * cells)
     clusters = defaultdict(list)
-    for one in workloads:
-        clusters[one.members, one.is_secured, one.has_auth].append(one)
+    for workload in workloads:
+        clusters[workload.members, workload.is_secured, workload.has_auth].append(workload)
     for size, is_secured, has_auth in sorted(clusters, key=lambda kind: (-kind[0], kind)):
         some = clusters[size, is_secured, has_auth]
         with ExitStack() as stack:
@@ -160,14 +160,14 @@ def measure_in_rounds(
     cells = [(workload, level) for workload in workloads for level in workload.levels]
     for round_index in range(profile.rounds):
         measure(
-            [(one, level) for one, level in cells if round_index < one.rounds_max],
+            [(load, level) for load, level in cells if round_index < load.rounds_max],
             round_index,
             profile.rounds,
         )
     results = load_results(report.file)
-    close = [(one, level) for one, level in cells if results.is_close((one.name, level))]
+    close = [(load, level) for load, level in cells if results.is_close((load.name, level))]
     if close and profile.further_rounds:
-        print(f"  close to a goal: {', '.join(f'{one.name} at {level}' for one, level in close)}")
+        print(f"  close to a goal: {', '.join(f'{load.name} at {level}' for load, level in close)}")
         progress.add(len(servers) * len(close) * profile.further_rounds)
         total = profile.rounds + profile.further_rounds
         for round_index in range(profile.rounds, total):

@@ -135,7 +135,7 @@ class Updates(Conversation):
         if not response.succeeded:
             self._guesses.discard(first)
             return [
-                encode_varint(one.response_range.kvs[0].mod_revision) for one in response.responses
+                encode_varint(op.response_range.kvs[0].mod_revision) for op in response.responses
             ]
         varint = encode_varint(response.header.revision)
         self._success = serialized.split(varint)

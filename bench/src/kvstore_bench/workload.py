@@ -194,8 +194,8 @@ class Workload:
     def _transaction(self, number: int, sequence: int) -> rpc_pb2.TxnRequest:
         """Return a compare-and-put, with what the shape does if the comparison fails."""
         request = rpc_pb2.TxnRequest()
-        for one in range(number, number + self.together):
-            key = self.key(one)
+        for index in range(number, number + self.together):
+            key = self.key(index)
             match self.shape:
                 case Shape.CREATE_OR_GET | Shape.CREATE_OR_PUT:
                     request.compare.add(key=key, target=_CREATE, result=_EQUAL, create_revision=0)
@@ -203,7 +203,7 @@ class Workload:
                     request.compare.add(key=key, target=_MOD, result=_EQUAL, mod_revision=0)
                 case _:
                     request.compare.add(key=key, target=_VERSION, result=_GREATER, version=0)
-            put = rpc_pb2.PutRequest(key=key, value=self.value(sequence + one))
+            put = rpc_pb2.PutRequest(key=key, value=self.value(sequence + index))
             request.success.add().request_put.CopyFrom(put)
             if self.shape is Shape.CREATE_OR_PUT:
                 request.failure.add().request_put.CopyFrom(put)
@@ -260,7 +260,7 @@ def _goals(table: dict[str, float]) -> dict[int, float]:
 
 def _load(path: Path) -> Workload:
     fields = tomllib.loads(path.read_text())
-    if unknown := fields.keys() - {one.name for one in dataclass_fields(Workload)}:
+    if unknown := fields.keys() - {field.name for field in dataclass_fields(Workload)}:
         raise ValueError(f"{path}: unknown names {sorted(unknown)}")
     lists = {name for name in LEVELLED if isinstance(fields.get(name), list)}
     if len(lists) > 1:

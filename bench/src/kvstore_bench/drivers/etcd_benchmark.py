@@ -51,16 +51,16 @@ class EtcdBenchmark:
             LoadFailed: a request or the tool failed.
         """
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        found = self._summary(requests)
+        summary = self._summary(requests)
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         cpu_s = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
         return Load(
             operations=requests,
-            seconds=found["total_s"],
-            p50_ms=1000 * found["p50_s"],
-            p99_ms=1000 * found["p99_s"],
-            p999_ms=1000 * found["p999_s"],
-            max_ms=1000 * found["max_s"],
+            seconds=summary["total_s"],
+            p50_ms=1000 * summary["p50_s"],
+            p99_ms=1000 * summary["p99_s"],
+            p999_ms=1000 * summary["p999_s"],
+            max_ms=1000 * summary["max_s"],
             latencies={},
             driver="etcd's benchmark",
             driver_cpu_us=1e6 * cpu_s / requests,
@@ -81,7 +81,7 @@ def parse_summary(output: str) -> dict[str, float]:
     Raises:
         LoadFailed: it reports errors, or no requests.
     """
-    found = {name: re.search(pattern, output) for name, pattern in _SUMMARY_FIELDS.items()}
-    if "Error distribution" in output or not all(found.values()):
+    matches = {name: re.search(pattern, output) for name, pattern in _SUMMARY_FIELDS.items()}
+    if "Error distribution" in output or not all(matches.values()):
         raise LoadFailed(f"etcd's benchmark failed:\n{output[-2000:]}")
-    return {name: float(match[1]) for name, match in found.items() if match is not None}
+    return {name: float(match[1]) for name, match in matches.items() if match is not None}

@@ -142,7 +142,7 @@ async def _loop(endpoint: Endpoint, loop: Loop, calls: Iterator[Call]) -> Load:
         await connected(endpoint, calls, len(range(start, in_flight, count)))
         for start in range(count)
     ]
-    connections, endings = [one for one, _ in opened], [ended for _, ended in opened]
+    connections, endings = [client for client, _ in opened], [ended for _, ended in opened]
     try:
         await _pass(loop, connections, endings, loop.warm_up_s)
         for connection in connections:
@@ -151,7 +151,7 @@ async def _loop(endpoint: Endpoint, loop: Loop, calls: Iterator[Call]) -> Load:
         started, cpu_started = time.perf_counter(), time.process_time()
         await _pass(loop, connections, endings, loop.seconds)
         took, cpu_took = time.perf_counter() - started, time.process_time() - cpu_started
-        times_us = [int(1e6 * took_s) for one in connections for took_s in one.took_s]
+        times_us = [int(1e6 * took_s) for client in connections for took_s in client.took_s]
     finally:
         for connection in connections:
             connection.close()
@@ -171,7 +171,7 @@ async def _pass(
     if not loop.arrivals_per_s:
         await _none_ends_within(endings, seconds)
         return
-    arrivals = Arrivals(loop.arrivals_per_s, [one.offer for one in connections])
+    arrivals = Arrivals(loop.arrivals_per_s, [client.offer for client in connections])
     arrivals.start()
     try:
         await _none_ends_within(endings, seconds)
@@ -180,7 +180,7 @@ async def _pass(
     deadline = time.perf_counter() + RESPONSE_TIMEOUT_S
     while True:
         await _none_ends_within(endings, 0.001)  # lets the last offered calls start
-        left = sum(one.in_flight for one in connections)
+        left = sum(client.in_flight for client in connections)
         if not left:
             return
         if time.perf_counter() > deadline:

@@ -174,8 +174,8 @@ class ResponseReader:
         before = (table.maxsize, len(table.dynamic_entries), *list(table.dynamic_entries)[:1])
         fields: dict[str | bytes, str | bytes] = dict(self._decoder.decode(block))
         after = (table.maxsize, len(table.dynamic_entries), *list(table.dynamic_entries)[:1])
-        found = fields.get("grpc-status")
-        status = found if isinstance(found, str) else None
+        field = fields.get("grpc-status")
+        status = field if isinstance(field, str) else None
         if before == after:
             self._statuses[block] = status
         else:
@@ -198,7 +198,7 @@ class ResponseReader:
 
 def _runs(first: _Headers, last: _Headers, lengths: set[int]) -> _Runs:
     headers = re.escape(first.header) + b".{4}" + re.escape(first.block)
-    data = b"|".join(re.escape(header(DATA, 0, one)) + b".{%d}" % (4 + one) for one in lengths)
+    data = b"|".join(re.escape(header(DATA, 0, size)) + b".{%d}" % (4 + size) for size in lengths)
     trailer = re.escape(last.header) + _STREAM + re.escape(last.block)
     response = b"(?:" + headers + b")*(?:" + data + b")" + trailer
     run = b"((?:" + response.replace(_STREAM, b".{4}") + b")*)(?:" + headers + b")*"

@@ -37,11 +37,11 @@ class Row:
 
     def figures(self, results: Results, server: str) -> list[float]:
         """Return a store's figure in each round."""
-        found = [one[self.field] for one in results.rounds[self.cell, server]]
+        values = [round_[self.field] for round_ in results.rounds[self.cell, server]]
         if self.relative_to is None:
-            return found
+            return values
         bases = results.rounds[self.relative_to, server]
-        return [one / base[self.field] for one, base in zip(found, bases, strict=True)]
+        return [value / base[self.field] for value, base in zip(values, bases, strict=True)]
 
     def ratios(self, results: Results) -> list[float]:
         """Return the ratio of each round."""
@@ -53,7 +53,9 @@ class Row:
         if not (self._kept_up(results, REFERENCE) and self._kept_up(results, OURS)):
             return "overloaded"
         judged = self.figures(results, OURS) if self.is_goal_absolute else self.ratios(results)
-        met = [one >= self.goal if self.field == "rate" else one <= self.goal for one in judged]
+        met = [
+            value >= self.goal if self.field == "rate" else value <= self.goal for value in judged
+        ]
         return "met" if all(met) else "unclear" if any(met) else "missed"
 
     def goal_text(self) -> str:
@@ -76,7 +78,7 @@ class Row:
 
     def _kept_up(self, results: Results, server: str) -> bool:
         name, arrivals_per_s = self.cell
-        rates = (one["rate"] for one in results.rounds[self.cell, server])
+        rates = (round_["rate"] for round_ in results.rounds[self.cell, server])
         return name != rounds.AT_A_RATE or min(rates) >= RATE_SHARE_MIN * arrivals_per_s
 
 
@@ -118,4 +120,4 @@ def table(results: Results, rows: Sequence[Row]) -> str:
 def missed_goals(results: Results, rows: Sequence[Row]) -> list[str]:
     """Describe the rows whose goal is not clearly met."""
     verdicts = ((row, row.verdict(results)) for row in rows)
-    return [f"{row.title}, {row.goal_text()}: {one}" for row, one in verdicts if one != "met"]
+    return [f"{row.title}, {row.goal_text()}: {text}" for row, text in verdicts if text != "met"]

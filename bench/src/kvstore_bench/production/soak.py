@@ -46,7 +46,7 @@ def trends(figures: Sequence[Mapping[str, float]]) -> list[Trend]:
     quarter = len(figures) // _QUARTERS
     parts = figures[quarter : 2 * quarter], figures[-quarter:]
     return [
-        Trend(name, *(median(one[name] for one in part) for part in parts)) for name in GROWTH_MAX
+        Trend(name, *(median(row[name] for row in part) for part in parts)) for name in GROWTH_MAX
     ]
 
 
