@@ -217,12 +217,12 @@ def batch_id_of(encoded: bytes) -> BatchId:
 
 def count_operations(entry: bytes) -> int:
     """Return the number of operations in an entry, reading only the batch headers."""
-    position, found = len(ENTRY_FORMAT), 0
+    position, total = len(ENTRY_FORMAT), 0
     while position < len(entry):
         _, _, _, count, body_bytes = _unpack_batch(entry, position)
-        found += count
+        total += count
         position += BATCH_OVERHEAD_BYTES + body_bytes
-    return found
+    return total
 
 
 def check_batch(encoded: bytes) -> BatchId:

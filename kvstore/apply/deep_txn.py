@@ -73,8 +73,8 @@ class _FieldReader:
 
     def fields(self, data: bytes) -> list[RawField]:
         try:
-            found = fields(data, self._spare)
+            parsed = fields(data, self._spare)
         except MalformedProtobuf as error:
             raise DecodeError(str(error)) from error
-        self._spare -= len(found)
-        return found
+        self._spare -= len(parsed)
+        return parsed

@@ -90,8 +90,8 @@ class MeasuredBody:
                 output = Output(tag_of(part.field), self._handoff)
                 output.slice_bytes = _slice_bytes(self._kept_bytes_max)
                 output.has_tail = part.has_tail
-                for found in self._slices(part, output):
-                    yield b"".join(found)
+                for parts in self._slices(part, output):
+                    yield b"".join(parts)
         yield b"".join(waiting)
 
     def _measure_read(self, read: DeferredRead) -> Sliced[None]:

@@ -142,5 +142,5 @@ def _tombstone_bytes(key_sizes: list[int]) -> int:
     """Return the size of a write that needs as much space as the tombstones of these keys."""
     size = sum(key_sizes)
     if size > _LONG_KEY_BYTES and max(key_sizes) > _LONG_KEY_BYTES:
-        size += sum([one for one in key_sizes if one > _LONG_KEY_BYTES])
+        size += sum([key_size for key_size in key_sizes if key_size > _LONG_KEY_BYTES])
     return size

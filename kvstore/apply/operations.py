@@ -163,8 +163,8 @@ class Operations:
             return DeferredRead(
                 self.writer.as_of_now(query), field, has_tail=False, is_checked=True
             )
-        found = self.writer.get(keys.start)
-        return b"" if found is None else self._count_read(repeated_field(field, [found.key_value]))
+        kv = self.writer.get(keys.start)
+        return b"" if kv is None else self._count_read(repeated_field(field, [kv.key_value]))
 
     def _reads_now(self, query: RangeQuery) -> bool:
         return query.keys.is_single and query.revision <= 0 and self.spare_read_bytes > 0
@@ -183,7 +183,7 @@ class Operations:
         return Reply(revision, b"", parts)
 
     def _require(self, key: bytes) -> None:
-        found = self.writer.get(key)
-        if found is None:
+        stored = self.writer.get(key)
+        if stored is None:
             raise KeyNotFound
-        self.meter.add(0, len(found.key_value))
+        self.meter.add(0, len(stored.key_value))

@@ -77,8 +77,8 @@ class PutReplies(Sequence[Outcome]):
     def __getitem__(self, index: slice) -> "PutReplies": ...
 
     def __getitem__(self, index: int | slice) -> "Reply | PutReplies":
-        found = self.revisions[index]
-        return PutReplies(found) if isinstance(found, range) else Reply(found, b"")
+        selected = self.revisions[index]
+        return PutReplies(selected) if isinstance(selected, range) else Reply(selected, b"")
 
 
 def joined(parts: Sequence[Sequence[Outcome]]) -> Sequence[Outcome]:

@@ -283,7 +283,7 @@ class SnapshotBuilder:
 
     def _parse(self, data: bytes) -> tuple[list[tuple[Tree, bytes, bytes]], bytes]:
         """Return the complete, validated items in `data`, and the remaining bytes."""
-        found = []
+        records = []
         offset = 0
         while len(data) - offset >= _ITEM.size:
             key_bytes, value_bytes = _ITEM.unpack_from(data, offset)
@@ -296,9 +296,9 @@ class SnapshotBuilder:
                 self._wanted_bytes = end - offset
                 break
             key = data[key_from:value_from]
-            found.append((self._next_tree(key), key, data[value_from:end]))
+            records.append((self._next_tree(key), key, data[value_from:end]))
             offset = end
-        return found, data[offset:]
+        return records, data[offset:]
 
     def _next_tree(self, key: bytes) -> Tree:
         """Count an item; return its tree."""

@@ -188,8 +188,8 @@ def _compared(compare: rpc_pb2.Compare, keyspace: _Keyspace) -> Iterator[list[by
         keys = KeyRange.of(compare.key, compare.range_end)
         query = RangeQuery(keys=keys, keys_only=compare.target != _Compare.VALUE)
         yield from keyspace.range_slices(query)
-    elif (found := keyspace.get(compare.key)) is not None:
-        yield [found.key_value]
+    elif (stored := keyspace.get(compare.key)) is not None:
+        yield [stored.key_value]
 
 
 def _version_holds(compare: rpc_pb2.Compare, version: KeyValue) -> bool:
@@ -274,8 +274,8 @@ def _execute(branch: _Branch, on: Operations, response: _Response) -> Sliced[Non
     for operation in branch.operations:
         kind = operation.WhichOneof("request")
         if kind == "request_range":
-            found = on.range(range_query(operation.request_range))
-            response.add_operation(_RANGE, on.writer.revision, b"", found)
+            body = on.range(range_query(operation.request_range))
+            response.add_operation(_RANGE, on.writer.revision, b"", body)
         elif kind == "request_put":
             previous = on.put_key(put_of(operation.request_put))
             response.add_operation(_PUT, on.writer.revision, b"", previous)

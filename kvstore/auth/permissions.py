@@ -83,8 +83,8 @@ class UserPermissions:
 
 
 def _granted_keys(permissions: list[auth_pb2.Permission], access: Access) -> Intervals:
-    granted = [one for one in permissions if one.permType in _GRANTS[access]]
-    return Intervals([KeyRange.of(one.key, one.range_end) for one in granted])
+    granted = [grant for grant in permissions if grant.permType in _GRANTS[access]]
+    return Intervals([KeyRange.of(grant.key, grant.range_end) for grant in granted])
 
 
 def is_valid_range(key: bytes, range_end: bytes) -> bool:

@@ -254,7 +254,7 @@ class Budget:
             return
         # A heading, then one line for each reader: process, thread, transaction ID or "-".
         ids = [line.split()[-1] for line in self._env.readers().splitlines()[1:]]
-        oldest = min([int(one) for one in ids if one != "-"], default=sys.maxsize)
+        oldest = min([int(txn_id) for txn_id in ids if txn_id != "-"], default=sys.maxsize)
         oldest = min(oldest, self._env.info()["last_txnid"])
         if oldest != self._oldest_reader:
             self._oldest_reader, self._reusable = oldest, None

@@ -183,7 +183,7 @@ class CheckedTree:
     ) -> Iterator[list[bytes]]:
         """Take the values a leaf at a time, and then apply the changes that fall into that leaf."""
         changed, at, stop = self._changed_in(start, end)
-        found: list[bytes] = []
+        values: list[bytes] = []
         size = FIRST_SLICE
         for leaf, low, last in self._leaves(pin, start, end, 1):
             first = low
@@ -191,25 +191,25 @@ class CheckedTree:
                 key = changed[at]
                 at += 1
                 index = first if key <= key_at(leaf, first) else search(leaf, key, first)
-                found += values_in(leaf, first, index)
+                values += values_in(leaf, first, index)
                 first = index + 1 if key_at(leaf, index) == key else index
                 if (value := self.changes[key]) is not None:
-                    found.append(value)
-                    if len(found) >= size:
-                        yield found[:size]
-                        found, size = found[size:], min(4 * size, SLICE)
-            found += values_in(leaf, first, last)
-            while len(found) >= size:
-                yield found[:size]
-                found, size = found[size:], min(4 * size, SLICE)
-        while found or at < stop:
+                    values.append(value)
+                    if len(values) >= size:
+                        yield values[:size]
+                        values, size = values[size:], min(4 * size, SLICE)
+            values += values_in(leaf, first, last)
+            while len(values) >= size:
+                yield values[:size]
+                values, size = values[size:], min(4 * size, SLICE)
+        while values or at < stop:
             for key in changed[at : min(at + SLICE, stop)]:
                 if (value := self.changes[key]) is not None:
-                    found.append(value)
+                    values.append(value)
             at += SLICE
-            if found:
-                yield found[:SLICE]
-                found = found[SLICE:]
+            if values:
+                yield values[:SLICE]
+                values = values[SLICE:]
 
     def _changed_in(self, start: bytes, end: bytes | None) -> tuple[list[bytes], int, int]:
         """Return the changed keys in order, and the bounds of those in [start, end)."""

@@ -34,8 +34,8 @@ class Damage:
         """
         mark = self._directory / DAMAGED_FILE
         if mark.exists():
-            found = mark.read_text(errors="replace").strip()
-            raise KeyspaceDamaged(f"{mark}: an earlier run found damage ({found}). {NEXT_STEP}")
+            cause = mark.read_text(errors="replace").strip()
+            raise KeyspaceDamaged(f"{mark}: an earlier run found damage ({cause}). {NEXT_STEP}")
 
     def failed(self, problem: CorruptKeyspace) -> MemberFailed:
         """Like `found`, but an I/O error leaves no mark: the next start verifies every page."""

@@ -93,10 +93,10 @@ def write_in_place(descriptor: int) -> bool:
     flags = bytearray(_FLAGS.size)
     try:
         fcntl.ioctl(descriptor, _GET_FLAGS, flags)
-        (found,) = _FLAGS.unpack(flags)
-        if found & _NO_COPY_ON_WRITE:
+        (current,) = _FLAGS.unpack(flags)
+        if current & _NO_COPY_ON_WRITE:
             return True
-        fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(found | _NO_COPY_ON_WRITE))
+        fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(current | _NO_COPY_ON_WRITE))
         fcntl.ioctl(descriptor, _GET_FLAGS, flags)
     except OSError as error:
         if error.errno in _UNKNOWN_REQUEST:
@@ -127,8 +127,8 @@ def own_bytes(descriptor: int) -> int:
             if error.errno in _UNKNOWN_REQUEST:
                 return 0
             raise
-        found = _EXTENTS_HEADER.unpack_from(query)[3]
-        for number in range(found):
+        extents = _EXTENTS_HEADER.unpack_from(query)[3]
+        for number in range(extents):
             place = _EXTENTS_HEADER.size + number * _EXTENT.size
             start, size, flags = map(int, _EXTENT.unpack_from(query, place))
             if start > own or flags & _NOT_OWN:
@@ -136,7 +136,7 @@ def own_bytes(descriptor: int) -> int:
             own = start + size
             if flags & _LAST:
                 return own
-        if not found:
+        if not extents:
             return own
 
 

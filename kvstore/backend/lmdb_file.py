@@ -72,9 +72,9 @@ def parse_meta(page: bytes, *, number: int) -> Meta:
     """
     if len(page) < META_BYTES:
         raise CorruptKeyspace(f"meta page {number} is truncated")
-    found = _META.unpack_from(page)
-    page_number, _pad, flags, _space, magic, version, _address, map_bytes, page_bytes = found[:9]
-    free_root, main_root, last, txn = found[9:]
+    meta = _META.unpack_from(page)
+    page_number, _pad, flags, _space, magic, version, _address, map_bytes, page_bytes = meta[:9]
+    free_root, main_root, last, txn = meta[9:]
     if magic != MAGIC or version != FORMAT:
         raise CorruptKeyspace(
             f"meta page {number}: magic {magic:#x} format {version}, expected {MAGIC:#x} {FORMAT}"

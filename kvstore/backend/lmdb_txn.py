@@ -119,17 +119,17 @@ class _LmdbReader:
         values = cursor.iternext(keys=False, values=True)
         size = FIRST_SLICE
         first_key = cursor.key()
-        while found := list(islice(values, size)):
+        while batch := list(islice(values, size)):
             if end is not None:
                 last_key = cursor.key() or self._last_key(database)
                 if last_key >= end:
-                    if inside := self._count_below(database, first_key, end, len(found)):
-                        yield found[:inside]
+                    if inside := self._count_below(database, first_key, end, len(batch)):
+                        yield batch[:inside]
                     return
                 first_key = last_key + b"\x00"  # the smallest key after it
-            yield found
+            yield batch
             # 256 values of 64 KiB would take 16 MiB, for each of many concurrent readers.
-            is_large = sum(len(value) for value in found) > SLICE_BYTES
+            is_large = sum(len(value) for value in batch) > SLICE_BYTES
             size = max(size // 4, FIRST_SLICE) if is_large else min(size * 4, SLICE)
 
     def _scan_back(

@@ -157,14 +157,14 @@ class _MemoryReader:
         self, tree: Tree, start: bytes = b"", end: bytes | None = None
     ) -> Iterator[list[bytes]]:
         """Yield the values with key in [start, end), ascending, in lists of up to `SLICE`."""
-        found: list[bytes] = []
+        batch: list[bytes] = []
         for _key, value in self.scan(tree, start, end):
-            found.append(value)
-            if len(found) == SLICE:
-                yield found
-                found = []
-        if found:
-            yield found
+            batch.append(value)
+            if len(batch) == SLICE:
+                yield batch
+                batch = []
+        if batch:
+            yield batch
 
     def scan_back(
         self, tree: Tree, end: bytes | None = None, start: bytes = b""

@@ -221,13 +221,13 @@ class BackupAgent:
 
     # --- choosing a chain
 
-    def _choose_chain(self, session: _Session, found: Survey) -> None:
+    def _choose_chain(self, session: _Session, surveyed: Survey) -> None:
         if session is not self._session or session.last_index is not None:
             return
         evidence = (self._journal, self._marks, self._members())
-        own = own_history(found, *evidence)
+        own = own_history(surveyed, *evidence)
         # Only the preferred one: to fall back to an earlier chain would interleave the two.
-        for tip in continuable_tips(found, own, *evidence)[:1] if own else ():
+        for tip in continuable_tips(surveyed, own, *evidence)[:1] if own else ():
             if self._is_timely(tip.head, tip.last_full):
                 session.head, session.last_full = tip.head, tip.last_full
                 extra = {"chain": tip.head.chain.id, "revision": tip.head.at.revision}
@@ -236,10 +236,10 @@ class BackupAgent:
                 return
         # A deposed leader finds its successor's entries, and must not take them for foreign.
         session.is_confirming = True
-        self._member.read(partial(self._confirmed, session, found, own))
+        self._member.read(partial(self._confirmed, session, surveyed, own))
 
     def _confirmed(
-        self, session: _Session, found: Survey, own: History | None, error: RpcError | None
+        self, session: _Session, surveyed: Survey, own: History | None, error: RpcError | None
     ) -> None:
         session.is_confirming = False
         if error is not None or session is not self._session or not self._member.is_leader:
@@ -249,7 +249,7 @@ class BackupAgent:
         chain = Chain(at.unix_ms, self._member.config.cluster_id, at.revision, chain_id)
         session.head = Head(chain, at, first_digest(chain))
         origin = origin_of(
-            Origin(chain, at.index, self._writer, chain_id), found, own, self._source
+            Origin(chain, at.index, self._writer, chain_id), surveyed, own, self._source
         )
         session.unsent_origin = origin
         session.next_full_at = session.next_sweep_at = 0.0

@@ -93,13 +93,13 @@ class ChainListing:
 
     def changes_in(self, hour: str) -> dict[Changes, int]:
         """List one of `hours`: the size of each piece."""
-        found = {}
+        sizes = {}
         for name, size in self._target.files(hour).items():
             if (piece := Changes.parse(self.chain, name)) is not None:
-                found[piece] = size
+                sizes[piece] = size
             elif not name.endswith(UNFINISHED):
                 self.strays.add(name)
-        return found
+        return sizes
 
     def all_changes(self) -> dict[Changes, int]:
         """List all hours."""
@@ -116,18 +116,18 @@ class ChainListing:
         return origin
 
     def _list_fulls(self) -> list[StoredFull]:
-        found: dict[Full, StoredFull] = {}
+        fulls: dict[Full, StoredFull] = {}
         for name, size in self._target.files(f"{self.chain}/full").items():
             parsed = Full.parse(self.chain, name.removesuffix(UNFINISHED))
             if parsed is None:
                 self.strays.add(name)
                 continue
             full, parts = parsed
-            stored = found.setdefault(full, StoredFull(full, {}))
+            stored = fulls.setdefault(full, StoredFull(full, {}))
             stored.sizes[name] = size
             if parts is not None and not name.endswith(UNFINISHED):
                 stored.parts = parts
-        return [found[full] for full in sorted(found)]
+        return [fulls[full] for full in sorted(fulls)]
 
 
 def list_chains(target: Target) -> list[Chain]:
@@ -147,18 +147,20 @@ class Span(NamedTuple):
 
 def spans(fulls: Sequence[StoredFull], changes: Mapping[Changes, int]) -> list[Span]:
     """Return what the complete full backups and the changes of one chain can restore."""
-    found: list[Span] = []
+    merged: list[Span] = []
     pieces = sorted(changes)
     for stored in fulls:
         at, size = stored.full.at, sum(stored.sizes.values())
-        if found and at.index <= found[-1].end.index:
-            last = found[-1]
-            found[-1] = last._replace(fulls=last.fulls + 1, size_bytes=last.size_bytes + size)
+        if merged and at.index <= merged[-1].end.index:
+            last = merged[-1]
+            merged[-1] = last._replace(fulls=last.fulls + 1, size_bytes=last.size_bytes + size)
             continue
         run, _ = run_after(at, pieces)
         end = max((piece.end for piece in run), default=at)
-        found.append(Span(stored.full.chain, at, end, 1, size + sum(changes[one] for one in run)))
-    return found
+        merged.append(
+            Span(stored.full.chain, at, end, 1, size + sum(changes[piece] for piece in run))
+        )
+    return merged
 
 
 def run_after(start: Point, pieces: Iterable[Changes]) -> tuple[list[Changes], Changes | None]:

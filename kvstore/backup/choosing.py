@@ -109,27 +109,27 @@ def _was_ahead(listing: ChainListing, successor: ChainListing, now_ms: int) -> b
     return not any(since_ms < unix_ms <= now_ms + CLOCK_STEP_MS for unix_ms in times)
 
 
-def _reject_broken_chains(found: Sequence[ChainListing], ancestry: Ancestry, goal: Goal) -> None:
+def _reject_broken_chains(listings: Sequence[ChainListing], ancestry: Ancestry, goal: Goal) -> None:
     """Refuse to settle for an older chain because the right one has lost a part."""
-    for listing in found:
+    for listing in listings:
         usable = [stored for stored in listing.fulls if not goal.is_before(stored.full.at)]
         missing = next(filter(None, (stored.missing for stored in usable)), None)
         if missing is None or any(stored.is_complete for stored in usable):
             continue
-        is_last = not any(ancestry.succeeds(other, listing) for other in found)
+        is_last = not any(ancestry.succeeds(other, listing) for other in listings)
         if is_last or not goal.is_after(listing.end or usable[-1].full.at):
-            advice = " Choose another chain with --chain" if len(found) > 1 else ""
+            advice = " Choose another chain with --chain" if len(listings) > 1 else ""
             raise BadPiece(
                 f"{missing} is missing, and no earlier full backup can replace it.{advice}"
             )
 
 
 def _reject_newer_chains(
-    found: Sequence[ChainListing], ancestry: Ancestry, chosen: ChainListing, goal: Goal
+    listings: Sequence[ChainListing], ancestry: Ancestry, chosen: ChainListing, goal: Goal
 ) -> None:
     """Refuse to pass off a chain's end as the newest state if an unusable chain may have more."""
     end = chosen.last_written
-    for listing in found:
+    for listing in listings:
         if listing.complete or ancestry.succeeds(chosen, listing):
             continue
         if ancestry.history_of(listing.chain) is ancestry.history_of(chosen.chain):
@@ -148,14 +148,14 @@ def _reject_newer_chains(
             )
 
 
-def _rows(found: Sequence[ChainListing], ancestry: Ancestry) -> str:
+def _rows(listings: Sequence[ChainListing], ancestry: Ancestry) -> str:
     rows = ""
-    for listing in found:
+    for listing in listings:
         chain = listing.chain
         held = f"{_start(listing)} to {listing.end}" if listing.complete else ""
         rows += f"\n  chain {chain.id} of cluster {chain.cluster_id:x}: "
         rows += held or "no complete full backup"
-        if later := [other.chain.id for other in found if ancestry.succeeds(other, listing)]:
+        if later := [other.chain.id for other in listings if ancestry.succeeds(other, listing)]:
             rows += f"; succeeded by {', '.join(later)}"
     return rows
 

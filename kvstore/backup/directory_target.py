@@ -54,15 +54,15 @@ class DirectoryTarget:
                 return None
 
     def files(self, folder: str) -> dict[str, int]:
-        found: dict[str, int] = {}
+        sizes: dict[str, int] = {}
         with _translated(self._root / folder):
             for name, entry in self._entries(folder):
                 if entry.is_dir():
-                    found |= self.files(name)
+                    sizes |= self.files(name)
                     continue
                 with suppress(FileNotFoundError):  # renamed or deleted since the listing
-                    found[name] = entry.stat().st_size
-        return found
+                    sizes[name] = entry.stat().st_size
+        return sizes
 
     def folders(self, folder: str) -> list[str]:
         with _translated(self._root / folder):
@@ -83,7 +83,9 @@ class DirectoryTarget:
     def _entries(self, folder: str) -> list[tuple[str, os.DirEntry[str]]]:
         try:
             with os.scandir(self._root / folder) as entries:
-                return [(f"{folder}/{one.name}" if folder else one.name, one) for one in entries]
+                return [
+                    (f"{folder}/{entry.name}" if folder else entry.name, entry) for entry in entries
+                ]
         except FileNotFoundError:
             return []
 

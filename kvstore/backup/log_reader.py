@@ -23,14 +23,14 @@ class LogReader:
         """
         assert piece.first <= self.index + 1, "a gap in the log"
         name, digest = str(piece), content.digest_before
-        found = {piece.first - 1: (digest, name)}
+        digests = {piece.first - 1: (digest, name)}
         for entry, _ in content.entries:
             digest = next_digest(digest, entry)
-            found[entry.index] = (digest, name)
-        for index in sorted(found.keys() & self._known.keys()):
-            self.check(index, *found[index])
+            digests[entry.index] = (digest, name)
+        for index in sorted(digests.keys() & self._known.keys()):
+            self.check(index, *digests[index])
         kept = {index: known for index, known in self._known.items() if index >= piece.first - 1}
-        self._known = found | kept
+        self._known = digests | kept
         new = content.entries[self.index + 1 - piece.first :]
         self.index = max(self.index, piece.end.index)
         return new

@@ -68,10 +68,10 @@ class Chain:
     @classmethod
     def parse(cls, folder: str) -> Self | None:
         """Return the chain that a top-level folder holds; None for any other folder."""
-        found = _CHAIN.fullmatch(folder)
-        if found is None or (unix_ms := _unix_ms(found[1])) is None:
+        match = _CHAIN.fullmatch(folder)
+        if match is None or (unix_ms := _unix_ms(match[1])) is None:
             return None
-        return cls(unix_ms, int(found[2], 16), int(found[3]), found[4])
+        return cls(unix_ms, int(match[2], 16), int(match[3]), match[4])
 
     def hour_folder(self, unix_ms: int) -> str:
         """Return the folder of the changes that end at this time."""
@@ -131,11 +131,11 @@ class Origin:
     @classmethod
     def parse(cls, chain: Chain, name: str) -> Self | None:
         """Parse the name of a file in `chain`; None if it is no origin."""
-        found = _ORIGIN.fullmatch(name)
-        if found is None:
+        match = _ORIGIN.fullmatch(name)
+        if match is None:
             return None
-        fork = Fork(found[6], *map(int, found.group(7, 8, 9))) if found[6] else None
-        origin = cls(chain, int(found[1]), found[2], found[3], int(found[4]), found[5] or "", fork)
+        fork = Fork(match[6], *map(int, match.group(7, 8, 9))) if match[6] else None
+        origin = cls(chain, int(match[1]), match[2], match[3], int(match[4]), match[5] or "", fork)
         return origin if str(origin) == name else None
 
 
@@ -162,11 +162,11 @@ class Changes:
     @classmethod
     def parse(cls, chain: Chain, name: str) -> Self | None:
         """Parse the name of a file in `chain`; None if it is no piece of changes."""
-        found = _CHANGES.fullmatch(name)
-        if found is None or (unix_ms := _unix_ms(found[4])) is None:
+        match = _CHANGES.fullmatch(name)
+        if match is None or (unix_ms := _unix_ms(match[4])) is None:
             return None
-        end = Point(int(found[2]), int(found[3]), unix_ms)
-        piece = cls(chain, int(found[1]), end, int(found[5]), found[6])
+        end = Point(int(match[2]), int(match[3]), unix_ms)
+        piece = cls(chain, int(match[1]), end, int(match[5]), match[6])
         return piece if str(piece) == name else None
 
 
@@ -195,10 +195,10 @@ class Full:
     @classmethod
     def parse(cls, chain: Chain, name: str) -> tuple[Self, int | None] | None:
         """Return the full backup that a file belongs to, and for a manifest the number of parts."""
-        found = _FULL.fullmatch(name)
-        if found is None or (unix_ms := _unix_ms(found[3])) is None:
+        match = _FULL.fullmatch(name)
+        if match is None or (unix_ms := _unix_ms(match[3])) is None:
             return None
-        full = cls(chain, Point(int(found[1]), int(found[2]), unix_ms), int(found[4]), found[5])
+        full = cls(chain, Point(int(match[1]), int(match[2]), unix_ms), int(match[4]), match[5])
         if not name.startswith(f"{full}/"):
             return None
-        return full, int(found[6]) if found[7] == "end" else None
+        return full, int(match[6]) if match[7] == "end" else None

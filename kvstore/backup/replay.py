@@ -149,7 +149,7 @@ class _Replayer:
     def _until_goal(self, timed: Sequence[TimedEntry]) -> list[Entry]:
         revision, unix_ms = self._goal.revision, self._goal.unix_ms
         if unix_ms is not None:
-            return [entry for entry, _ in takewhile(lambda one: one.unix_ms <= unix_ms, timed)]
+            return [entry for entry, _ in takewhile(lambda item: item.unix_ms <= unix_ms, timed)]
         assert revision is not None
         entries = [entry for entry, _ in timed]
         # Only applying a request shows whether it creates a revision, and one request cannot be

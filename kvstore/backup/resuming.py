@@ -167,8 +167,8 @@ def origin_of(begun: Origin, found: Survey, own: History | None, source: Source 
     return replace(begun, parent=source.chain.id, fork=fork)
 
 
-def _tips_of(history: History, found: Survey) -> list[Tip]:
-    return [tip for tip in found.tips if tip.head.chain.id in history.ids]
+def _tips_of(history: History, surveyed: Survey) -> list[Tip]:
+    return [tip for tip in surveyed.tips if tip.head.chain.id in history.ids]
 
 
 def _is_ahead(history: History, marks: Marks) -> bool:

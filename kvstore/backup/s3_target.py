@@ -98,7 +98,7 @@ class S3Target:
     def files(self, folder: str) -> dict[str, int]:
         with self._translated(folder):
             steps = self._store.list(folder or None, chunk_size=_LISTED_PER_STEP)
-            return {one["path"]: one["size"] for step in steps for one in step}
+            return {entry["path"]: entry["size"] for step in steps for entry in step}
 
     def folders(self, folder: str) -> list[str]:
         with self._translated(folder):
@@ -158,8 +158,8 @@ def _open_store(bucket: str, prefix: str, config: dict[str, str], *, allows_http
 
 def _kind_of(problem: Exception) -> type[TargetFailed]:
     """Classify a failure by its text: the library's errors do not expose the HTTP status."""
-    found = _STATUS.search(str(problem))
-    status = int(found[1]) if found else 0
+    match = _STATUS.search(str(problem))
+    status = int(match[1]) if match else 0
     if status in _PASSING or _NO_RESPONSE.search(str(problem)):
         return TargetUnavailable
     return (

@@ -31,10 +31,10 @@ class Source(NamedTuple):
     @classmethod
     def decode(cls, content: bytes) -> Self | None:
         """Return None if `content` is malformed."""
-        found = _NOTE.fullmatch(content.decode(errors="replace"))
-        if found is None or (chain := Chain.parse(found[1])) is None:
+        match = _NOTE.fullmatch(content.decode(errors="replace"))
+        if match is None or (chain := Chain.parse(match[1])) is None:
             return None
-        return cls(chain, int(found[2]), int(found[3]))
+        return cls(chain, int(match[2]), int(match[3]))
 
 
 def stored_source(data_dir: Path) -> Source | None:

@@ -24,17 +24,17 @@ def problems_of(
         WrongKey, TargetFailed: the chain cannot be verified.
     """
     strays = [f"{name} is foreign: no piece has such a name" for name in sorted(listing.strays)]
-    found: list[tuple[int, str]] = []  # each with the index of a full backup that supersedes it
+    problems: list[tuple[int, str]] = []  # each with the index of a full backup that supersedes it
     digests: dict[int, tuple[bytes, str]] = {}
     for stored in listing.fulls:
         if stored.parts is not None:
             texts = _problems_of_full(archive, stored, digests, progress)
-            found += [(stored.full.at.index + 1, text) for text in texts]
+            problems += [(stored.full.at.index + 1, text) for text in texts]
     if listing.complete:
-        found += _problems_of_origin(archive, listing)
-        found += _problems_of_log(archive, listing, changes, digests, progress)
+        problems += _problems_of_origin(archive, listing)
+        problems += _problems_of_log(archive, listing, changes, digests, progress)
     expired = listing.forget_expired()
-    return strays + [text for index, text in found if index > expired]
+    return strays + [text for index, text in problems if index > expired]
 
 
 def _problems_of_origin(archive: Archive, listing: ChainListing) -> Iterator[tuple[int, str]]:

@@ -53,9 +53,9 @@ class Histogram:
     def cumulated(self) -> list[tuple[str, float]]:
         """Return the cumulative buckets as pairs of Prometheus `le` label and count."""
         total = 0
-        found = []
+        buckets = []
         names = (*map(repr, self.bounds), "+Inf")
         for name, count in zip(names, self.counts, strict=True):
             total += count
-            found.append((name, float(total)))
-        return found
+            buckets.append((name, float(total)))
+        return buckets

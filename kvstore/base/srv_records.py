@@ -27,7 +27,7 @@ def urls_by_dns(role: Literal["server", "client"], domain: str, name: str = "") 
         raise DiscoveryFailed(
             "discovery by DNS needs dnspython: pip install dnspython"
         ) from missing
-    found: list[str] = []
+    urls: list[str] = []
     problems = []
     for scheme, service in (("https", f"etcd-{role}-ssl"), ("http", f"etcd-{role}")):
         query = f"_{service}{name and f'-{name}'}._tcp.{domain}"
@@ -36,10 +36,10 @@ def urls_by_dns(role: Literal["server", "client"], domain: str, name: str = "") 
         except dns.exception.DNSException as problem:
             problems.append(str(problem))
             continue
-        found += [
+        urls += [
             f"{scheme}://{record.target.to_text(omit_final_dot=True)}:{record.port}"
-            for record in sorted(records, key=lambda one: (one.priority, -one.weight))
+            for record in sorted(records, key=lambda srv: (srv.priority, -srv.weight))
         ]
-    if not found:
+    if not urls:
         raise DiscoveryFailed(f"no SRV records found: {'; '.join(problems)}")
-    return found
+    return urls

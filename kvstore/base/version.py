@@ -11,8 +11,8 @@ STORAGE_VERSION = f"{ETCD_SERIES}.0"
 
 def is_compiled() -> bool:
     """Whether the modules on the request path are compiled with mypyc."""
-    found = find_spec("kvstore.wire.protobuf")
-    return found is not None and not str(found.origin).endswith(".py")
+    spec = find_spec("kvstore.wire.protobuf")
+    return spec is not None and not str(spec.origin).endswith(".py")
 
 
 def form() -> str:

@@ -116,7 +116,7 @@ class _Reader:
                 raise self._malformed(f"has a stray {text!r}")
 
     def _collection(self, opener: str, depth: int) -> Edn:
-        found: list[Edn] = []
+        items: list[Edn] = []
         while True:
             kind, text = self.needed_token()
             if kind == "close":
@@ -126,15 +126,15 @@ class _Reader:
             if kind == "discard":
                 self.value(self.needed_token(), depth + 1)
             else:
-                found.append(self.value((kind, text), depth + 1))
+                items.append(self.value((kind, text), depth + 1))
         if opener == "#{":  # equal sets may be printed in different orders
-            return tuple(sorted(found, key=lambda item: (len(repr(item)), repr(item))))
+            return tuple(sorted(items, key=lambda item: (len(repr(item)), repr(item))))
         if opener != "{":
-            return tuple(found)
-        if len(found) % 2:
+            return tuple(items)
+        if len(items) % 2:
             raise self._malformed("has a map with a key and no value")
         try:
-            return dict(zip(found[::2], found[1::2], strict=True))
+            return dict(zip(items[::2], items[1::2], strict=True))
         except TypeError as problem:
             raise self._malformed("has a map as a key") from problem
 

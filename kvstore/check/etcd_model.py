@@ -129,7 +129,7 @@ def explains(applied: Applied, seen: Mapping[str, Sequence[Seen]]) -> bool:
     """Whether the effects include everything that clients observed at their revision."""
     after = {effect.key: effect.after and effect.after.value for effect in applied.effects}
     return all(
-        key in after and all(one.value == after[key] for one in observations)
+        key in after and all(seen.value == after[key] for seen in observations)
         for key, observations in seen.items()
     )
 
@@ -199,9 +199,9 @@ def keys_of(operation: Operation) -> Iterable[str]:
 
 
 def _keys_of_txn(arguments: Fields) -> list[str]:
-    found = []
+    keys = []
     for part in ("compare", "success", "failure"):
         for item in items(arguments, part):
             if isinstance(item, Mapping):
-                found += [text(item, "key")] if "key" in item else _keys_of_txn(item)
-    return found
+                keys += [text(item, "key")] if "key" in item else _keys_of_txn(item)
+    return keys

@@ -66,11 +66,11 @@ def _json_values(text: str) -> Iterator[Json]:
 def _log_records(text: str) -> Iterator[Json]:
     """Yield the operations of `jepsen.log` or `history.txt`; other log lines are skipped."""
     for number, line in enumerate(text.split("\n"), start=1):
-        found = _LOG_LINE.search(line)
-        if found is None:
+        match = _LOG_LINE.search(line)
+        if match is None:
             continue
         # The value is followed by an error or a nemesis's remarks, which need not be EDN.
-        process, kind, function, *rest = found["record"].split(maxsplit=3)
+        process, kind, function, *rest = match["record"].split(maxsplit=3)
         is_free_text = process == ":nemesis" or kind in {":fail", ":info"}
         fields = " ".join((process, kind, function, *([] if is_free_text else rest)))
         try:

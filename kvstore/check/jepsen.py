@@ -127,16 +127,16 @@ def _entry(number: int, record: Fields) -> _Entry:
 
 def _steps(value: Json) -> list[tuple[str, Json, Json]]:
     """Return the micro-operations in `value`; none unless it consists of them."""
-    found = []
+    steps = []
     for item in value if isinstance(value, list) else ():
         match item:
             case [str() as function, key, argument] if function in _FUNCTIONS:
-                found.append((function, key, argument))
+                steps.append((function, key, argument))
             case ["r", key]:  # Elle allows this in an invocation
-                found.append(("r", key, None))
+                steps.append(("r", key, None))
             case _:
                 return []
-    return found
+    return steps
 
 
 def _is_transaction(value: Json) -> bool:

@@ -74,7 +74,7 @@ def plain(value: object) -> Json:
     if isinstance(value, Set):
         return sorted(map(plain, value), key=repr)
     if is_dataclass(value):
-        return {one.name: plain(getattr(value, one.name)) for one in dataclass_fields(value)}
+        return {field.name: plain(getattr(value, field.name)) for field in dataclass_fields(value)}
     return [plain(item) for item in value] if isinstance(value, Sequence) else repr(value)
 
 
@@ -102,7 +102,7 @@ def frozen(value: object) -> Hashable:
     if isinstance(value, Sequence):
         return tuple(frozen(item) for item in value)
     if is_dataclass(value):
-        return frozen({one.name: getattr(value, one.name) for one in dataclass_fields(value)})
+        return frozen({field.name: getattr(value, field.name) for field in dataclass_fields(value)})
     if not isinstance(value, Hashable):
         raise MalformedHistory(f"{value!r} cannot be compared; record it as JSON")
     return value

@@ -63,8 +63,8 @@ class Keyspace:
         """Return the keys in the range with their values, in byte order."""
         if keys.is_single:
             key = keys.start.decode("utf-8", "surrogateescape")
-            found = self.keys.get(key)
-            return [] if found is None else [(key, found)]
+            stored = self.keys.get(key)
+            return [] if stored is None else [(key, stored)]
         inside = [(_bytes(key), key, value) for key, value in self.keys.items()]
         return [(key, value) for raw, key, value in sorted(inside) if raw in keys]
 
@@ -194,12 +194,12 @@ class _Execution:
         """Read the current state. Past revisions are not modeled, so their response is empty."""
         if integer(arguments, "revision", 0) > 0:
             return {}
-        found = self._keyspace.select(key_range(arguments))
+        selected = self._keyspace.select(key_range(arguments))
         limit = integer(arguments, "limit", 0)
-        page = found[:limit] if limit > 0 else found
-        response: dict[str, Json] = {"count": len(found)}
+        page = selected[:limit] if limit > 0 else selected
+        response: dict[str, Json] = {"count": len(selected)}
         if not flag(arguments, "count_only"):
-            response["more"] = len(page) < len(found)
+            response["more"] = len(page) < len(selected)
             keys_only = flag(arguments, "keys_only")
             response["kvs"] = [_record(key, value, keys_only=keys_only) for key, value in page]
         return response
@@ -218,29 +218,29 @@ class _Execution:
         return {"succeeded": succeeded, "responses": responses}
 
     def _holds(self, compare: Fields) -> bool:
-        found = self._compared.select(key_range(compare))
-        if not found:
+        selected = self._compared.select(key_range(compare))
+        if not selected:
             # etcd compares an absent key or an empty range as zeros, but a value comparison fails.
             if text(compare, "target") == "value":
                 return False
-            found = [(text(compare, "key"), KeyValue("", 0, 0, 0, 0))]
-        return all(_compares(compare, value) for _, value in found)
+            selected = [(text(compare, "key"), KeyValue("", 0, 0, 0, 0))]
+        return all(_compares(compare, value) for _, value in selected)
 
 
-def _compares(compare: Fields, found: KeyValue) -> bool:
+def _compares(compare: Fields, stored: KeyValue) -> bool:
     target, wanted = text(compare, "target"), compare.get("value")
     actual: int | str
     match target:
         case "value":
-            actual = found.value
+            actual = stored.value
         case "version":
-            actual = found.version
+            actual = stored.version
         case "create_revision":
-            actual = found.create_revision
+            actual = stored.create_revision
         case "mod_revision":
-            actual = found.mod_revision
+            actual = stored.mod_revision
         case "lease":
-            actual = found.lease
+            actual = stored.lease
         case other:
             raise MalformedHistory(f"unknown compare target {other!r}")
     return _evaluate(actual, text(compare, "operator", "="), wanted)
@@ -278,12 +278,12 @@ def _is_other_branch(recorded: Fields, computed: Fields) -> bool:
     if "responses" not in recorded:
         return False
     return any(
-        isinstance(one, Mapping)
+        isinstance(branch, Mapping)
         and isinstance(other, Mapping)
-        and bool(other and one.keys() & _RESPONSE_FIELDS)
-        and one.keys().isdisjoint(other)
-        and not ("kvs" in one and "count" in other)  # a get with count_only
-        for one, other in zip(
+        and bool(other and branch.keys() & _RESPONSE_FIELDS)
+        and branch.keys().isdisjoint(other)
+        and not ("kvs" in branch and "count" in other)  # a get with count_only
+        for branch, other in zip(
             items(recorded, "responses"), items(computed, "responses"), strict=False
         )
     )

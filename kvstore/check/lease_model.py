@@ -160,8 +160,8 @@ class LeaseModel:
 
         def names(operation: Operation) -> Iterator[str]:
             if operation.kind == "unlock" and "key" in operation.arguments:
-                found = locks[text(operation.arguments, "key"), ""] | locks["", operation.client]
-                yield from (f"lock {name!r}" for name in sorted(found))
+                owned = locks[text(operation.arguments, "key"), ""] | locks["", operation.client]
+                yield from (f"lock {name!r}" for name in sorted(owned))
             elif operation.kind in {"lock", "unlock"}:
                 yield f"lock {text(operation.arguments, 'name')!r}"
             if lease := lease_of(operation):

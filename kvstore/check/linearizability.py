@@ -125,7 +125,7 @@ class Search(Generic[State]):
         self._required = [call for call in calls if call.completed != FOREVER]
         optional = [call for call in calls if call.completed == FOREVER and not call.is_read_only]
         self._every_optional = list(_with_twins(optional))
-        self._following_optional = [one for one in self._every_optional if not one[0].overwrites]
+        self._following_optional = [pair for pair in self._every_optional if not pair[0].overwrites]
         self._invoked = [call.invoked for call in self._required]
         self._completed = [call.completed for call in self._required]
         self._initial = part.initial
@@ -232,16 +232,16 @@ class Search(Generic[State]):
     def _next_required(self, node: _Node[State]) -> tuple[list[int], float]:
         """Return the unplaced required calls that can come next, and their earliest return."""
         invoked, completed = self._invoked, self._completed
-        pending, bound, found = ~node.window, FOREVER, []
+        pending, bound, places = ~node.window, FOREVER, []
         while True:
             lowest = pending & -pending
             place = node.base + lowest.bit_length() - 1
             if place >= len(invoked) or invoked[place] > bound:
                 break
-            found.append(place)
+            places.append(place)
             bound = min(bound, completed[place])
             pending ^= lowest
-        return [place for place in found if invoked[place] <= bound], bound
+        return [place for place in places if invoked[place] <= bound], bound
 
     def _place(self, node: _Node[State], place: int, state: State) -> _Node[State]:
         window = node.window | 1 << (place - node.base)

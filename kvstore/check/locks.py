@@ -134,15 +134,15 @@ def _overlap(name: str, holds: Sequence[_Hold]) -> Finding | None:
     held: list[_Hold] = []
     for other in sorted(holds, key=lambda hold: hold.lock.returned):
         now = other.lock.returned
-        held = [one for one in held if one.until > now]
-        for one in held:
-            if other.until > now and not _is_same(one, other):
+        held = [hold for hold in held if hold.until > now]
+        for hold in held:
+            if other.until > now and not _is_same(hold, other):
                 return _violation(
-                    f"lock {name!r} is held by both {one.lock.client} and {other.lock.client} "
+                    f"lock {name!r} is held by both {hold.lock.client} and {other.lock.client} "
                     f"from {now:.6f} s",
-                    one,
+                    hold,
                     other,
-                    f"#{one.lock.index} holds it until {_instant(one.until)} at least",
+                    f"#{hold.lock.index} holds it until {_instant(hold.until)} at least",
                 )
         held.append(other)
     return None
@@ -169,20 +169,20 @@ def _token(name: str, holds: Sequence[_Hold]) -> Finding | None:
     return None
 
 
-def _is_same(one: _Hold, other: _Hold) -> bool:
+def _is_same(hold: _Hold, other: _Hold) -> bool:
     """Whether both are the same acquisition, reported twice."""
-    return is_reentry(other.lock, one.key, one.lock.client, lease_of(one.lock))
+    return is_reentry(other.lock, hold.key, hold.lock.client, lease_of(hold.lock))
 
 
 def _instant(time: float) -> str:
     return "the end" if time == FOREVER else f"{time:.6f} s"
 
 
-def _violation(summary: str, one: _Hold, other: _Hold, why: str) -> Finding:
+def _violation(summary: str, hold: _Hold, other: _Hold, why: str) -> Finding:
     return Finding(
         guarantee=GUARANTEE,
         verdict=Verdict.VIOLATED,
         summary=summary,
-        operations=(one.lock.index, other.lock.index),
-        steps=(operation_text(one.lock), operation_text(other.lock), why),
+        operations=(hold.lock.index, other.lock.index),
+        steps=(operation_text(hold.lock), operation_text(other.lock), why),
     )

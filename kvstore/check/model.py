@@ -142,7 +142,7 @@ class AdaptedModel(Generic[State]):
             probes = [(state, o) for state in states for o in group[:_PROBES_MAX]]
             steps = [self._probe(state, operation) for state, operation in probes]
             made_up = (self._probe(state, replace(o, kind=_UNHEARD_OF)) for state, o in probes)
-            if all(one == other for one, other in zip(steps, made_up, strict=True)):
+            if all(step == other for step, other in zip(steps, made_up, strict=True)):
                 defaults[kind] = all(stepped is None for stepped in steps)
         return sorted(defaults) if len(defaults) > 1 or any(defaults.values()) else []
 
@@ -251,7 +251,7 @@ def _contents(value: object) -> Hashable:
     elif isinstance(value, list | tuple | deque | bytearray):
         members = value
     elif is_dataclass(value):
-        members = [getattr(value, one.name) for one in fields(value)]
+        members = [getattr(value, part.name) for part in fields(value)]
     elif hasattr(value, "__dict__") and not callable(value):
         members = vars(value).items()
     elif _is_value(value):

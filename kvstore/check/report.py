@@ -36,9 +36,9 @@ class Report:
     @property
     def verdict(self) -> Verdict:
         """`violated` if any finding is; otherwise `unknown` if any is undecided, else `holds`."""
-        found = {finding.verdict for finding in self.findings}
+        verdicts = {finding.verdict for finding in self.findings}
         for verdict in (Verdict.VIOLATED, Verdict.UNKNOWN):
-            if verdict in found:
+            if verdict in verdicts:
                 return verdict
         return Verdict.HOLDS
 
@@ -110,7 +110,9 @@ def check(
         if type(model).describe_operation is not Model.describe_operation:
             descriptions = {o.index: adapted.describe_operation(o) for o in operations}
     chosen = [CHECKS[name] for name in models] or [
-        one for one in CHECKS.values() if one.applies(history, kinds) and not one.kinds & own
+        checker
+        for checker in CHECKS.values()
+        if checker.applies(history, kinds) and not checker.kinds & own
     ]
     if uncovered := _uncovered(history, chosen, own):
         why = f"{', '.join(map(repr, uncovered))} may change the model, but is not in its `kinds`"
@@ -127,13 +129,13 @@ def _built_in(
     """Run the chosen checks; operations of the kinds in `own` belong to the user's model."""
     history = replace(history, operations=tuple(map(_as_json, history.operations)))
     others = [o for o in history.operations if o.kind not in own]
-    known = frozenset[str]().union(*(one.kinds for one in CHECKS.values()))
+    known = frozenset[str]().union(*(checker.kinds for checker in CHECKS.values()))
     reason = next(unsupported(others, known), None)
     findings: list[Finding] = []
-    for number, one in enumerate(chosen, 1):
+    for number, checker in enumerate(chosen, 1):
         try:
             with budget.reserved_for(len(chosen) - number):
-                findings += one.run(history, budget)
+                findings += checker.run(history, budget)
         except MalformedHistory as problem:
             if reason is None:
                 raise
@@ -150,7 +152,7 @@ def _built_in(
 
 def _uncovered(history: History, chosen: Sequence["Check"], own: set[str]) -> list[str]:
     kinds = {o.kind for o in history.operations if o.outcome is not Outcome.REFUSED}
-    return sorted(kinds.difference(own, *(one.kinds for one in chosen)))
+    return sorted(kinds.difference(own, *(checker.kinds for checker in chosen)))
 
 
 def _as_json(operation: Operation) -> Operation:

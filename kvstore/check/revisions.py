@@ -215,11 +215,11 @@ class _Check:
         for revision, keys in self._contents.items():
             for key, observations in keys.items():
                 if len(observations) > 1:
-                    one, other = observations[:2]
+                    seen, other = observations[:2]
                     raise Violation(
                         f"revision {revision} of {key!r} was seen with two contents",
-                        [one.operation, other.operation],
-                        f"{one.value!r} by {one.by}",
+                        [seen.operation, other.operation],
+                        f"{seen.value!r} by {seen.by}",
                         f"{other.value!r} by {other.by}",
                     )
 
@@ -294,16 +294,16 @@ class _Check:
         seen = self._contents.get(revision, {})
         possible = [o for o in at if has_written(o) is None]
         candidates: list[Operation | Expiry] = [*possible, *self._unknown, *self._expiries]
-        found = [
+        writers = [
             (candidate, applied)
             for candidate in candidates
             if candidate.invoked <= limit
             and (applied := self._as_writer(candidate, revision)) is not None
             and explains(applied, seen)
         ]
-        if not found and self.guessed_from != FOREVER:
+        if not writers and self.guessed_from != FOREVER:
             raise _WrongGuess(f"nothing can have written {revision=}", next(iter(seen), None))
-        if not found:
+        if not writers:
             sighting = self._observed.first_sighting(revision)
             raise Violation(
                 f"revision {revision} has no writer: no remaining operation can have created it",
@@ -314,46 +314,48 @@ class _Check:
                     for key, observations in sorted(seen.items())
                 ),
             )
-        found = self._not_contradicted(revision, found)
-        chosen, applied = found[0]
-        if any(not _interchangeable(chosen, other) for other, _ in found[1:]):
+        writers = self._not_contradicted(revision, writers)
+        chosen, applied = writers[0]
+        if any(not _interchangeable(chosen, other) for other, _ in writers[1:]):
             self.guessed_from = min(self.guessed_from, revision)
             self._lookahead = self._lookahead or Lookahead(self._history, has_written)
             rank = self._lookahead.rank
             chosen, applied = min(
-                found,
+                writers,
                 key=lambda pair: (
                     (revision, _name(pair[0])) in self._banned,
                     rank(revision, pair[1].effects),
                 ),
             )
-            keys = frozenset(effect.key for _, other in found for effect in other.effects)
+            keys = frozenset(effect.key for _, other in writers for effect in other.effects)
             self._guesses.append(_Guess(revision, _name(chosen), keys))
         if isinstance(chosen, Operation):
             (at if chosen in at else self._unknown).remove(chosen)
             self.placed += 1
         return applied
 
-    def _not_contradicted(self, revision: int, found: _Candidates) -> _Candidates:
+    def _not_contradicted(self, revision: int, candidates: _Candidates) -> _Candidates:
         """Return the candidates that no watch contradicts; a sole candidate is always kept.
 
         Raises:
             Violation: every candidate is contradicted by a watch.
         """
-        if len(found) == 1:
-            return found
-        denials = [self._coverage.denies(revision, applied.effects) for _, applied in found]
-        possible = [pair for pair, denial in zip(found, denials, strict=True) if denial is None]
+        if len(candidates) == 1:
+            return candidates
+        denials = [self._coverage.denies(revision, applied.effects) for _, applied in candidates]
+        possible = [
+            pair for pair, denial in zip(candidates, denials, strict=True) if denial is None
+        ]
         if possible:
             return possible
         if self.guessed_from != FOREVER:
-            return found
+            return candidates
         raise Violation(
             f"watch {denials[0]} missed revision {revision}, whichever operation created it",
             [],
             *(
                 f"{_name(candidate)} would have changed {effect.key!r}: watch {denial}"
-                for (candidate, applied), denial in zip(found, denials, strict=True)
+                for (candidate, applied), denial in zip(candidates, denials, strict=True)
                 for effect in applied.effects
             ),
         )
@@ -515,11 +517,11 @@ def _name(candidate: Operation | Expiry) -> str:
     return f"#{candidate.index}"
 
 
-def _interchangeable(one: Operation | Expiry, other: Operation | Expiry) -> bool:
+def _interchangeable(writer: Operation | Expiry, other: Operation | Expiry) -> bool:
     """Whether it makes no difference, now or later, which of the two took effect."""
-    if isinstance(one, Expiry) or isinstance(other, Expiry):
-        lease = one.lease if isinstance(one, Expiry) else one.arguments.get("id")
-        kinds = {"revoke" if isinstance(x, Expiry) else x.kind for x in (one, other)}
+    if isinstance(writer, Expiry) or isinstance(other, Expiry):
+        lease = writer.lease if isinstance(writer, Expiry) else writer.arguments.get("id")
+        kinds = {"revoke" if isinstance(x, Expiry) else x.kind for x in (writer, other)}
         same = other.lease if isinstance(other, Expiry) else other.arguments.get("id")
         return kinds == {"revoke"} and lease == same
-    return one.kind == other.kind and one.arguments == other.arguments
+    return writer.kind == other.kind and writer.arguments == other.arguments

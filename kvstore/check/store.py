@@ -64,7 +64,9 @@ def check_store(history: History, budget: Budget) -> list[Finding]:
         findings += check_watches(history, known)
     if any(o.kind in LEASE_KINDS for o in history.operations):
         findings.append(check_leases(history, known, budget))
-    if all(one.verdict is Verdict.HOLDS for one in findings) and _needs_one_order(history, replay):
+    if all(finding.verdict is Verdict.HOLDS for finding in findings) and _needs_one_order(
+        history, replay
+    ):
         findings[0] = confirmed(findings[0], history.operations, StoreModel(history), budget)
     return findings
 
@@ -72,7 +74,7 @@ def check_store(history: History, budget: Budget) -> list[Finding]:
 def _needs_one_order(history: History, replay: Replay) -> bool:
     """Whether `StoreModel` applies, and may find what the separate checks cannot."""
     done = [o for o in history.operations if o.outcome is Outcome.OK]
-    is_certain = replay.last >= max((one.revision for one in sightings(history)), default=0)
+    is_certain = replay.last >= max((seen.revision for seen in sightings(history)), default=0)
     compactions = sum(o.kind == "compact" for o in done)
     reads_the_past = any(past_revision(o) or is_serializable(o) for o in done)
     is_needed = (
@@ -121,18 +123,18 @@ def _searched(history: History, budget: Budget) -> Finding:
     if finding.verdict is not Verdict.VIOLATED or _has_known_start(history):
         return finding
     # Nothing says that the store started at revision 1.
-    by_values = [one for operation in operations for one in _without_revisions(operation)]
+    by_values = [part for operation in operations for part in _without_revisions(operation)]
     if by_values == operations:
         return finding
     if not any(_compares_revisions(operation.arguments) for operation in by_values):
         # This model has no observations of revisions, which would constrain it.
         stripped = tuple(replace(o, result=None) for o in history.operations)
         model = EtcdModel(replace(history, operations=stripped))
-        found = linearizable(
+        outcome = linearizable(
             by_values, model, budget, lambda o: described(history.operations[o.index])
         )
-        if found.verdict is Verdict.VIOLATED:
-            return found
+        if outcome.verdict is Verdict.VIOLATED:
+            return outcome
     return _from_any_start(history, operations, finding, budget)
 
 
@@ -197,10 +199,10 @@ def _revisions_used(history: History) -> set[int]:
                 yield value.get("value")
             value = list(value.values())
         if isinstance(value, Sequence) and not isinstance(value, str):
-            yield from (found for item in value for found in inside(item))
+            yield from (leaf for item in value for leaf in inside(item))
 
-    found = inside([[o.arguments, o.result] for o in history.operations if o.kind in REPLAYED])
-    return {revision for revision in found if isinstance(revision, int) and revision > 0}
+    leaves = inside([[o.arguments, o.result] for o in history.operations if o.kind in REPLAYED])
+    return {revision for revision in leaves if isinstance(revision, int) and revision > 0}
 
 
 def _without_revisions(operation: Operation) -> Iterator[Operation]:

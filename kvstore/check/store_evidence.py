@@ -82,7 +82,7 @@ def revision_of(operation: Operation) -> int | None:
 
 def sightings(history: History) -> list[Sighting]:
     """Return every observation of a revision, in time order."""
-    found = [
+    seen = [
         Sighting(operation.returned, revision, operation.index, f"operation #{operation.index}")
         for operation in history.operations
         if operation.kind in _REPORT_REVISIONS and (revision := revision_of(operation)) is not None
@@ -92,8 +92,8 @@ def sightings(history: History) -> list[Sighting]:
             # A cancellation due to compaction carries no store revision.
             if response.revision > 0:
                 by = f"watch {watch.name}"
-                found.append(Sighting(response.time, response.revision, None, by))
-    return sorted(found, key=lambda sighting: sighting.time)
+                seen.append(Sighting(response.time, response.revision, None, by))
+    return sorted(seen, key=lambda sighting: sighting.time)
 
 
 def expiries(history: History) -> list[Expiry]:
@@ -107,10 +107,10 @@ def expiries(history: History) -> list[Expiry]:
 
 def contents(history: History) -> dict[int, dict[str, list[Seen]]]:
     """Return what watches and reads observed of each revision, by key."""
-    found: dict[int, dict[str, list[Seen]]] = {}
+    by_revision: dict[int, dict[str, list[Seen]]] = {}
 
     def record(revision: int, key: str, seen: Seen) -> None:
-        known = found.setdefault(revision, {}).setdefault(key, [])
+        known = by_revision.setdefault(revision, {}).setdefault(key, [])
         if all(other.value != seen.value for other in known):
             known.append(seen)
 
@@ -127,7 +127,7 @@ def contents(history: History) -> dict[int, dict[str, list[Seen]]]:
                     record(
                         revision, key, Seen(value, f"operation #{operation.index}", operation.index)
                     )
-    return found
+    return by_revision
 
 
 def key_values(fields: Fields) -> Iterator[Fields]:

@@ -93,7 +93,7 @@ def _counted_from(origin: float, report: Report) -> Report:
     """Return the report with `origin` subtracted from all times, also in the findings' text."""
 
     def reworded(text: str) -> str:
-        return _INSTANT.sub(lambda found: f"{max(float(found[0]) - origin, 0):.6f}", text)
+        return _INSTANT.sub(lambda match: f"{max(float(match[0]) - origin, 0):.6f}", text)
 
     def shifted(watch: Watch) -> Watch:
         responses = tuple(replace(each, time=each.time - origin) for each in watch.responses)

@@ -262,13 +262,13 @@ def _real_time(operations: Sequence[Operation]) -> Iterator[Edge]:
 
 
 def _cycles(graph: Graph, operations: Sequence[Operation]) -> Iterator[Finding]:
-    found = False
+    has_cycle = False
     for name, first, rest in _CYCLES:
         cycle = graph.short_cycle(first, rest)
-        if cycle is not None and not (found and name.startswith("G2")):
-            found = True
+        if cycle is not None and not (has_cycle and name.startswith("G2")):
+            has_cycle = True
             yield _cycle(name, cycle, operations)
-    if not found:
+    if not has_cycle:
         name, first = _REAL_TIME
         cycle = graph.short_cycle(first, {"ww", "wr", "rw", "rt"})
         if cycle is not None:

@@ -80,12 +80,12 @@ def _other_reads(operations: Sequence[Operation]) -> Iterator[str]:
     texts = {value for value in written if isinstance(value, str)}
     numerals = {str(value) for value in written if isinstance(value, int | float)}
     for read in (o for o in operations if o.kind == "read" and o.outcome is Outcome.OK):
-        found = f"#{read.index} read {short(read.result)}"
+        what = f"#{read.index} read {short(read.result)}"
         if _is_collection(read.result) and not has_collections:
-            yield f"{found}, but no collection is written, so the object is not a register"
+            yield f"{what}, but no collection is written, so the object is not a register"
             return
         if isinstance(read.result, str) and read.result in numerals and read.result not in texts:
-            yield f"{found}, which was written as a number; record both with the same type"
+            yield f"{what}, which was written as a number; record both with the same type"
             return
 
 

@@ -35,23 +35,23 @@ class Transaction:
     @cached_property
     def writes(self) -> dict[str, list[Value]]:
         """The values written or appended to each key, in order."""
-        found: dict[str, list[Value]] = {}
+        by_key: dict[str, list[Value]] = {}
         for part in self.micro:
             if not part.is_read:
-                found.setdefault(part.key, []).append(part.value)
-        return found
+                by_key.setdefault(part.key, []).append(part.value)
+        return by_key
 
     @cached_property
     def reads(self) -> dict[str, Value]:
         """The value read from each key before any own write; empty if the outcome is unknown."""
-        found: dict[str, Value] = {}
+        by_key: dict[str, Value] = {}
         written: set[str] = set()
         for part in self.micro if self.is_committed else ():
             if not part.is_read:
                 written.add(part.key)
             elif part.key not in written:
-                found.setdefault(part.key, part.value)
-        return found
+                by_key.setdefault(part.key, part.value)
+        return by_key
 
     @property
     def lists_read(self) -> Iterator[tuple[str, tuple[Value, ...]]]:

@@ -86,9 +86,9 @@ def check_watches(history: History, replay: Replay | None) -> list[Finding]:
     findings = []
     for guarantee, check in _CHECKS.items():
         broken = (
-            _finding(guarantee, one.watch, problem)
-            for one in received
-            if (problem := check(one, changes)) is not None
+            _finding(guarantee, delivery.watch, problem)
+            for delivery in received
+            if (problem := check(delivery, changes)) is not None
         )
         holds = Finding(
             guarantee=f"watch: {guarantee}",

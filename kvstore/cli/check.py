@@ -110,11 +110,11 @@ def _load_model(reference: str) -> Model[object]:
     is_file = source.endswith(".py")
     sys.path.insert(0, str(Path(source).resolve().parent if is_file else Path.cwd()))
     try:
-        found = (run_path(source) if is_file else vars(import_module(source))).get(name)
-        model = found() if callable(found) and not isinstance(found, Model) else found
+        named = (run_path(source) if is_file else vars(import_module(source))).get(name)
+        model = named() if callable(named) and not isinstance(named, Model) else named
     except Exception as error:  # the user's code; exit code 1 would mean a violation
         raise ModelError(f"--model {reference} cannot be loaded: {error}") from error
-    if found is None:
+    if named is None:
         raise ModelError(f"--model {reference}: {source} has no {name!r}")
     if not isinstance(model, Model):
         raise ModelError(f"--model {reference}: {model!r} is not a kvstore.check.Model")

@@ -75,7 +75,7 @@ def doctor(
 
     Exits with status 1 if any finding is marked BAD.
     """
-    found = _of_machine(data_dir, ports)
+    results = _of_machine(data_dir, ports)
     peer = [flags.pop(f"peer_{name}_file") or "" for name in ("cert", "key", "trusted_ca")]
     if any(peer):
         if not all(peer):
@@ -83,36 +83,36 @@ def doctor(
                 "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file must be used together"
             )
         certificate, key, ca = peer
-        found += _of_files(certificate, key, ca, ("client", "server"))
+        results += _of_files(certificate, key, ca, ("client", "server"))
     if no_members:
-        found += _of_files(flags["cert"] or "", flags["key"] or "", flags["cacert"] or "")
+        results += _of_files(flags["cert"] or "", flags["key"] or "", flags["cacert"] or "")
     else:
         try:
             settings = settings_from({name: text for name, text in flags.items() if text})
         except Stop as stop:
             raise click.ClickException(stop.message) from stop
-        found += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
+        results += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
         reports = [_probe(Session(settings), name) for name in settings.endpoints]
-        found += findings.members(reports)
+        results += findings.members(reports)
         if full := [report.endpoint for report in reports if report.is_nearly_full]:
-            found.append(_of_usage(Session(settings), full[0]))
+            results.append(_of_usage(Session(settings), full[0]))
         if responding := [report.endpoint for report in reports if not report.problem]:
-            found += of_peer_ports(Session(settings), responding[0])
+            results += of_peer_ports(Session(settings), responding[0])
     if as_json:
-        shown = [{**asdict(one), "grade": one.grade.value} for one in found]
+        shown = [{**asdict(finding), "grade": finding.grade.value} for finding in results]
         click.echo(json.dumps(shown, indent=2))
     else:
-        for line in _lines(found):
+        for line in _lines(results):
             click.echo(line)
-    raise click.exceptions.Exit(int(any(one.grade is Grade.BAD for one in found)))
+    raise click.exceptions.Exit(int(any(finding.grade is Grade.BAD for finding in results)))
 
 
-def _lines(found: Sequence[Finding]) -> list[str]:
+def _lines(results: Sequence[Finding]) -> list[str]:
     lines = []
-    for one in found:
-        lines.append(f"{_MARKS[one.grade]} {one.check}: {one.text}")
-        if one.fix:
-            lines.append(f"     {one.fix}.")
+    for finding in results:
+        lines.append(f"{_MARKS[finding.grade]} {finding.check}: {finding.text}")
+        if finding.fix:
+            lines.append(f"     {finding.fix}.")
     return lines
 
 
@@ -129,7 +129,7 @@ def _of_machine(data_dir: Path | None, ports: Sequence[int]) -> list[Finding]:
         findings.loop(asyncio.run(_wake_delays())),
         findings.clock(is_synchronized=_clock_is_synchronized()),
         findings.files(limit),
-        *(findings.port(one, owner(one), is_free=one not in taken) for one in ports),
+        *(findings.port(port, owner(port), is_free=port not in taken) for port in ports),
     ]
 
 
@@ -151,22 +151,26 @@ def _of_repairs(directory: Path) -> list[Finding]:
     from kvstore.backend.damage import DAMAGED_FILE
     from kvstore.server.repair.directory import COPIES_MAX, RepairDirectory, size_bytes
 
-    files, found = RepairDirectory(directory, directory / "member" / "wal"), []
+    files, results = RepairDirectory(directory, directory / "member" / "wal"), []
     try:
         if files.record.exists():
             request = files.stored_request()
             cause = request.cause if request else "an unknown cause"
-            found.append(findings.unfinished_repair(str(files.record), cause))
-        found += [
+            results.append(findings.unfinished_repair(str(files.record), cause))
+        results += [
             findings.damaged(str(mark), mark.read_text(errors="replace").strip())
             for mark in sorted(files.member.glob(f"keyspace.*/{DAMAGED_FILE}"))
         ]
         if copies := files.copies():
             aside = copies[0].parent
-            found.append(findings.set_aside(str(aside), len(copies), COPIES_MAX, size_bytes(aside)))
+            results.append(
+                findings.set_aside(str(aside), len(copies), COPIES_MAX, size_bytes(aside))
+            )
     except OSError as error:
-        found.append(Finding("repair", Grade.NOTE, f"cannot read {files.member}: {error.strerror}"))
-    return found
+        results.append(
+            Finding("repair", Grade.NOTE, f"cannot read {files.member}: {error.strerror}")
+        )
+    return results
 
 
 def _of_disk(directory: Path) -> Finding:
@@ -182,23 +186,23 @@ def _of_disk(directory: Path) -> Finding:
 def _sync_times(directory: Path) -> list[float]:
     """Return the fsync latencies of small writes to the disk of `directory`, in seconds."""
     with tempfile.TemporaryFile(dir=directory) as file:
-        found = []
+        times_s = []
         for number in range(_SYNCS):
             os.pwrite(file.fileno(), bytes(_WRITE_BYTES), number * _WRITE_BYTES)
             started = time.perf_counter()
             system_calls.sync_data(file.fileno())
-            found.append(time.perf_counter() - started)
-        return found
+            times_s.append(time.perf_counter() - started)
+        return times_s
 
 
 async def _wake_delays() -> list[float]:
     """Return samples of an idle event loop's timer lag, in seconds."""
-    found = []
+    delays_s = []
     end = time.perf_counter() + _LOOP_S
     while (started := time.perf_counter()) < end:
         await asyncio.sleep(_LOOP_STEP_S)
-        found.append(time.perf_counter() - started - _LOOP_STEP_S)
-    return found
+        delays_s.append(time.perf_counter() - started - _LOOP_STEP_S)
+    return delays_s
 
 
 def _clock_is_synchronized() -> bool | None:
@@ -217,24 +221,26 @@ def _of_files(
     certificate: str, key: str, ca: str, roles: Sequence[str] = ("client",)
 ) -> list[Finding]:
     """Check the certificates' expiry, and that a member would accept `certificate` in `roles`."""
-    found = []
+    results = []
     is_complete = bool(certificate and ca)
     for path in filter(None, (ca, certificate)):
         try:
-            found.append(findings.certificate(path, _days_left(Path(path).read_bytes())))
+            results.append(findings.certificate(path, _days_left(Path(path).read_bytes())))
         except (OSError, ValueError) as error:
             fix = "Specify a PEM file that this user can read"
             text = f"{path} cannot be read: {error}"
-            found.append(Finding("certificates", Grade.BAD, text, fix))
+            results.append(Finding("certificates", Grade.BAD, text, fix))
             is_complete = False
     if not is_complete:
-        return found
+        return results
     if "server" not in roles and not _names_issuer(ca, certificate):
         # --cacert verifies the members, which may trust different CAs for their clients.
         text = f"{certificate} is not from a CA in {ca}, so it was not verified"
-        return [*found, Finding("certificates", Grade.NOTE, text)]
+        return [*results, Finding("certificates", Grade.NOTE, text)]
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=ca)
-    return found + [findings.acceptance(certificate, role, _refusal(files, role)) for role in roles]
+    return results + [
+        findings.acceptance(certificate, role, _refusal(files, role)) for role in roles
+    ]
 
 
 def _names_issuer(ca: str, certificate: str) -> bool:
@@ -243,7 +249,7 @@ def _names_issuer(ca: str, certificate: str) -> bool:
     trusted, chain = (
         x509.load_pem_x509_certificates(Path(path).read_bytes()) for path in (ca, certificate)
     )
-    return not {one.subject for one in trusted}.isdisjoint(one.issuer for one in chain)
+    return not {ca.subject for ca in trusted}.isdisjoint(link.issuer for link in chain)
 
 
 def _refusal(files: TlsFiles, role: str) -> str:
@@ -292,8 +298,8 @@ def _probe(session: Session, endpoint: str) -> MemberReport:
         certificate_days=_shown_days(session.settings, endpoint),
         cluster_version=versions.version if versions else 0,
         versions_supported=tuple(
-            (one.name or f"{one.ID:x}", one.version_max)
-            for one in (versions.members if versions else ())
+            (member.name or f"{member.ID:x}", member.version_max)
+            for member in (versions.members if versions else ())
         ),
         repairs=repairs,
         backup=findings.backup_in(metrics),

@@ -224,8 +224,8 @@ def repairs_in(metrics: str) -> tuple[tuple[str, str], ...]:
 
 def sample(metrics: str, name: str) -> float | None:
     """Return the value of a metric without labels from the text of `/metrics`, if it is there."""
-    found = re.search(rf"^{name} (\d+(?:\.\d+)?(?:e[+-]\d+)?)$", metrics, re.MULTILINE)
-    return float(found[1]) if found else None
+    match = re.search(rf"^{name} (\d+(?:\.\d+)?(?:e[+-]\d+)?)$", metrics, re.MULTILINE)
+    return float(match[1]) if match else None
 
 
 def backup_in(metrics: str) -> BackupReport | None:
@@ -243,51 +243,53 @@ def backup_in(metrics: str) -> BackupReport | None:
 
 def members(seen: Sequence[MemberReport]) -> list[Finding]:
     """Check each member, then compare their clocks."""
-    found = []
-    ahead = max((one.raft_index for one in seen if not one.problem), default=0)
-    for one in seen:
-        if one.problem and not one.has_leader:  # a login needs a leader
-            found.append(_leader(one))
+    findings = []
+    ahead = max((report.raft_index for report in seen if not report.problem), default=0)
+    for report in seen:
+        if report.problem and not report.has_leader:  # a login needs a leader
+            findings.append(_leader(report))
             continue
-        if one.problem:
-            text = f"{one.endpoint} does not respond: {one.problem}"
+        if report.problem:
+            text = f"{report.endpoint} does not respond: {report.problem}"
             fix = "Check that the process is running and its port is reachable, and read its log"
-            found.append(Finding("members", Grade.BAD, text, fix))
+            findings.append(Finding("members", Grade.BAD, text, fix))
             continue
-        found += [_leader(one), _lag(one, ahead), _quota(one), *_alarms(one)]
-        if one.certificate_days is not None:
-            found.append(certificate(f"the certificate of {one.endpoint}", one.certificate_days))
+        findings += [_leader(report), _lag(report, ahead), _quota(report), *_alarms(report)]
+        if report.certificate_days is not None:
+            findings.append(
+                certificate(f"the certificate of {report.endpoint}", report.certificate_days)
+            )
     return [
-        *found,
+        *findings,
         *_clusters(seen),
         *_repairs(seen),
         *_backup(seen),
         *_version(seen),
-        *_skew([one for one in seen if not one.problem]),
+        *_skew([report for report in seen if not report.problem]),
     ]
 
 
-def _leader(one: MemberReport) -> Finding:
-    if one.has_leader:
-        role = ", a read replica," if one.is_read_replica else ""
-        return Finding("members", Grade.OK, f"{one.endpoint}{role} responds and has a leader")
-    text = f"{one.endpoint} has no leader"
+def _leader(report: MemberReport) -> Finding:
+    if report.has_leader:
+        role = ", a read replica," if report.is_read_replica else ""
+        return Finding("members", Grade.OK, f"{report.endpoint}{role} responds and has a leader")
+    text = f"{report.endpoint} has no leader"
     fix = "A quorum of members must be running and able to reach each other: check the peer ports"
     return Finding("members", Grade.BAD, text, fix)
 
 
-def _lag(one: MemberReport, ahead: int) -> Finding:
-    behind = ahead - one.raft_index
-    text = f"{one.endpoint} is {behind} entries behind the most current member"
+def _lag(report: MemberReport, ahead: int) -> Finding:
+    behind = ahead - report.raft_index
+    text = f"{report.endpoint} is {behind} entries behind the most current member"
     if behind <= BEHIND_ENTRIES:
         return Finding("members", Grade.OK, text)
     fix = "Its disk, network or CPU cannot keep up with the writes: run doctor on its machine"
     return Finding("members", Grade.BAD, text, fix)
 
 
-def _quota(one: MemberReport) -> Finding:
-    share = one.quota_share
-    text = f"{one.endpoint} uses {share:.0%} of its space quota"
+def _quota(report: MemberReport) -> Finding:
+    share = report.quota_share
+    text = f"{report.endpoint} uses {share:.0%} of its space quota"
     if share < QUOTA_SHARE:
         return Finding("quota", Grade.OK, text)
     fix = (
@@ -297,24 +299,24 @@ def _quota(one: MemberReport) -> Finding:
     return Finding("quota", Grade.BAD, text, fix)
 
 
-def _alarms(one: MemberReport) -> list[Finding]:
+def _alarms(report: MemberReport) -> list[Finding]:
     fixes = {
         "NOSPACE": "Free up space (see the quota finding), then run `kvstorectl alarm disarm`",
         "CORRUPT": "Replace that member (`member remove`, `member add`), then disarm the alarm",
     }
     return [
-        Finding("alarms", Grade.BAD, f"{one.endpoint} reports {alarm}", fix)
-        for alarm in one.alarms
+        Finding("alarms", Grade.BAD, f"{report.endpoint} reports {alarm}", fix)
+        for alarm in report.alarms
         for kind, fix in fixes.items()
         if kind in alarm
     ]
 
 
 def _clusters(seen: Sequence[MemberReport]) -> list[Finding]:
-    known = [one for one in seen if one.cluster_id]
-    if len({one.cluster_id for one in known}) <= 1:
+    known = [report for report in seen if report.cluster_id]
+    if len({report.cluster_id for report in known}) <= 1:
         return []
-    listed = ", ".join(f"{one.endpoint} to {one.cluster_id:x}" for one in known)
+    listed = ", ".join(f"{report.endpoint} to {report.cluster_id:x}" for report in known)
     fix = (
         "Check the endpoints. If a member was started with other --initial-cluster flags, or "
         "restored to another state, stop it, move its data away, and start it with "
@@ -327,13 +329,15 @@ def _clusters(seen: Sequence[MemberReport]) -> list[Finding]:
 def _backup(seen: Sequence[MemberReport]) -> list[Finding]:
     may_lead = [member for member in seen if not member.is_read_replica]
     reports = {member.endpoint: member.backup for member in may_lead if member.backup is not None}
-    found = [_backup_progress(name, one) for name, one in reports.items() if one.is_active]
-    without = [name for name, one in reports.items() if not one.has_target]
+    findings = [
+        _backup_progress(name, backup) for name, backup in reports.items() if backup.is_active
+    ]
+    without = [name for name, backup in reports.items() if not backup.has_target]
     if 0 < len(without) < len(reports):
         text = f"there is no --backup-target on {', '.join(without)}"
         fix = "Nothing is backed up while such a member leads: give all members the same target"
-        found.append(Finding("backup", Grade.BAD, text, fix))
-    return found
+        findings.append(Finding("backup", Grade.BAD, text, fix))
+    return findings
 
 
 def _backup_progress(endpoint: str, report: BackupReport) -> Finding:
@@ -348,23 +352,23 @@ def _backup_progress(endpoint: str, report: BackupReport) -> Finding:
 
 
 def _repairs(seen: Sequence[MemberReport]) -> list[Finding]:
-    found = []
-    for member, state in sorted({repair for one in seen for repair in one.repairs}):
+    findings = []
+    for member, state in sorted({repair for report in seen for repair in report.repairs}):
         if state == "waiting":
             text = f"member {member} has lost its data, and waits to be replaced"
             fix = (
                 "That needs a majority of healthy members: start them. If there is none, start "
                 "the one that is furthest ahead with --force-new-cluster, or restore a backup"
             )
-            found.append(Finding("repair", Grade.BAD, text, fix))
+            findings.append(Finding("repair", Grade.BAD, text, fix))
         else:
             text = f"member {member} is catching up after a loss of data"
-            found.append(Finding("repair", Grade.NOTE, text, "Check the disk of its machine"))
-    return found
+            findings.append(Finding("repair", Grade.NOTE, text, "Check the disk of its machine"))
+    return findings
 
 
 def _version(seen: Sequence[MemberReport]) -> list[Finding]:
-    newest = max(seen, key=lambda one: one.cluster_version, default=None)
+    newest = max(seen, key=lambda report: report.cluster_version, default=None)
     if newest is None or not newest.cluster_version:
         return []
     version, supported = newest.cluster_version, newest.versions_supported
@@ -384,7 +388,7 @@ def _version(seen: Sequence[MemberReport]) -> list[Finding]:
 
 
 def _skew(seen: Sequence[MemberReport]) -> list[Finding]:
-    clocks = [one.clock_ahead_s for one in seen if one.clock_ahead_s is not None]
+    clocks = [report.clock_ahead_s for report in seen if report.clock_ahead_s is not None]
     if not clocks:
         return []
     skew = max([*clocks, 0.0]) - min([*clocks, 0.0])

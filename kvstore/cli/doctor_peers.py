@@ -29,7 +29,7 @@ def of_peer_ports(session: Session, endpoint: str) -> list[Finding]:
     # Peers may have their own CA, and nothing is sent but the certificate and a request line.
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    found = []
+    results = []
     for url in (url for member in members for url in member.peerURLs):
         if not url.startswith("https://"):
             continue
@@ -37,14 +37,14 @@ def of_peer_ports(session: Session, endpoint: str) -> list[Finding]:
             is_accepted = accepts(url, context)
         except (OSError, ValueError) as problem:
             text = f"cannot reach {url} from here to check that it refuses clients: {problem}"
-            found.append(Finding("peers", Grade.NOTE, text))
+            results.append(Finding("peers", Grade.NOTE, text))
             continue
-        found.append(
+        results.append(
             findings.peer_port(
                 url, certificate, is_accepted=is_accepted, has_hosts=_has_hosts(certificate)
             )
         )
-    return found
+    return results
 
 
 def accepts(url: str, context: ssl.SSLContext) -> bool:

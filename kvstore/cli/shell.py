@@ -113,12 +113,12 @@ class Shell:
     def ls(self, path: str = "") -> None:
         """List the keys and folders in a folder."""
         folder = self._folder(path)
-        found = self._children(self.client, folder, limit=_SHOWN_MAX + 1)
-        if path and not found:
+        entries = self._children(self.client, folder, limit=_SHOWN_MAX + 1)
+        if path and not entries:
             print_status(f"no keys under {_shown(folder)}")
-        for child in found[:_SHOWN_MAX]:
+        for child in entries[:_SHOWN_MAX]:
             click.secho(visible(child.name), fg="blue" if child.is_folder else None)
-        if len(found) > _SHOWN_MAX:
+        if len(entries) > _SHOWN_MAX:
             print_status(f"(only the first {_SHOWN_MAX} entries are shown)")
 
     def cd(self, path: str = "") -> None:
@@ -135,16 +135,14 @@ class Shell:
 
     def get(self, key: str) -> None:
         """Print the value of a key."""
-        found = self.client.get(self._key_to_read(key))
-        if found is None:
+        kv = self.client.get(self._key_to_read(key))
+        if kv is None:
             print_status("no such key")
             return
-        for line in found.value[:_VALUE_SHOWN_MAX].split(b"\n"):
+        for line in kv.value[:_VALUE_SHOWN_MAX].split(b"\n"):
             click.echo(visible(line))
-        if len(found.value) > _VALUE_SHOWN_MAX:
-            print_status(
-                f"(truncated; `get --print-value-only` prints all {len(found.value)} bytes)"
-            )
+        if len(kv.value) > _VALUE_SHOWN_MAX:
+            print_status(f"(truncated; `get --print-value-only` prints all {len(kv.value)} bytes)")
 
     def set(self, key: str, value: str) -> None:
         """Set the value of a key, which keeps its lease."""
@@ -241,9 +239,9 @@ class Shell:
             return list(islice(children(client, folder, begun), limit))
         except PermissionDenied:
             allowed = _readable_ranges(client, self._user)
-            found = list(islice(children(client, folder, begun, allowed), limit))
-            if found or may_be_denied:
-                return found
+            entries = list(islice(children(client, folder, begun, allowed), limit))
+            if entries or may_be_denied:
+                return entries
             raise
 
     def completions(self, text: str) -> Iterator[tuple[str, int]]:
@@ -283,10 +281,12 @@ def _readable_ranges(client: "Client", user: str) -> list[KeyRange]:
     """Return the key ranges that the roles of `user` may read."""
     roles = client.user_get(user).roles if user else ()
     return [
-        one.keys if isinstance(one.keys, KeyRange) else KeyRange.single(one.keys)
+        permission.keys
+        if isinstance(permission.keys, KeyRange)
+        else KeyRange.single(permission.keys)
         for role in roles
-        for one in client.role_get(role).permissions
-        if one.access != "write"
+        for permission in client.role_get(role).permissions
+        if permission.access != "write"
     ]
 
 

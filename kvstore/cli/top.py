@@ -67,15 +67,15 @@ class _Cluster:
 
         call = calls.member_list(linearizable=False)
         if not self._names:
-            found = self._session.exchange_over(self._any, call)
+            reply = self._session.exchange_over(self._any, call)
         else:
             try:
-                found = self._any.exchange(call, _TIMEOUT_S)
+                reply = self._any.exchange(call, _TIMEOUT_S)
             except RpcError:
                 return  # keep the known members, whose probes will show the cause
         self._names = {
             member.clientURLs[0] if member.clientURLs else f"{member.ID:x}": member.name
-            for member in sorted(found.members, key=lambda member: member.name)
+            for member in sorted(reply.members, key=lambda member: member.name)
         }
 
     def _probe(self, endpoint: str) -> Sample:

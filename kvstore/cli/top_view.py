@@ -123,7 +123,7 @@ class View:
         self._members = list(zip(samples, figures, strict=True))
         totals: Figures = {}
         for title in _CHARTED:
-            known = [value for one in figures if (value := one[title]) is not None]
+            known = [value for row in figures if (value := row[title]) is not None]
             totals[title] = None if not known else sum(known) if title == "GET/s" else max(known)
         self._history.append(totals)
 
@@ -211,8 +211,10 @@ class View:
         lines = []
         for note, samples in by_note.items():
             who = ", ".join(
-                f"{one.name} ({one.endpoint})" if one.name and one.role == "away" else _name(one)
-                for one in samples
+                f"{sample.name} ({sample.endpoint})"
+                if sample.name and sample.role == "away"
+                else _name(sample)
+                for sample in samples
             )
             color = _color(samples[0])
             lines += [click.style(line, fg=color) for line in _wrapped(f"{who}: {note}", width)]

@@ -98,7 +98,7 @@ async def _serve(
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, ended.set)
     try:
-        endpoints = [Endpoint.parse(one, tls=settings.is_tls) for one in settings.endpoints]
+        endpoints = [Endpoint.parse(text, tls=settings.is_tls) for text in settings.endpoints]
     except ValueError as error:
         raise click.ClickException(f"{error}; it should be HOST:PORT") from error
     listening.settimeout(0)

@@ -78,12 +78,12 @@ def main() -> None:
     """A Raft-replicated key-value store with etcd's gRPC v3 API."""
 
 
-def _command(found: object, name: str) -> click.Command:
-    if not isinstance(found, click.Command):
+def _command(loaded: object, name: str) -> click.Command:
+    if not isinstance(loaded, click.Command):
         raise click.ClickException(
-            f"{name} is registered in {GROUP}, but is not a command: {found!r}"
+            f"{name} is registered in {GROUP}, but is not a command: {loaded!r}"
         )
-    return found
+    return loaded
 
 
 if __name__ == "__main__":

@@ -382,6 +382,6 @@ if not TYPE_CHECKING:  # or type checkers would accept any misspelled name
         """Import a class on first use."""
         for module, names in _LAZY_NAMES.items():
             if name in names:
-                found = globals()[name] = getattr(import_module(f"{__name__}.{module}"), name)
-                return found
+                attribute = globals()[name] = getattr(import_module(f"{__name__}.{module}"), name)
+                return attribute
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

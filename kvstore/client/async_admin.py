@@ -167,7 +167,7 @@ class AsyncAdmin(AsyncKeyspace):
         except NotLeader:
             leader = (await self.status()).leader
             members = await self.member_list(linearizable=False)
-            urls = [url for one in members if one.member_id == leader for url in one.client_urls]
+            urls = [url for peer in members if peer.member_id == leader for url in peer.client_urls]
             if not urls:
                 raise NoLeader from None
             await self._run(replace(call, endpoint=urls[0]))

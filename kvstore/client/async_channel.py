@@ -88,7 +88,7 @@ class AsyncChannel:
                 connection = self._usable()
                 if connection is None:
                     connection = await self._connect()
-                    kept = [one for one in self._connections if not one.is_lost]
+                    kept = [conn for conn in self._connections if not conn.is_lost]
                     self._connections = [*kept, connection]
                     if self._is_closed:
                         self.close()

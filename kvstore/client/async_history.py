@@ -86,7 +86,7 @@ async def diff(
             yield Change(kv.key, None, kv)
         return
     # Usually few keys differ, so only their values are read.
-    olds, news = (client.scan(keys, revision=one, keys_only=True) for one in (since, until))
+    olds, news = (client.scan(keys, revision=at, keys_only=True) for at in (since, until))
     async for key, old, new in _paired(aiter(olds), aiter(news)):
         if old is not None and new is not None and old.mod_revision == new.mod_revision:
             continue
@@ -115,8 +115,8 @@ async def _pinned(client: AsyncKeyspace, keys: Keys, since: int, until: int) -> 
     """Return `until`, or the current revision for 0. Fails unless `keys` can be read there."""
     if since < 0 or until < 0:
         raise ValueError(f"a revision cannot be negative: {since=}, {until=}")
-    found = await client.range(keys, count_only=True, revision=until)
-    return until or found.header.revision
+    result = await client.range(keys, count_only=True, revision=until)
+    return until or result.header.revision
 
 
 async def revision_at(client: AsyncKeyspace, time: datetime) -> int:
@@ -127,19 +127,19 @@ async def revision_at(client: AsyncKeyspace, time: datetime) -> int:
 async def revision_times(client: AsyncKeyspace, revisions: Iterable[int]) -> dict[int, datetime]:
     """Implement `AsyncAdmin.revision_times`."""
     wanted = list(dict.fromkeys(revisions))
-    found: dict[int, datetime] = {}
+    times: dict[int, datetime] = {}
     for start in range(0, len(wanted), past.LOOKUPS_MAX):
         call = past.revision_times(wanted[start : start + past.LOOKUPS_MAX])
-        found |= await _look_up(client, call)
-    return found
+        times |= await _look_up(client, call)
+    return times
 
 
 async def revision_authors(client: AsyncKeyspace, changes: Iterable[KeyValue]) -> dict[int, Author]:
     """Implement `AsyncAdmin.revision_authors`."""
-    found: dict[int, Author] = {}
+    authors: dict[int, Author] = {}
     for call in past.revision_authors(changes, client.key_prefix):
-        found |= await _look_up(client, call, AuthorsNotRecorded)
-    return found
+        authors |= await _look_up(client, call, AuthorsNotRecorded)
+    return authors
 
 
 async def _look_up(

@@ -155,9 +155,9 @@ class Timing:
 
     def __post_init__(self) -> None:
         """Reject what is not a number, and an interval that would flood the cluster."""
-        for one in fields(self):
-            if (value := getattr(self, one.name)) is not None or one.default is not None:
-                require_seconds(value, one.name)
+        for setting in fields(self):
+            if (value := getattr(self, setting.name)) is not None or setting.default is not None:
+                require_seconds(value, setting.name)
         if self.member_list_interval_s is not None and not self.member_list_interval_s > 0:
             raise ValueError("member_list_interval_s must be positive, or None to turn it off")
 
@@ -199,12 +199,12 @@ class Endpoint:
         address = address.rstrip("/")
         if "::" in address and "[" not in address:
             address = f"[{address}]"
-        found = _ADDRESS.fullmatch(address)
+        match = _ADDRESS.fullmatch(address)
         is_url = scheme in {"http", "https"}
-        if not address or not found or int(found[2] or 0) > _PORT_MAX or (separator and not is_url):
+        if not address or not match or int(match[2] or 0) > _PORT_MAX or (separator and not is_url):
             raise ValueError(f"not an endpoint: {text!r}")
-        port = found[2] or (_HTTPS_PORT if scheme == "https" else DEFAULT_PORT)
-        return cls(text, f"{found[1] or 'localhost'}:{port}", scheme == "https" if is_url else tls)
+        port = match[2] or (_HTTPS_PORT if scheme == "https" else DEFAULT_PORT)
+        return cls(text, f"{match[1] or 'localhost'}:{port}", scheme == "https" if is_url else tls)
 
     @property
     def path(self) -> str | None:
@@ -227,10 +227,10 @@ class Endpoint:
 def split_endpoints(endpoints: str | Sequence[str]) -> Sequence[str]:
     """Split a comma-separated string of endpoints; a sequence has one endpoint per item."""
     if isinstance(endpoints, str):
-        return [one for one in endpoints.split(",") if one.strip()]
+        return [text for text in endpoints.split(",") if text.strip()]
     endpoints = list(endpoints)
-    for one in endpoints:
-        _require_type(one, str, 'an endpoint is a string such as "host:2379"')
+    for text in endpoints:
+        _require_type(text, str, 'an endpoint is a string such as "host:2379"')
     return [
         address
         for endpoint in endpoints  # gRPC's `ipv4:` and `ipv6:` targets are lists themselves
@@ -264,7 +264,7 @@ class Rotation:
         if self.current is not failed:
             return False
         endpoints = self.endpoints
-        index = next((at for at, one in enumerate(endpoints) if one is failed), -1)
+        index = next((at for at, endpoint in enumerate(endpoints) if endpoint is failed), -1)
         self.current = endpoints[(index + 1) % len(endpoints)]
         return True
 
@@ -274,19 +274,19 @@ class Rotation:
         Those stay because members may advertise addresses that this client cannot reach. A client
         never changes between TLS and cleartext.
         """
-        uses_tls = {one.is_tls for one in self._given}
-        known = {(one.target, one.is_tls): one for one in self.endpoints}
-        found: dict[tuple[str, bool], Endpoint] = {}
+        uses_tls = {endpoint.is_tls for endpoint in self._given}
+        known = {(endpoint.target, endpoint.is_tls): endpoint for endpoint in self.endpoints}
+        followed: dict[tuple[str, bool], Endpoint] = {}
         urls = [url for member in members if not member.is_learner for url in member.client_urls]
         for url in urls:
             with contextlib.suppress(ValueError):  # a form that this client cannot dial
-                one = Endpoint.parse(url, tls=False)
-                if one.is_tls in uses_tls and one.host not in _WILDCARD_HOSTS:
-                    address = (one.target, one.is_tls)
-                    found[address] = known.get(address, one)
-        for one in self._given:
-            found.setdefault((one.target, one.is_tls), one)
-        self.endpoints = tuple(found.values())
+                endpoint = Endpoint.parse(url, tls=False)
+                if endpoint.is_tls in uses_tls and endpoint.host not in _WILDCARD_HOSTS:
+                    address = (endpoint.target, endpoint.is_tls)
+                    followed[address] = known.get(address, endpoint)
+        for endpoint in self._given:
+            followed.setdefault((endpoint.target, endpoint.is_tls), endpoint)
+        self.endpoints = tuple(followed.values())
         if self.current not in self.endpoints:
             self.current = self.endpoints[0]
 

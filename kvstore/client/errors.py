@@ -229,9 +229,9 @@ def authentication_is_off(text: str) -> bool:
 
 def error_of(code: Code, text: str, *, is_write: bool) -> RpcError:
     """Return the exception for a status other than OK."""
-    found = _BY_TEXT.get(text)
-    if found is not None:
-        return found()
+    error_type = _BY_TEXT.get(text)
+    if error_type is not None:
+        return error_type()
     if was_never_sent(code, text):
         return (ConnectionFailed if could_not_connect(text) else Failed)(code, text)
     if code not in _INDEFINITE:

@@ -406,7 +406,7 @@ class Http2Calls:
                 self._calls[number].window += increment
         elif kind == frames.RST_STREAM and number in self._calls:
             reason = int.from_bytes(payload, "big")
-            code = next((to for found, to in _RESETS.items() if found == reason), Code.INTERNAL)
+            code = next((to for reset, to in _RESETS.items() if reset == reason), Code.INTERNAL)
             text = f"RST_STREAM with error code {reason}"
             self._end(self._calls[number], Status(code, text))
         elif kind == frames.GOAWAY:

@@ -307,9 +307,9 @@ def delete_request(delete: Delete) -> rpc_pb2.DeleteRangeRequest:
 def txn_request(txn: Txn, namespace: bytes | None = None) -> rpc_pb2.TxnRequest:
     """Return the request: with full keys if the sender's `namespace` is given, else as written."""
     return rpc_pb2.TxnRequest(
-        compare=[_comparison(one, namespace) for one in listed(txn.compare, "compare")],
-        success=[_operation(one, namespace) for one in listed(txn.success, "success")],
-        failure=[_operation(one, namespace) for one in listed(txn.failure, "failure")],
+        compare=[_comparison(test, namespace) for test in listed(txn.compare, "compare")],
+        success=[_operation(step, namespace) for step in listed(txn.success, "success")],
+        failure=[_operation(step, namespace) for step in listed(txn.failure, "failure")],
     )
 
 

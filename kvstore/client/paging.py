@@ -74,6 +74,6 @@ class Pager:
         return end
 
 
-def _common_prefix(one: bytes, other: bytes) -> bytes:
-    pairs = enumerate(zip(one, other, strict=False))
-    return one[: next((at for at, (left, right) in pairs if left != right), len(other))]
+def _common_prefix(key: bytes, other: bytes) -> bytes:
+    pairs = enumerate(zip(key, other, strict=False))
+    return key[: next((at for at, (left, right) in pairs if left != right), len(other))]

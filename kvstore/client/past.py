@@ -98,7 +98,7 @@ def revision_times(
         revisions_pb2.TimesRequest(revisions=revisions),
         revisions_pb2.TimesResponse,
         lambda reply: {
-            one.revision: time_of(one.unix_ms) for one in reply.revisions if one.unix_ms
+            noted.revision: time_of(noted.unix_ms) for noted in reply.revisions if noted.unix_ms
         },
     )
 
@@ -114,16 +114,16 @@ def local_time(time: datetime) -> str:
 
 
 def _readable(reply: revisions_pb2.TimesResponse, time: datetime) -> int:
-    (found,) = reply.moments
-    if found.revision >= max(reply.compact_revision, 1):
-        return found.revision
+    (moment,) = reply.moments
+    if moment.revision >= max(reply.compact_revision, 1):
+        return moment.revision
     if not reply.oldest.revision:
         raise TimeNotInHistory("no revision times have been recorded yet")
     oldest = f"revision {reply.oldest.revision} of {local_time(time_of(reply.oldest.unix_ms))}"
     reason = f"no revision is recorded for {local_time(time)}; the oldest is {oldest}"
-    if found.revision:
+    if moment.revision:
         reason = (
-            f"revision {found.revision} was current at {local_time(time)}, but has been "
+            f"revision {moment.revision} was current at {local_time(time)}, but has been "
             f"compacted; the oldest readable one is {oldest}"
         )
     raise TimeNotInHistory(reason, reply.oldest.revision)

@@ -68,7 +68,7 @@ def _text(name: str, value: object) -> str:
         return value
     if name != "endpoints":
         raise TypeError(f'"{name}" must be a string')
-    if isinstance(value, list) and value and all(isinstance(one, str) for one in value):
+    if isinstance(value, list) and value and all(isinstance(item, str) for item in value):
         return ",".join(value)
     raise TypeError('"endpoints" must be a string, or a list of one or more strings')
 

@@ -279,18 +279,18 @@ class Sources:
         from kvstore.base.srv_records import DiscoveryFailed, urls_by_dns  # noqa: PLC0415  # rare
 
         try:
-            found = urls_by_dns("client", domain, self._text("discovery-srv-name"))
+            urls = urls_by_dns("client", domain, self._text("discovery-srv-name"))
         except DiscoveryFailed as failure:
             raise InvalidSettings(str(failure)) from failure
         accepts_insecure = self._is_on("insecure-discovery")
-        if accepted := [url for url in found if accepts_insecure or url.startswith("https:")]:
+        if accepted := [url for url in urls if accepts_insecure or url.startswith("https:")]:
             return accepted
         raise InvalidSettings(f"{domain} lists no TLS endpoints, and --insecure-discovery is off")
 
 
 def _over(upper: dict[str, Found], lower: dict[str, Found]) -> dict[str, Found]:
     if any(name in upper and upper[name].text for name in ADDRESSES):
-        lower = {name: found for name, found in lower.items() if name not in ADDRESSES}
+        lower = {name: setting for name, setting in lower.items() if name not in ADDRESSES}
     return lower | upper
 
 

@@ -80,7 +80,7 @@ class SocketChannel(Channel):
     def _ensure_connected(self, timeout_s: float | None) -> "_Connection":
         with self._connecting:
             if not self._connections or self._connections[-1].calls.is_closing:
-                kept = [one for one in self._connections if not one.is_lost]
+                kept = [connection for connection in self._connections if not connection.is_lost]
                 self._connections = [*kept, _Connection(self._dialer, self._timing)]
             connection = self._connections[-1]
         if self._is_closed:
@@ -311,5 +311,5 @@ class _Connection:
 
     def _close_sockets(self) -> None:
         sockets, self._socket, self._wakeup = (self._socket, *self._wakeup), None, ()
-        for one in filter(None, sockets):
-            one.close()
+        for sock in filter(None, sockets):
+            sock.close()

@@ -168,7 +168,7 @@ class Admin(Keyspace):
         except NotLeader:
             leader = (self.status()).leader
             members = self.member_list(linearizable=False)
-            urls = [url for one in members if one.member_id == leader for url in one.client_urls]
+            urls = [url for peer in members if peer.member_id == leader for url in peer.client_urls]
             if not urls:
                 raise NoLeader from None
             self._run(replace(call, endpoint=urls[0]))

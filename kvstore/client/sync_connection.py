@@ -122,7 +122,7 @@ class Connection(BaseConnection):
         was_copied = False
         try:
             while (left_s := deadline - monotonic()) > 0:
-                stalled = [self.is_stalled(one, needs_leader=call.needs_leader) for one in copies]
+                stalled = [self.is_stalled(copy, needs_leader=call.needs_leader) for copy in copies]
                 other = self.rotation.current
                 if all(stalled) and call.effect is not Effect.ONCE and other not in copies:
                     try:

@@ -81,7 +81,7 @@ def diff(client: Keyspace, keys: Keys, since: int, until: int) -> Generator[Chan
             yield Change(kv.key, None, kv)
         return
     # Usually few keys differ, so only their values are read.
-    olds, news = (client.scan(keys, revision=one, keys_only=True) for one in (since, until))
+    olds, news = (client.scan(keys, revision=at, keys_only=True) for at in (since, until))
     for key, old, new in _paired(iter(olds), iter(news)):
         if old is not None and new is not None and old.mod_revision == new.mod_revision:
             continue
@@ -110,8 +110,8 @@ def _pinned(client: Keyspace, keys: Keys, since: int, until: int) -> int:
     """Return `until`, or the current revision for 0. Fails unless `keys` can be read there."""
     if since < 0 or until < 0:
         raise ValueError(f"a revision cannot be negative: {since=}, {until=}")
-    found = client.range(keys, count_only=True, revision=until)
-    return until or found.header.revision
+    result = client.range(keys, count_only=True, revision=until)
+    return until or result.header.revision
 
 
 def revision_at(client: Keyspace, time: datetime) -> int:
@@ -122,19 +122,19 @@ def revision_at(client: Keyspace, time: datetime) -> int:
 def revision_times(client: Keyspace, revisions: Iterable[int]) -> dict[int, datetime]:
     """Implement `Admin.revision_times`."""
     wanted = list(dict.fromkeys(revisions))
-    found: dict[int, datetime] = {}
+    times: dict[int, datetime] = {}
     for start in range(0, len(wanted), past.LOOKUPS_MAX):
         call = past.revision_times(wanted[start : start + past.LOOKUPS_MAX])
-        found |= _look_up(client, call)
-    return found
+        times |= _look_up(client, call)
+    return times
 
 
 def revision_authors(client: Keyspace, changes: Iterable[KeyValue]) -> dict[int, Author]:
     """Implement `Admin.revision_authors`."""
-    found: dict[int, Author] = {}
+    authors: dict[int, Author] = {}
     for call in past.revision_authors(changes, client.key_prefix):
-        found |= _look_up(client, call, AuthorsNotRecorded)
-    return found
+        authors |= _look_up(client, call, AuthorsNotRecorded)
+    return authors
 
 
 def _look_up(

@@ -62,10 +62,10 @@ def best(reports: Iterable[Report]) -> Report:
 def object_in(response: HttpResponse) -> Json:
     """Return the JSON object in a response's body; empty if it has none."""
     try:
-        found = json.loads(response.body)
+        parsed = json.loads(response.body)
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
 def header_field(response: Json | None, name: str) -> str:

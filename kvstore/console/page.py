@@ -58,16 +58,16 @@ class Page:
             respond(HttpResponse(status=405, headers={**_HEADERS, "allow": "GET"}))
         elif request.path == ROOT.rstrip("/"):
             respond(HttpResponse(status=308, headers={**_HEADERS, "location": ROOT}))
-        elif (found := self._files.get(name or "index.html")) is None:
+        elif (file := self._files.get(name or "index.html")) is None:
             respond(_NOT_FOUND)
-        elif request.headers.get("if-none-match") == found.tag:
-            respond(HttpResponse(status=304, headers={**_HEADERS, "etag": found.tag}))
+        elif request.headers.get("if-none-match") == file.tag:
+            respond(HttpResponse(status=304, headers={**_HEADERS, "etag": file.tag}))
         else:
             respond(
                 HttpResponse(
                     status=200,
-                    body=found.body,
-                    content_type=found.content_type,
-                    headers={**_HEADERS, "etag": found.tag},
+                    body=file.body,
+                    content_type=file.content_type,
+                    headers={**_HEADERS, "etag": file.tag},
                 )
             )

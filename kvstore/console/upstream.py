@@ -82,26 +82,26 @@ class Upstream:
         This takes at most two timeouts. `headers` carry the user's token.
         """
         statuses, lists = await asyncio.gather(
-            asyncio.gather(*(self._report(one, headers) for one in endpoints)),
-            asyncio.gather(*(self._member_list(one, headers) for one in endpoints)),
+            asyncio.gather(*(self._report(endpoint, headers) for endpoint in endpoints)),
+            asyncio.gather(*(self._member_list(endpoint, headers) for endpoint in endpoints)),
         )
         reports = dict(zip(endpoints, statuses, strict=True))
         # The member that has applied the most has the newest list.
-        ranked = sorted(zip(statuses, lists, strict=True), key=lambda one: -_applied(one[0]))
+        ranked = sorted(zip(statuses, lists, strict=True), key=lambda pair: -_applied(pair[0]))
         responses = [response for _, response in ranked if response is not None]
         members = next(filter(None, map(_members_in, responses)), [])
         # A user who chose TLS must not have their token sent in cleartext.
-        needs_tls = all(one.is_tls for one in endpoints)
+        needs_tls = all(endpoint.is_tls for endpoint in endpoints)
         addresses = [_addresses(member, needs_tls=needs_tls) for member in members]
         known = {_member_id(report) for report in statuses}
-        tried = {(one.target, one.is_tls) for one in endpoints}
+        tried = {(endpoint.target, endpoint.is_tls) for endpoint in endpoints}
         others = [
-            one
+            address
             for member, own in zip(members, addresses, strict=True)
-            for one in own
-            if member.get("ID") not in known and (one.target, one.is_tls) not in tried
+            for address in own
+            if member.get("ID") not in known and (address.target, address.is_tls) not in tried
         ][:_OTHER_ADDRESSES_MAX]
-        more = await asyncio.gather(*(self._report(one, headers) for one in others))
+        more = await asyncio.gather(*(self._report(address, headers) for address in others))
         reports |= zip(others, more, strict=True)
         return Survey(
             [
@@ -109,7 +109,7 @@ class Upstream:
                 for member, own in zip(members, addresses, strict=True)
             ],
             reports,
-            next((one for one in responses if not _members_in(one)), None),
+            next((response for response in responses if not _members_in(response)), None),
         )
 
     async def _report(self, endpoint: Endpoint, headers: Mapping[str, str]) -> Report:
@@ -117,10 +117,10 @@ class Upstream:
             response = await self._fetch(endpoint, "POST", overview.STATUS_PATH, headers)
         except (*BROKEN, UnicodeError) as cause:  # a member can advertise any URL
             return overview.unreachable(cause)
-        found = overview.object_in(response)
-        if overview.header_field(found, "member_id"):
-            return Report(found)
-        return Report(problem=str(found.get("message", f"HTTP status {response.status}")))
+        status = overview.object_in(response)
+        if overview.header_field(status, "member_id"):
+            return Report(status)
+        return Report(problem=str(status.get("message", f"HTTP status {response.status}")))
 
     async def _member_list(
         self, endpoint: Endpoint, headers: Mapping[str, str]
@@ -148,22 +148,22 @@ def _applied(report: Report) -> int:
 
 
 def _members_in(response: HttpResponse) -> list[Json]:
-    found = overview.object_in(response).get("members")
-    return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []
+    items = overview.object_in(response).get("members")
+    return [entry for entry in items if isinstance(entry, dict)] if isinstance(items, list) else []
 
 
 def _addresses(member: Json, *, needs_tls: bool) -> list[Endpoint]:
     urls = member.get("clientURLs")
-    found = []
+    addresses = []
     for url in urls if isinstance(urls, list) else ():
         with suppress(ValueError):  # a member without a usable URL is reported as such
-            found.append(Endpoint.parse(str(url), tls=needs_tls))
-    return [one for one in found if one.is_tls or not needs_tls][: overview.URLS_MAX]
+            addresses.append(Endpoint.parse(str(url), tls=needs_tls))
+    return [peer for peer in addresses if peer.is_tls or not needs_tls][: overview.URLS_MAX]
 
 
 def _report_of(member: Json, own: Sequence[Endpoint], reports: Mapping[Endpoint, Report]) -> Report:
     """Find a member's status by its ID, or else what went wrong at its addresses."""
-    targets = {one.target for one in own}
+    targets = {address.target for address in own}
     failures = []
     for endpoint, report in reports.items():
         if _member_id(report) == member.get("ID"):

@@ -40,12 +40,12 @@ def integer_option(
     def number(context: click.Context, _parameter: click.Parameter, value: str) -> int:
         why = ""
         try:
-            found = integer(value)
+            parsed = integer(value)
         except ValueError as error:
             why = str(error)
         else:
-            if least is None or found >= least:
-                return found
+            if least is None or parsed >= least:
+                return parsed
             why = f"must be at least {least}"
         raise click.UsageError(f'invalid argument "{value}" for "{name}" flag: {why}', context)
 
@@ -54,8 +54,8 @@ def integer_option(
 
 def after_dashes(context: click.Context) -> Sequence[str] | None:
     """Return the arguments after the first `--`; None if there is no `--`."""
-    found: Sequence[str] | None = context.meta[_AFTER_DASHES]
-    return found
+    words: Sequence[str] | None = context.meta[_AFTER_DASHES]
+    return words
 
 
 def _remember(context: click.Context, parameter: click.Parameter, value: object) -> None:
@@ -293,6 +293,6 @@ def _unknown_flag(name: str) -> str:
 def _similar(name: str, known: Sequence[str]) -> list[str]:
     import difflib  # only needed for usage errors
 
-    best = max((difflib.SequenceMatcher(None, one, name).ratio() for one in known), default=0.0)
+    best = max((difflib.SequenceMatcher(None, word, name).ratio() for word in known), default=0.0)
     cutoff = max(_SIMILARITY_MIN, best - _SIMILARITY_SPREAD)
     return difflib.get_close_matches(name, known, cutoff=cutoff)

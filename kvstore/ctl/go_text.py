@@ -52,17 +52,17 @@ def unquoted(text: str) -> bytes:
     result = bytearray()
     position, end = 1, len(text) - 1
     while position < end:
-        found = pattern.match(text, position, end)
-        if found is None:
+        match = pattern.match(text, position, end)
+        if match is None:
             raise ValueError("invalid syntax")
-        hexadecimal, octal, short, long, letter, literal = found.groups()
+        hexadecimal, octal, short, long, letter, literal = match.groups()
         if hexadecimal or octal:
             result.append(int(hexadecimal, 16) if hexadecimal else int(octal, 8))
         elif short or long:
             result += chr(int(short or long, 16)).encode()
         else:
             result += _UNESCAPES[letter] if letter else literal.encode(errors="surrogateescape")
-        position = found.end()
+        position = match.end()
     return bytes(result)
 
 

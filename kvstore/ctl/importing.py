@@ -62,9 +62,9 @@ def changes(client: "Client", settings: Batch) -> tuple[list[Setting], set[bytes
     from kvstore.client import Get, RangeResult
 
     def read(batch: Batch) -> "list[KeyValue | None]":
-        results = client.txn(success=[Get(one.key) for one in batch]).results
-        found = [result.kvs for result in results if isinstance(result, RangeResult)]
-        return [kvs[0] if kvs else None for kvs in found]
+        results = client.txn(success=[Get(setting.key) for setting in batch]).results
+        ranges = [result.kvs for result in results if isinstance(result, RangeResult)]
+        return [kvs[0] if kvs else None for kvs in ranges]
 
     changed, new = [], set()
     for part in _batches(settings, _OPERATIONS_MAX):
@@ -87,17 +87,17 @@ def exported_from(client: "Client", prefix: bytes, keys: set[bytes]) -> dict[byt
     stems = {name.partition(b"_")[0] for name in names if b"_" in name}
     if len(stems) > _SCANS_MAX or stems & {b"", b"base64"}:
         stems = {b""}
-    found: dict[bytes, list[bytes]] = {}
+    originals: dict[bytes, list[bytes]] = {}
     for stem in stems:
         if any(stem != other and stem.startswith(other) for other in stems):
             continue
         try:
             for kv in client.scan(keys_with(prefix + stem), keys_only=True):
                 if (key := prefix + name_of(kv.key.removeprefix(prefix)).encode()) in keys:
-                    found.setdefault(key, []).append(kv.key)
+                    originals.setdefault(key, []).append(kv.key)
         except PermissionDenied:
             continue  # a user who may not list these keys has not exported them either
-    return found
+    return originals
 
 
 def checked_batches(client: "Client", settings: Batch) -> list[Batch]:
@@ -109,7 +109,7 @@ def checked_batches(client: "Client", settings: Batch) -> list[Batch]:
 
     def rehearse(batch: Batch) -> None:
         # The request is logged, so it has the values' lengths but not their content.
-        blank = [one._replace(value=bytes(len(one.value))) for one in batch]
+        blank = [setting._replace(value=bytes(len(setting.value))) for setting in batch]
         client.txn(failure=_puts(blank))
 
     parts = _batches(settings, _BATCH_KEYS_MAX)
@@ -198,7 +198,7 @@ def _report(settings: Batch, written: int, unknown: int) -> str:
 
 
 def _span(batch: Batch) -> str:
-    first, last = (f"{shown(one.key)} (line {one.line})" for one in (batch[0], batch[-1]))
+    first, last = (f"{shown(end.key)} (line {end.line})" for end in (batch[0], batch[-1]))
     return f"1 key, {first}" if len(batch) == 1 else f"{len(batch)} keys, {first} to {last}"
 
 
@@ -253,7 +253,7 @@ def _puts(batch: Batch) -> "list[Operation]":
     """Return the operations for `batch`. Nested as n groups of n, they count as only 2n."""
     from kvstore.client import Put, Txn
 
-    puts: list[Operation] = [Put(one.key, one.value, keep_lease=one.is_leased) for one in batch]
+    puts: list[Operation] = [Put(item.key, item.value, keep_lease=item.is_leased) for item in batch]
     if len(puts) <= _OPERATIONS_MAX:
         return puts
     group = math.isqrt(len(puts) - 1) + 1

@@ -51,10 +51,10 @@ def parsed(text: str, now: datetime) -> Revision | Moment:
         return Revision(int(text))
     if text == "now":
         return Revision(0)
-    found = moment(text, now)
-    if found is None:
+    when = moment(text, now)
+    if when is None:
         raise ValueError(f'"{text}" is neither a revision nor a time; examples: {EXAMPLES}')
-    return found
+    return when
 
 
 def moment(text: str, now: datetime) -> Moment | None:
@@ -63,12 +63,12 @@ def moment(text: str, now: datetime) -> Moment | None:
     Raises:
         ValueError: the time is in the future.
     """
-    found = _ago(text, now) if text.endswith("ago") else _dated(text, now)
-    if found is None:
+    when = _ago(text, now) if text.endswith("ago") else _dated(text, now)
+    if when is None:
         return None
-    if found > now:
+    if when > now:
         raise ValueError(f'"{text}" is in the future: it is now {now:%Y-%m-%d %H:%M:%S %Z}')
-    return Moment(round(1_000_000 * found.timestamp()) // 1000)  # a float may fall just short
+    return Moment(round(1_000_000 * when.timestamp()) // 1000)  # a float may fall just short
 
 
 def _ago(text: str, now: datetime) -> datetime | None:
@@ -97,13 +97,13 @@ def _dated(text: str, now: datetime) -> datetime | None:
     try:
         if _OF_A_DAY.fullmatch(text):
             time = datetime.strptime(text, "%H:%M:%S" if text.count(":") > 1 else "%H:%M")  # noqa: DTZ007
-            found = now.replace(
+            when = now.replace(
                 hour=time.hour, minute=time.minute, second=time.second, microsecond=0
             )
-            return found if found <= now else found - timedelta(days=1)
-        found = datetime.fromisoformat(text)
-        if found.tzinfo is not None:
-            return found
-        return found.replace(tzinfo=UTC) if is_utc else found.astimezone()
+            return when if when <= now else when - timedelta(days=1)
+        when = datetime.fromisoformat(text)
+        if when.tzinfo is not None:
+            return when
+        return when.replace(tzinfo=UTC) if is_utc else when.astimezone()
     except (ValueError, OverflowError, OSError):
         return None

@@ -31,11 +31,11 @@ def resolved(folder: bytes, path: str) -> bytes:
     """
     if path.startswith("/"):
         return unescaped(path)
-    found = folder
+    base = folder
     while path == ".." or path.startswith("../"):
-        found = found[: found[:-1].rfind(b"/") + 1]
+        base = base[: base[:-1].rfind(b"/") + 1]
         path = path[3:]
-    return found + unescaped(path.removeprefix("./"))
+    return base + unescaped(path.removeprefix("./"))
 
 
 def as_folder(prefix: bytes) -> bytes:

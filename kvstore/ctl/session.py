@@ -199,8 +199,8 @@ def _show_reason(error: RpcError) -> None:
     """
     from kvstore.client.errors import LAST_ERROR
 
-    _, found, reason = error.message.partition(LAST_ERROR)
-    if found and not sys.stderr.isatty():
+    _, separator, reason = error.message.partition(LAST_ERROR)
+    if separator and not sys.stderr.isatty():
         sys.stderr.write(json.dumps({"level": "warn", "msg": "cannot connect", "error": reason}))
         sys.stderr.write("\n")
 

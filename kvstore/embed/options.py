@@ -220,13 +220,13 @@ class Options:
         return socket.gethostname() if self.address is None else self.address.host
 
     def _tls_flags(self, port: str, prefix: str) -> list[str]:
-        found = self.certificates(port)
-        if found is None:
+        files = self.certificates(port)
+        if files is None:
             return []
         return [
-            f"{prefix}trusted-ca-file={found.ca}",  # which makes a certificate mandatory
-            f"{prefix}cert-file={found.certificate}",
-            f"{prefix}key-file={found.key}",
+            f"{prefix}trusted-ca-file={files.ca}",  # which makes a certificate mandatory
+            f"{prefix}cert-file={files.certificate}",
+            f"{prefix}key-file={files.key}",
         ]
 
     def certificates(self, port: str) -> Certificates | None:
@@ -309,12 +309,12 @@ def _address(text: object, argument: str, scheme: str) -> Url:
     if not isinstance(text, str) or not text.isascii() or set(text.strip()) & set(",=@?# "):
         raise problem
     try:
-        found = url(f"{scheme}://{text.strip()}")
+        address = url(f"{scheme}://{text.strip()}")
     except ValueError:
         raise problem from None
-    if not (found.host and found.port):
+    if not (address.host and address.port):
         raise problem
-    return found
+    return address
 
 
 def _bindable(address: Url) -> Url:

@@ -56,8 +56,8 @@ class RuntimeDirectory:
         """Return a socket's address. An alias is valid only while `process`, this one, runs."""
         if self.is_plain:
             return str(self.path / name)
-        found = self.path.stat()
-        key = (found.st_dev, found.st_ino)
+        status = self.path.stat()
+        key = (status.st_dev, status.st_ino)
         if key not in _descriptors:
             _descriptors.setdefault(key, os.open(self.path, os.O_RDONLY | os.O_DIRECTORY))
         return f"/proc/{process}/fd/{_descriptors[key]}/{name}"

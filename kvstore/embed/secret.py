@@ -62,7 +62,7 @@ def checked_secrets(secret: str | Sequence[str]) -> tuple[str, ...]:
 def _decoded(text: str) -> bytes:
     if _HEXADECIMAL.fullmatch(text):
         return bytes.fromhex(text)
-    found = _BASE64.fullmatch(text)
-    if found is None or len(found[1]) % 4 == 1:
+    match = _BASE64.fullmatch(text)
+    if match is None or len(match[1]) % 4 == 1:
         return b""
-    return base64.urlsafe_b64decode(found[1] + "==")
+    return base64.urlsafe_b64decode(match[1] + "==")

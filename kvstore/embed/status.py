@@ -115,8 +115,8 @@ def ending(code: int) -> str:
 
 def _awaited(record: Record) -> str:
     def listed(name: str, separator: str) -> str:
-        found = record.get(name)
-        return separator.join(map(str, found)) if isinstance(found, list) else ""
+        values = record.get(name)
+        return separator.join(map(str, values)) if isinstance(values, list) else ""
 
     reasons = filter(None, (str(record.get("why", "")), listed("unreachable", "; ")))
     return f"{listed('peers', ', ') or 'its peers'} ({'; '.join(reasons)})"

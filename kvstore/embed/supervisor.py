@@ -206,8 +206,8 @@ class Supervisor:
             return None, nobody
         connection.settimeout(_REQUEST_TIMEOUT_S)
         try:
-            found = json.loads(connection.recv(_REQUEST_BYTES_MAX))
-            return connection, Request(user=found["user"], purpose=found["purpose"])
+            message = json.loads(connection.recv(_REQUEST_BYTES_MAX))
+            return connection, Request(user=message["user"], purpose=message["purpose"])
         except (OSError, ValueError, LookupError, TypeError):  # a user that is alive asks again
             connection.close()
             return None, nobody

@@ -65,13 +65,13 @@ class ExpiryQueue:
 
         A lease is returned again every `retry_after_s` until it is discarded.
         """
-        found: list[LeaseId] = []
-        while len(found) < count_max and self.has_due(now):
+        lease_ids: list[LeaseId] = []
+        while len(lease_ids) < count_max and self.has_due(now):
             lease_id = self._heap[0][1]
-            found.append(lease_id)
+            lease_ids.append(lease_id)
             self._retries[lease_id] = now + retry_after_s
             self._surface(now)
-        return found
+        return lease_ids
 
     def _surface(self, now: float) -> None:
         """Drop or correct stale entries until the top of the heap is valid or not yet due."""

@@ -110,8 +110,8 @@ def held_key_slices(txn: Reader, lease_id: LeaseId) -> Iterator[list[bytes]]:
         return
     long_keys.sort()
     keys = merge(chain.from_iterable(inline), long_keys)
-    while found := list(islice(keys, SLICE)):
-        yield found
+    while batch := list(islice(keys, SLICE)):
+        yield batch
 
 
 def few_keys(txn: Reader, lease_ids: list[LeaseId], count_max: int) -> list[bytes] | None:
@@ -180,16 +180,16 @@ def _entry_slices(txn: Reader, start: bytes, end: bytes | None) -> Iterator[Reco
     """Scan LEASE_KEYS without keeping a cursor open, so the tree may change during the scan."""
     is_last = False
     while not is_last:
-        found: list[Records] = []
+        slices: list[Records] = []
         count = 0
         is_last = True
         for records in txn.scan_slices(Tree.LEASE_KEYS, start, end):
-            found.append(records)
+            slices.append(records)
             count += len(records[0])
             if count >= SLICE:
                 start, is_last = _successor(records[0][-1]), False
                 break
-        yield from found
+        yield from slices
 
 
 def _successor(address: bytes) -> bytes:

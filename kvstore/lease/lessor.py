@@ -245,12 +245,12 @@ class Lessor:
         refill = max(0.0, now - self._allowance_at) * EXPIRIES_PER_S_MAX
         self._allowance = min(float(EXPIRIES_PER_S_MAX), self._allowance + refill)
         self._allowance_at = now
-        found = self._deadlines.due(
+        lease_ids = self._deadlines.due(
             now, min(count_max, int(self._allowance)), retry_after_s=EXPIRY_RETRY_S
         )
-        self._allowance -= len(found)
-        self._expiring.update(found)
-        return found
+        self._allowance -= len(lease_ids)
+        self._expiring.update(lease_ids)
+        return lease_ids
 
     def _is_over(self, deadlines: ExpiryQueue, lease_id: LeaseId, now: float) -> bool:
         if self.is_standby:

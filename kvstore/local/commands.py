@@ -255,12 +255,12 @@ def ls(directory: Path, *, as_json: bool) -> None:
     ]
     listed += [
         {
-            "name": one.name,
-            "pid": one.pid or None,
-            "state": state_of(one),
-            "restarts": one.restarts,
+            "name": add_on.name,
+            "pid": add_on.pid or None,
+            "state": state_of(add_on),
+            "restarts": add_on.restarts,
         }
-        for one in add_ons
+        for add_on in add_ons
     ]
     click.echo(json.dumps(listed, indent=2))
 
@@ -338,19 +338,19 @@ def rm(directory: Path, *, yes: bool) -> None:
 
 def _origins(text: str) -> tuple[str, ...]:
     """Parse --cors into origins as browsers send them, since members compare them exactly."""
-    found = tuple(one.strip().rstrip("/").lower() for one in text.split(",") if one.strip())
-    for origin in found:
+    origins = tuple(part.strip().rstrip("/").lower() for part in text.split(",") if part.strip())
+    for origin in origins:
         if not re.fullmatch(r"\*|[a-z][a-z0-9+.-]*://[^/\s]+", origin):
             raise click.BadParameter(f"{origin!r} is not an origin like http://localhost:3000")
-    return found
+    return origins
 
 
 def _hosts(text: str) -> tuple[str, ...]:
-    found = tuple(one.strip() for one in text.split(",") if one.strip())
-    for host in found:
+    hosts = tuple(part.strip() for part in text.split(",") if part.strip())
+    for host in hosts:
         if "/" in host or host.count(":") == 1:
             raise click.BadParameter(f"{host!r} is not a host name; omit the scheme and the port")
-    return tuple(host.strip("[]") for host in found)
+    return tuple(host.strip("[]") for host in hosts)
 
 
 def _remove_folder(path: Path) -> None:

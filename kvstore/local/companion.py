@@ -77,9 +77,9 @@ def planner(name: str) -> Planner:
     name = short(name)
     for entry_point in entry_points(group=GROUP, name=name):
         extras.require(name.partition("-")[0])  # `kube-nodes` needs the `kube` extra
-        found = entry_point.load()
-        if callable(found):
-            return found  # type: ignore[no-any-return]  # the entry-point group's contract
+        loaded = entry_point.load()
+        if callable(loaded):
+            return loaded  # type: ignore[no-any-return]  # the entry-point group's contract
     raise click.ClickException(f"no installed package provides {name}")
 
 
@@ -101,15 +101,16 @@ def running(directory: Path) -> dict[str, int]:
 def listed(directory: Path, restarts: Mapping[str, int]) -> list[ProcessInfo]:
     """Return a cluster's add-ons, followed by the processes that they supervise."""
     pids = running(directory)
-    found = [
+    processes = [
         ProcessInfo(short(name), pids.get(name, 0), restarts.get(name, 0))
         for name in remembered(directory)
     ]
     for file in sorted(directory.glob(f"*/{LIST_FILE}")):
-        found += [
-            one if _is_of(directory, one.pid) else one._replace(pid=0) for one in read_list(file)
+        processes += [
+            info if _is_of(directory, info.pid) else info._replace(pid=0)
+            for info in read_list(file)
         ]
-    return found
+    return processes
 
 
 def stop(directory: Path) -> list[str]:
@@ -141,7 +142,7 @@ def log_files(place: Place) -> dict[str, Path]:
 
 
 def _stop_orphans(directory: Path) -> list[str]:
-    orphans = {one.name: one.pid for one in listed(directory, {}) if one.pid}
+    orphans = {info.name: info.pid for info in listed(directory, {}) if info.pid}
     stop_pids(orphans.values(), timeout_s=STOP_TIMEOUT_S, runs=partial(_is_of, directory))
     return list(orphans)
 
@@ -205,11 +206,11 @@ class Companions:
             return
         for child in reversed(self._supervised.values()):  # later add-ons depend on earlier ones
             stop_processes([child.process], timeout_s=STOP_TIMEOUT_S)
-        _remember(self._directory, dict.fromkeys((one.name for one in self._plans), 0))
+        _remember(self._directory, dict.fromkeys((plan.name for plan in self._plans), 0))
 
     def _remember_pids(self) -> None:
         pids = {name: child.process.pid for name, child in self._supervised.items()}
-        _remember(self._directory, dict.fromkeys((one.name for one in self._plans), 0) | pids)
+        _remember(self._directory, dict.fromkeys((plan.name for plan in self._plans), 0) | pids)
 
 
 @contextmanager
@@ -264,10 +265,10 @@ def _wait_until_ready(plan: Plan, process: subprocess.Popen[bytes]) -> None:
 
 def _state(directory: Path) -> dict[str, int]:
     try:
-        found = json.loads((directory / STATE_FILE).read_text())
+        pids = json.loads((directory / STATE_FILE).read_text())
     except (FileNotFoundError, ValueError):
         return {}
-    return {str(name): int(pid) for name, pid in found.items()} if isinstance(found, dict) else {}
+    return {str(name): int(pid) for name, pid in pids.items()} if isinstance(pids, dict) else {}
 
 
 def _remember(directory: Path, pids: dict[str, int]) -> None:

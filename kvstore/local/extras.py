@@ -21,11 +21,11 @@ def missing(extra: str) -> list[str]:
     Empty when running from an uninstalled source tree, which has no package metadata.
     """
     marked = re.compile(rf"""extra == ['"]{re.escape(extra)}['"]""")
-    found: list[str] = []
+    absent: list[str] = []
     try:
         requirements = metadata.requires(DISTRIBUTION) or ()
     except metadata.PackageNotFoundError:
-        return found
+        return absent
     for line in requirements:
         requirement, _, marker = line.partition(";")
         name = _NAME.match(requirement)
@@ -34,8 +34,8 @@ def missing(extra: str) -> list[str]:
         try:
             metadata.version(name[0])
         except metadata.PackageNotFoundError:
-            found.append(requirement.strip())
-    return found
+            absent.append(requirement.strip())
+    return absent
 
 
 def require(extra: str) -> None:

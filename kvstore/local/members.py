@@ -69,11 +69,11 @@ class LocalCluster:
     def detect_removed(self) -> None:
         """Query the cluster about members that exited with code 0, and update `removed`."""
         for member in filter(self.is_unexplained, self.topology.members):
-            found = self._membership(member)
-            if found is not None:
+            membership = self._membership(member)
+            if membership is not None:
                 self._explained.add(self.pid(member))
-                if not found.is_member:
-                    self.removed[member.name] = found.joined_cluster
+                if not membership.is_member:
+                    self.removed[member.name] = membership.joined_cluster
 
     def start_rejoined(self, *, refresh: bool = False) -> list[str]:
         """Start members that were removed and added again, with empty data directories.
@@ -84,8 +84,8 @@ class LocalCluster:
         done = []
         for member in self.topology.members:
             joined_cluster = self.removed.get(member.name)
-            if joined_cluster == "" and refresh and (found := self._membership(member)):
-                joined_cluster = found.joined_cluster
+            if joined_cluster == "" and refresh and (membership := self._membership(member)):
+                joined_cluster = membership.joined_cluster
             if joined_cluster:
                 aside = move_aside(member)
                 start = partial(self._start, member, joined_cluster=joined_cluster)
@@ -96,7 +96,9 @@ class LocalCluster:
 
     def _membership(self, member: MemberPlan) -> Membership | None:
         others = [other for other in self.topology.members if other is not member]
-        return query_membership(member, [one for one in others if self.exit_code(one) is None])
+        return query_membership(
+            member, [other for other in others if self.exit_code(other) is None]
+        )
 
     def state(self, *, launcher_pid: int | None) -> LocalState:
         """Return the current contents for the state file."""

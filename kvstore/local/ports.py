@@ -66,11 +66,11 @@ def _is_free(port: int) -> bool:
 
 
 def _listening_inodes(port: int, proc: Path) -> list[str]:
-    found = []
+    inodes = []
     for table in ("net/tcp", "net/tcp6"):
         with suppress(OSError):
             for line in proc.joinpath(table).read_text().splitlines()[1:]:
                 columns = line.split()
                 if columns[3] == _LISTENING and int(columns[1].rpartition(":")[2], 16) == port:
-                    found.append(columns[9])
-    return found
+                    inodes.append(columns[9])
+    return inodes

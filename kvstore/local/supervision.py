@@ -99,18 +99,18 @@ class ProcessInfo(NamedTuple):
 
 def write_list(file: Path, children: Mapping[str, SupervisedProcess]) -> None:
     """Write the process list atomically."""
-    listed = {name: [one.process.pid, one.restarts] for name, one in children.items()}
+    listed = {name: [child.process.pid, child.restarts] for name, child in children.items()}
     write_atomically(file, f"{json.dumps(listed)}\n".encode())
 
 
 def read_list(file: Path) -> list[ProcessInfo]:
     """Read the process list; empty if the file does not exist."""
     try:
-        found = json.loads(file.read_text())
+        listed = json.loads(file.read_text())
     except FileNotFoundError:
         return []
     return [
-        ProcessInfo(str(name), int(pid), int(restarts)) for name, (pid, restarts) in found.items()
+        ProcessInfo(str(name), int(pid), int(restarts)) for name, (pid, restarts) in listed.items()
     ]
 
 

@@ -155,8 +155,8 @@ class TlsDirectory:
         by = self._signer()
         with self._locked():
             index = self.index()
-            found = index.named(name)
-            if not found:
+            entries = index.named(name)
+            if not entries:
                 raise click.ClickException(
                     f"cannot revoke {name}: no member or client in {self.path} has that name; "
                     "`kvstore tls list` shows them"
@@ -166,10 +166,10 @@ class TlsDirectory:
                     raise click.ClickException(
                         f"there is no {self.pair(name)[0]} to keep; renew the certificate first"
                     )
-                found = [entry for entry in found if entry.serial != current.serial_number]
-            index.revoked |= {entry.serial for entry in found}
+                entries = [entry for entry in entries if entry.serial != current.serial_number]
+            index.revoked |= {entry.serial for entry in entries}
             self._publish(index, by, now)
-        return found
+        return entries
 
     def renew_crl(self, *, now: datetime) -> None:
         """Sign the CRL again, or write an empty one, which members need in order to start."""

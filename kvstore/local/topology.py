@@ -82,8 +82,8 @@ class Topology:
     @property
     def profile(self) -> dict[str, str]:
         """The connection settings for kvstorectl, by flag name."""
-        found = {"endpoints": self.client_urls}
-        return found | TlsDirectory(self.tls_directory).client() if self.is_tls else found
+        settings = {"endpoints": self.client_urls}
+        return settings | TlsDirectory(self.tls_directory).client() if self.is_tls else settings
 
     @property
     def members(self) -> tuple[MemberPlan, ...]:

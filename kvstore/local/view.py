@@ -62,7 +62,7 @@ class TableView:
             (plan.name, str(pid), state, plan.client_url, plan.peer_url, str(plan.log_file))
             for plan, pid, state, _ in members
         ]
-        self._draw(format_table(titles, rows, [_COLORS.get(one.state, "red") for one in members]))
+        self._draw(format_table(titles, rows, [_COLORS.get(row.state, "red") for row in members]))
 
 
 def page_line(member: MemberPlan, profile: Path) -> str:
@@ -114,8 +114,8 @@ def member_lines(members: list[MemberStatus], add_ons: Sequence[ProcessInfo] = (
         for member in members
     ]
     rows += [
-        (one.name, str(one.pid or "-"), state_of(one), str(one.restarts), "-", "-")
-        for one in add_ons
+        (add_on.name, str(add_on.pid or "-"), state_of(add_on), str(add_on.restarts), "-", "-")
+        for add_on in add_ons
     ]
     return format_table(("NAME", "PID", "STATE", "RESTARTS", "CLIENTS", "DATA"), rows)
 

@@ -290,14 +290,14 @@ def _refuse_orphans(keyspaces: Keyspaces) -> None:
 
 
 def _remove_other_generations(keyspaces: Keyspaces, generation: int) -> None:
-    found = keyspaces.generations()
-    if found and generation not in found:  # one of them may be the last copy of the data
-        names = ", ".join(f"keyspace.{other}" for other in found)
+    stored = keyspaces.generations()
+    if stored and generation not in stored:  # one of them may be the last copy of the data
+        names = ", ".join(f"keyspace.{other}" for other in stored)
         raise DamagedDataDirectory(
             f"the write-ahead log names keyspace.{generation}, but the data directory holds only "
             f"{names}: that keyspace or the end of the log is lost"
         )
-    for other in found:
+    for other in stored:
         if other != generation:
             logger.info("removing an incomplete or obsolete keyspace", extra={"generation": other})
             keyspaces.remove(other)

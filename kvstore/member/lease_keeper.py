@@ -227,14 +227,14 @@ class LeaseKeeper:
 
     def _serve(self, sender: MemberId, number: int, lease: LeaseId, *, renew: bool) -> None:
         def done(result: TimeToLive | RpcError) -> None:
-            error, found = 0, _GONE
+            error, ttl = 0, _GONE
             if isinstance(result, RpcError):
                 error = next(
                     (i for i, kind in enumerate(_ERRORS, 1) if isinstance(result, kind)), 1
                 )
             else:
-                found = result
-            message = _RESPONSE.pack(_RESPONSE_KIND, number, error, *found)
+                ttl = result
+            message = _RESPONSE.pack(_RESPONSE_KIND, number, error, *ttl)
             self._member.links.send(sender, Channel.LEASE, message)
 
         if not self._member.is_leader:
@@ -242,7 +242,7 @@ class LeaseKeeper:
             return
         self._confirm_and_respond(_LeaseRequest(lease, done, renew=renew, deadline=0.0))
 
-    def _on_response(self, sender: MemberId, number: int, error: int, found: TimeToLive) -> None:
+    def _on_response(self, sender: MemberId, number: int, error: int, ttl: TimeToLive) -> None:
         request = self._requests.get(number)
         if request is None or request.sent_to != sender:
             return
@@ -250,4 +250,4 @@ class LeaseKeeper:
             request.sent_to = None  # the leader has changed; retry on the next tick
             return
         del self._requests[number]
-        request.done(_ERRORS[error - 1]() if error else found)
+        request.done(_ERRORS[error - 1]() if error else ttl)

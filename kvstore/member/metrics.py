@@ -42,8 +42,8 @@ class Transfers:
         if started is None:
             return
         if has_arrived:
-            found = self.seconds.setdefault(member, Histogram(TRANSFER_BOUNDS_S))
-            found.observe(now - started)
+            histogram = self.seconds.setdefault(member, Histogram(TRANSFER_BOUNDS_S))
+            histogram.observe(now - started)
         else:
             self.failures[member] += 1
 

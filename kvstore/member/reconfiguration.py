@@ -236,9 +236,9 @@ class Reconfiguration:
         """Whether this may be a new cluster, whose version rises once all members have started."""
         published = self._member.machine.attributes
         return all(
-            min(published[one].founding_version, published[one].version_max) >= READ_REPLICAS
-            for one in self._member.cluster.applied.members
-            if one in published
+            min(published[peer].founding_version, published[peer].version_max) >= READ_REPLICAS
+            for peer in self._member.cluster.applied.members
+            if peer in published
         )
 
     def _timeout_of(self, request: _ChangeRequest) -> RpcError:

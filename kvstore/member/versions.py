@@ -85,10 +85,10 @@ class ClusterVersions:
         """
         published, membership = self._member.machine.attributes, self._member.consensus.membership
         return {
-            one: max(published[one].version_max, FIRST_VERSION) if one in published else 0
-            for one in sorted(membership.members)
-            if one not in membership.read_replicas
-            or (one in published and published[one].incarnation == self._incarnation_of(one))
+            peer: max(published[peer].version_max, FIRST_VERSION) if peer in published else 0
+            for peer in sorted(membership.members)
+            if peer not in membership.read_replicas
+            or (peer in published and published[peer].incarnation == self._incarnation_of(peer))
         }
 
     def _incarnation_of(self, other: MemberId) -> int | None:
@@ -172,7 +172,7 @@ class ClusterVersions:
     def _founding_version(self) -> int:
         """Return the version at which all members expect a new cluster to start."""
         published = self._member.machine.attributes
-        return min(published[one].founding_version for one in self.supported())
+        return min(published[peer].founding_version for peer in self.supported())
 
     def _obstacles(self, version: int) -> list[str]:
         """Return why members may not support `version`.
@@ -180,21 +180,21 @@ class ClusterVersions:
         A member may have been downgraded since it published its attributes. So they count only if
         they come from the process that is connected now.
         """
-        member, found = self._member, []
-        for one, supported in self.supported().items():
+        member, obstacles = self._member, []
+        for peer, supported in self.supported().items():
             if not supported:
-                found.append(f"member {one:x} has not started yet: start or remove it")
+                obstacles.append(f"member {peer:x} has not started yet: start or remove it")
                 continue
-            published = member.machine.attributes[one]
-            name = f"member {one:x} ({published.name})"
-            running = self._incarnation_of(one)
+            published = member.machine.attributes[peer]
+            name = f"member {peer:x} ({published.name})"
+            running = self._incarnation_of(peer)
             if supported < version:
-                found.append(f"{name} supports at most version {supported}: upgrade it")
+                obstacles.append(f"{name} supports at most version {supported}: upgrade it")
             elif running is None:
-                found.append(f"{name} is not connected: start or remove it")
+                obstacles.append(f"{name} is not connected: start or remove it")
             elif running != published.incarnation:
-                found.append(f"{name} is still starting: try again")
-        return found
+                obstacles.append(f"{name} is still starting: try again")
+        return obstacles
 
     def _propose(self, version: int) -> None:
         if version <= self._proposed:

@@ -97,7 +97,7 @@ class Destination(AsyncClient):
     async def catch_up(self) -> None:
         """Wait until every listed member has applied what is committed."""
         read = calls.get(ANY_KEY, revision=0, serializable=False)
-        await together(self.exchange(replace(read, endpoint=one)) for one in self.endpoints)
+        await together(self.exchange(replace(read, endpoint=url)) for url in self.endpoints)
 
     async def release(self) -> None:
         """Turn the standby into an ordinary cluster.

@@ -145,11 +145,11 @@ class Follower:
         """Return the lease whose revocation produces `events`, or 0."""
         if not all(event.is_delete for event in events):
             return 0
-        found = await self._destination.get(events[0].kv.key)
-        if found is None or not found.lease:
+        kv = await self._destination.get(events[0].kv.key)
+        if kv is None or not kv.lease:
             return 0
-        attached = (await self._destination.time_to_live(found.lease, keys=True)).keys
-        return found.lease if sorted(attached) == [event.kv.key for event in events] else 0
+        attached = (await self._destination.time_to_live(kv.lease, keys=True)).keys
+        return kv.lease if sorted(attached) == [event.kv.key for event in events] else 0
 
     async def _read_back(self) -> None:
         """Advance to the standby's revision. This also settles writes of unknown outcome."""
@@ -181,7 +181,7 @@ def _revisions(batch: WatchBatch) -> list[list[Event]]:
 
 
 def _size(revisions: deque[list[Event]]) -> int:
-    return sum(len(one.kv.key) + len(one.kv.value) for events in revisions for one in events)
+    return sum(len(event.kv.key) + len(event.kv.value) for events in revisions for event in events)
 
 
 def _diverged(revision: int) -> MigrationFailed:

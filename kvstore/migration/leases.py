@@ -29,7 +29,7 @@ class LeaseCopier:
         for start in range(0, len(waiting), _CONCURRENCY):
             some = waiting[start : start + _CONCURRENCY]
             are_equal = await together(map(self._provide, some))
-            differing += [one for one, equal in zip(some, are_equal, strict=True) if not equal]
+            differing += [lease for lease, equal in zip(some, are_equal, strict=True) if not equal]
         return differing
 
     async def reconcile(self) -> bool:

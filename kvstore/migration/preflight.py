@@ -65,18 +65,18 @@ async def _require_version(destination: Destination) -> None:
 
 async def _require_one_cluster(client: AsyncClient, advice: str) -> None:
     """Compare the cluster IDs of the endpoints that respond."""
-    found: dict[int, str] = {}
+    by_cluster: dict[int, str] = {}
 
     async def ask(endpoint: str) -> None:
         call = replace(calls.status(), endpoint=endpoint)
         with contextlib.suppress(RpcError):  # the source may lack a member; later calls report it
             status = await client.within(_PROBE_S).exchange(call)
-            found.setdefault(status.header.cluster_id, endpoint)
+            by_cluster.setdefault(status.header.cluster_id, endpoint)
 
     await together(map(ask, client.endpoints if len(client.endpoints) > 1 else ()))
-    if len(found) > 1:
+    if len(by_cluster) > 1:
         raise MigrationFailed(
-            f"{' and '.join(sorted(found.values()))} belong to different clusters: {advice}"
+            f"{' and '.join(sorted(by_cluster.values()))} belong to different clusters: {advice}"
         )
 
 

@@ -54,8 +54,8 @@ async def ranged_txn(events: Sequence[Event], count: Count) -> Txn:
     early = {key for key, at in puts.items() if at < deletes.get(key, -1)}
     if early:  # a put may precede the deletion of its key if both are in nested transactions
         operations = [
-            one if isinstance(one, Put) and one.key not in early else Txn(success=[one])
-            for one in operations
+            step if isinstance(step, Put) and step.key not in early else Txn(success=[step])
+            for step in operations
         ]
     return Txn(_not_applied(events[0]), operations)
 

@@ -60,8 +60,8 @@ async def rights_of(client: AsyncClient) -> Rights:
     roles: dict[str, Grants] = {}
     names = iter(await client.user_list())
     while batch := [*islice(names, _CONCURRENT_READS)]:
-        found = await together(map(client.user_get, batch))
-        users |= {user.name: frozenset(user.roles) for user in found}
+        fetched = await together(map(client.user_get, batch))
+        users |= {user.name: frozenset(user.roles) for user in fetched}
     names = iter(await client.role_list())
     while batch := [*islice(names, _CONCURRENT_READS)]:
         grants = await together(grants_of(client, name) for name in batch)

@@ -35,14 +35,14 @@ async def verify(
         await follower.compact(wanted.compact_revision)
         await destination.catch_up()  # a member that is down fails here, in the usual time
         patient = destination.within(_HASH_TIMEOUT_S)
-        found = await together(
+        replies = await together(
             patient.exchange(replace(calls.hash_kv(revision), endpoint=endpoint))
             for endpoint in destination.endpoints
         )
-        hashes = {(one.hash, one.compact_revision) for one in found}
+        hashes = {(result.hash, result.compact_revision) for result in replies}
         if hashes == {(wanted.hash, wanted.compact_revision)}:
             return f"HashKV {wanted.hash} at revision {revision}"
-        if latest != revision == found[0].compact_revision != wanted.compact_revision:
+        if latest != revision == replies[0].compact_revision != wanted.compact_revision:
             return ""  # etcd has returned the hash that it saved before compacting to this revision
         await _compare_keys(source, destination, revision)
     except Compacted:
@@ -50,7 +50,7 @@ async def verify(
     if needs_hash or len(hashes) > 1:
         raise MigrationFailed(
             f"at revision {revision} the keys are equal, but HashKV is not: the source has"
-            f" {wanted.hash}, the standby {sorted(one.hash for one in found)}. If the source was"
+            f" {wanted.hash}, the standby {sorted(own.hash for own in replies)}. If the source was"
             f" ever restored with --bump-revision, pass --skip-hash-check. Otherwise: {START_OVER}"
         )
     return f"all keys at revision {revision}"
@@ -62,7 +62,7 @@ async def _compare_keys(source: AsyncClient, destination: Destination, revision:
     while True:
         original, copy = await anext(originals, None), await anext(copies, None)
         if original != copy:
-            key = min(one.key for one in (original, copy) if one is not None)
+            key = min(kv.key for kv in (original, copy) if kv is not None)
             raise MigrationFailed(
                 f"the key {key!r} differs at revision {revision}: check that --endpoints is the"
                 f" cluster that the snapshot came from. If it is: {START_OVER}"

@@ -138,8 +138,8 @@ class Sweep:
         # The page of the compact revision may be the one that `AuthorLog` caches.
         end = max(compact_revision, 0) // PAGE_REVISIONS
         while self._credit > 0:
-            found = next(txn.scan(Tree.META, _key(self._next), _key(end)), None)
-            if found is None:
+            record = next(txn.scan(Tree.META, _key(self._next), _key(end)), None)
+            if record is None:
                 self._next = 0
                 if not self._may_wrap:
                     break
@@ -148,7 +148,7 @@ class Sweep:
             if records_max <= 0:
                 return False
             records_max -= _VISIT_COST
-            key, page = found
+            key, page = record
             number = int.from_bytes(key[len(PREFIX) :])
             self._next = number + 1
             pruned = _pruned(txn, number, page)
@@ -207,9 +207,9 @@ def _runs(page: bytes) -> list[tuple[int, str]]:
 
 
 def _author_at(runs: list[tuple[int, str]], offset: int) -> str:
-    found = UNKNOWN
+    latest = UNKNOWN
     for start, author in runs:
         if start > offset:
             break
-        found = author
-    return found
+        latest = author
+    return latest

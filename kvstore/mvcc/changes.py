@@ -36,7 +36,7 @@ def changes(  # noqa: PLR0913
     Only events above the revision `previous_above`, which must not be compacted, have a previous
     version. Beyond the size limit they load it on demand, and `txn` must still be open then.
     """
-    found: list[Changes] = []
+    collected: list[Changes] = []
     events: list[Event | LazyEvent] = []
     current = seen = seen_bytes = 0
     for places, records in txn.scan_slices(
@@ -49,7 +49,7 @@ def changes(  # noqa: PLR0913
             main, record, event = mains[index], records[index], selected[index]
             if main != current:
                 if seen == revisions_max or (seen and seen_bytes + len(record) > CHANGES_BYTES_MAX):
-                    return found, main
+                    return collected, main
                 seen += 1
                 current = main
                 events = []
@@ -57,7 +57,7 @@ def changes(  # noqa: PLR0913
             if event is None:
                 continue
             if not events:
-                found.append((main, events))
+                collected.append((main, events))
             if event.is_create or main <= previous_above:
                 events.append(event)
             elif seen_bytes > CHANGES_BYTES_MAX:
@@ -66,7 +66,7 @@ def changes(  # noqa: PLR0913
                 event.previous = previous = _previous(txn, main, record, next(replaced))
                 seen_bytes += 0 if previous is None else len(previous)
                 events.append(event)
-    return found, revisions.stop
+    return collected, revisions.stop
 
 
 def _events(

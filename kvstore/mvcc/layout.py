@@ -164,7 +164,7 @@ def _scan_directories(
 ) -> Iterator[list[bytes]]:
     # Use an explicit stack, because a 1 MB key is thousands of directories deep.
     levels = [_open_level(txn, b"", 0, start, end, reverse=reverse)]
-    found: list[bytes] = []
+    batch: list[bytes] = []
     found_bytes = 0
     while levels:
         level = levels[-1]
@@ -176,15 +176,15 @@ def _scan_directories(
                 end = level.end if level.end is not None and level.end[below] == chunk else None
                 levels.append(_open_level(txn, record[1:], below.stop, start, end, reverse=reverse))
                 break
-            found.append(record)
+            batch.append(record)
             found_bytes += len(record)
-            if len(found) == SLICE or found_bytes >= SLICE_BYTES:
-                yield found
-                found, found_bytes = [], 0
+            if len(batch) == SLICE or found_bytes >= SLICE_BYTES:
+                yield batch
+                batch, found_bytes = [], 0
         else:
             levels.pop()
-    if found:
-        yield found
+    if batch:
+        yield batch
 
 
 def _open_level(  # noqa: PLR0913

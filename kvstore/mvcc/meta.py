@@ -42,13 +42,13 @@ def format_version(txn: Reader, *, new: int = FORMAT_VERSION) -> int:
     stored = txn.get(Tree.META, FORMAT)
     if stored is None:
         return new
-    found: int = _FORMAT_STRUCT.unpack(stored)[0]
-    if not OLDEST_FORMAT_VERSION <= found <= VERSIONED_FORMAT:
+    version: int = _FORMAT_STRUCT.unpack(stored)[0]
+    if not OLDEST_FORMAT_VERSION <= version <= VERSIONED_FORMAT:
         raise WrongDataDirectory(
-            f"keyspace has format {found}, "
+            f"keyspace has format {version}, "
             f"this version reads formats {OLDEST_FORMAT_VERSION} to {VERSIONED_FORMAT}"
         )
-    return found
+    return version
 
 
 def set_format(txn: WriteTxn, version: int = FORMAT_VERSION) -> None:

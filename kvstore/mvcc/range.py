@@ -209,16 +209,16 @@ def _sorted(txn: Reader, query: RangeQuery, selection: Selection, output: Output
     selection.wanted = ALL_KEYS if query.sort_order or query.has_filters else limit + 1
     selection.rank = _RANKS.get(query.sort_target, NO_FIELD)
     selection.keys_only = query.keys_only and selection.rank != NO_FIELD
-    found = select(txn, query.keys, selection, Output(0, output.handoff))
+    slices = select(txn, query.keys, selection, Output(0, output.handoff))
     descending = query.sort_order == SortOrder.DESCEND
     if selection.rank:
-        candidates = yield from _sort(found, _RANK_OF, limit, descending)
+        candidates = yield from _sort(slices, _RANK_OF, limit, descending)
         for page in _pages(candidates):
             items = [candidate[RANK_BYTES:] for candidate in page]
             for key_values in load(txn, items, keys_only=query.keys_only):
                 yield output.framed(key_values)
     else:
-        with_values = _with_values(found, keys_only=query.keys_only)
+        with_values = _with_values(slices, keys_only=query.keys_only)
         pairs = yield from _sort(with_values, _VALUE_OF, limit, descending)
         for page in _pages(map(itemgetter(1), pairs)):
             yield output.framed(page)
@@ -226,15 +226,15 @@ def _sorted(txn: Reader, query: RangeQuery, selection: Selection, output: Output
 
 
 def _with_values(
-    found: Iterator[list[bytes]], *, keys_only: bool
+    slices: Iterator[list[bytes]], *, keys_only: bool
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     """Pair each value with what the response has of its key."""
-    for kvs in found:
+    for kvs in slices:
         yield [(value_of(kv), without_value(kv) if keys_only else kv) for kv in kvs]
 
 
 def _sort(
-    found: Iterator[list[_Item]],
+    slices: Iterator[list[_Item]],
     sort_key: Callable[[_Item], bytes],
     limit: int,
     descending: bool,  # noqa: FBT001
@@ -245,7 +245,7 @@ def _sort(
     """
     runs: list[list[_Item]] = []
     run: list[_Item] = []
-    for items in found:
+    for items in slices:
         run += items
         if limit == 1 and run:
             run = [max(run, key=sort_key) if descending else min(run, key=sort_key)]

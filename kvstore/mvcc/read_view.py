@@ -91,14 +91,14 @@ class ReadView:
         slices = self.range_slices(query)
         for _ in range(_SHORT_SLICES):
             try:
-                found = next(slices)
+                batch = next(slices)
             except StopIteration as stop:
                 tail: RangeTail = stop.value
                 return RangeResult(kvs, tail.count, tail.more, self.revision)
-            found_bytes += sum(map(len, found))
+            found_bytes += sum(map(len, batch))
             if found_bytes > bytes_max:
                 break
-            kvs += found
+            kvs += batch
         slices.close()
         return None
 

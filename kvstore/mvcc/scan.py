@@ -24,7 +24,7 @@ def select(
         return
     start, end = keys
     chain = b""
-    found: list[bytes] = []
+    batch: list[bytes] = []
     calls = KernelCalls(txn, output.handoff)
     options = (
         selection.at,
@@ -48,8 +48,8 @@ def select(
         step = partial(
             heads.native.select, heads.file, heads.state, history.state, options, position, form
         )
-        outcome = yield from calls.run(heads, step, found)
-        found, counted, selection.passed, sized_bytes, last_key, rest, chain, has_long_key = outcome
+        outcome = yield from calls.run(heads, step, batch)
+        batch, counted, selection.passed, sized_bytes, last_key, rest, chain, has_long_key = outcome
         selection.counted += counted
         selection.last_key = last_key or selection.last_key
         output.sized_bytes += sized_bytes
@@ -63,8 +63,8 @@ def select(
             if not has_long_key:
                 output.rest = (KeyRange(start, end), selection.passed)
         if rest is None or has_long_key or not calls.will_pause:
-            yield found  # otherwise with the next pause, which saves an iteration of the loop
-            found = []
+            yield batch  # otherwise with the next pause, which saves an iteration of the loop
+            batch = []
         if rest is None:
             return
     output.rest = None

@@ -71,14 +71,14 @@ def load(txn: Reader, items: list[bytes], *, keys_only: bool) -> Iterator[list[b
         indexes = missing[loaded : loaded + len(records)]
         loaded += len(records)
         stop = missing[loaded] if loaded < len(missing) else len(items)
-        found = items[done:stop]
+        batch = items[done:stop]
         for index, record in zip(indexes, records, strict=True):
             if record is None:
                 raise CorruptKeyspace("a version is missing, though a key refers to it")
             key_value = record[HISTORY_BYTES:]
-            found[index - done] = without_value(key_value) if keys_only else key_value
+            batch[index - done] = without_value(key_value) if keys_only else key_value
         done = stop
-        yield found
+        yield batch
 
 
 def _choose(heads: list[bytes], selection: Selection) -> list[bytes]:
@@ -165,8 +165,8 @@ def _add_numbers(txn: Reader, heads: list[bytes], past: list[int]) -> Iterator[l
     items = _items([heads[index] for index in past], keys_only=True)
     for key_values in load(txn, items, keys_only=True) if past else ():
         for key_value in key_values:
-            index, found = next(indexes), decode_key_value(key_value)
+            index, kv = next(indexes), decode_key_value(key_value)
             kind, main, sub, _create, _version, _lease = unpack_head(heads[index])
-            header = pack_head(kind, main, sub, found.create_revision, found.version, found.lease)
+            header = pack_head(kind, main, sub, kv.create_revision, kv.version, kv.lease)
             heads[index] = header + heads[index][HEAD_BYTES:]
         yield []

@@ -114,9 +114,9 @@ class Largest:
     def _next_end(self, name: bytes, start: int) -> int:
         """Return the length of the next longer prefix of `name`; 0 if there is none."""
         # A leading separator belongs to the first level: "/a/b" is in "/a/".
-        found = name.find(self._separator, max(start, 1), NAME_BYTES_MAX)
-        if found >= 0:
-            return found + len(self._separator)
+        position = name.find(self._separator, max(start, 1), NAME_BYTES_MAX)
+        if position >= 0:
+            return position + len(self._separator)
         return NAME_BYTES_MAX if start < NAME_BYTES_MAX <= len(name) else 0
 
     def _close(self, usage: Usage) -> None:

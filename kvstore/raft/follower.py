@@ -48,26 +48,26 @@ class Follower:
         state, journal = self._state, self._state.journal
         # AppendEntries 1 (§5.1): `Raft` has already rejected a lower term.
         self._follow(leader)
-        found = compare(journal, append, committed=state.committed)
+        outcome = compare(journal, append, committed=state.committed)
         # AppendEntries 2 (§5.3): reject if the log does not contain the previous entry.
-        if isinstance(found, Mismatch):
+        if isinstance(outcome, Mismatch):
             if append.sequence == HEARTBEAT_SEQUENCE:  # it names an acknowledged entry
                 raise LogRolledBack(
                     f"the write-ahead log lacks entry {append.previous_index}, which this member "
                     "has acknowledged: its end is lost, or the disk is an old image"
                 )
-            state.send(leader, Reject(state.term, append.sequence, found.next_index))
+            state.send(leader, Reject(state.term, append.sequence, outcome.next_index))
             return
-        if found.entries:
+        if outcome.entries:
             # AppendEntries 3 (§5.3): delete a conflicting entry and all that follow it.
-            if found.entries[0].index <= journal.last_index:
-                journal.truncate(found.entries[0].index)
+            if outcome.entries[0].index <= journal.last_index:
+                journal.truncate(outcome.entries[0].index)
             # AppendEntries 4: append the new entries.
-            for entry in found.entries:
+            for entry in outcome.entries:
                 journal.append(entry)
-        self.verify(found.verified)
+        self.verify(outcome.verified)
         # AppendEntries 5: advance the commit index, but only over verified entries (F7).
-        state.commit(min(append.commit, found.verified))
+        state.commit(min(append.commit, outcome.verified))
 
     def on_contact(self, leader: MemberId) -> None:
         """Respond to a leader whose log no longer reaches back to this member's.

@@ -114,12 +114,12 @@ class Journal:
 
     def membership_at(self, index: LogIndex) -> Membership:
         """Return the membership in effect at `index`, which must not be below the base."""
-        found = self._memberships[0][1]
+        latest = self._memberships[0][1]
         for since, membership in self._memberships:
             if since > index:
                 break
-            found = membership
-        return found
+            latest = membership
+        return latest
 
     def term_at(self, index: LogIndex) -> Term | None:
         """Return the term of the entry at `index`, or None outside the log."""

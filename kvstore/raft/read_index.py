@@ -200,7 +200,9 @@ class ReadIndex:
     def _preferred_voters(self) -> list[MemberId]:
         """Return the voters of the last fast round if they are still a majority, or all."""
         state = self._state
-        quick = [one for one in state.other_voters if one in self._fastest and one in state.linked]
+        quick = [
+            peer for peer in state.other_voters if peer in self._fastest and peer in state.linked
+        ]
         is_enough = len(quick) >= (len(state.other_voters) + 1) // 2
         if is_enough and self._round % _PING_ALL_EVERY_ROUNDS:
             return quick

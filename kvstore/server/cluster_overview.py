@@ -132,10 +132,10 @@ class ClusterOverview:
     async def _older_report(self, url: str) -> Report:
         """Check that a member is alive with a request that every release understands."""
         try:
-            found = await describe_cluster([url], self._context_for, timeout_s=overview.TIMEOUT_S)
+            remote = await describe_cluster([url], self._context_for, timeout_s=overview.TIMEOUT_S)
         except CannotDescribe as cause:
             raise OSError(str(cause).removeprefix(f"{url}: ")) from cause
-        if found.cluster_id != self._member.config.cluster_id:
+        if remote.cluster_id != self._member.config.cluster_id:
             raise OSError(f"another cluster responds at {url}")
         self._older_until.setdefault(url, self._member.clock.monotonic() + _OLDER_RETRY_S)
         return _OLDER

@@ -187,15 +187,15 @@ def _misplacement(url: str, member: MemberId, membership: Membership) -> str:
     stored = membership.peer_urls.get(member, ())
     if not stored or url in stored:
         return ""
-    found = f"the data directory is of the member at {','.join(stored)}, but this node is at {url}"
+    cause = f"the data directory is of the member at {','.join(stored)}, but this node is at {url}"
     update = f"run `kvstorectl member update {member:x} --peer-urls {url}` on a running member"
     if url.partition("://")[2] in {known.partition("://")[2] for known in stored}:
         return (
-            f"{found}. A secret or certificates make the scheme https. Start the node with them "
+            f"{cause}. A secret or certificates make the scheme https. Start the node with them "
             f"only if the cluster was founded with them. If only this URL is wrong, {update}"
         )
     return (
-        f"{found}. A copy of a directory cannot join: give a new node an empty one. If the member "
+        f"{cause}. A copy of a directory cannot join: give a new node an empty one. If the member "
         f"has moved here, {update}"
     )
 

@@ -32,11 +32,11 @@ async def load_identity(
     if config.cluster.peers is not None:
         assert stored is not None  # `founding.prepare` has stored it, with the first membership
         return stored, Membership()
-    found = "" if stored is None else stored.initial_members
+    listed = "" if stored is None else stored.initial_members
     if stored is None and config.cluster.discovery.is_wanted:
-        found = await _discover(config)
-    if found:
-        members = cluster_urls(found)
+        listed = await _discover(config)
+    if listed:
+        members = cluster_urls(listed)
         config = replace(config, cluster=replace(config.cluster, initial_members=members))
     initial = config.cluster.membership()
     # Prefer the URLs in --initial-cluster, which may be aliases of the advertised ones.
@@ -61,7 +61,7 @@ async def load_identity(
         cluster_id=cluster,
         member_id=own_id,
         birth=new_birth(entropy),
-        initial_members=found,
+        initial_members=listed,
         founding_version=config.versions.version_max if config.cluster.state == "new" else 0,
     )
     store_identity(config.data_dir, identity)
@@ -80,8 +80,8 @@ def cluster_to_join(derived: ClusterId, own: MemberId, responses: Sequence[Respo
         and may_be_restored_as(derived, response.cluster_id)
     ]
     confirmed = [response for response in waiting if response.is_confirmed]
-    found = {response.cluster_id for response in confirmed or waiting}
-    return found.pop() if len(found) == 1 else derived
+    cluster_ids = {response.cluster_id for response in confirmed or waiting}
+    return cluster_ids.pop() if len(cluster_ids) == 1 else derived
 
 
 async def _discover(config: ServerConfig) -> str:

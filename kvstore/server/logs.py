@@ -95,7 +95,7 @@ def _caller(record: logging.LogRecord) -> str:
 
 def _json(content: dict[str, object]) -> str:
     text = json.dumps(content, default=str, separators=(",", ":"), ensure_ascii=False)
-    return _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 class _BoundedQueueHandler(QueueHandler):
@@ -192,11 +192,11 @@ class _RotatedFile(logging.FileHandler):
         path, rotation = self._path, self._rotation
         oldest = (now - timedelta(days=rotation.days_max)).timestamp()
         name = re.compile(rf"{re.escape(path.stem)}-{_TIME}{re.escape(path.suffix)}(\.gz)?")
-        full = [one for one in path.parent.iterdir() if name.fullmatch(one.name)]
-        for number, one in enumerate(sorted(full, reverse=True), start=1):
+        full = [file for file in path.parent.iterdir() if name.fullmatch(file.name)]
+        for number, file in enumerate(sorted(full, reverse=True), start=1):
             is_one_too_many = 0 < rotation.files_max < number
-            if is_one_too_many or (rotation.days_max and one.stat().st_mtime < oldest):
-                one.unlink()
+            if is_one_too_many or (rotation.days_max and file.stat().st_mtime < oldest):
+                file.unlink()
 
 
 def _handler(output: str, rotation: Rotation | None) -> logging.Handler:

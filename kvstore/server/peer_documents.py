@@ -29,14 +29,14 @@ def status_document(member: Member) -> dict[str, object]:
 
 
 def _members(member: Member) -> object:
-    found = []
-    for one in members(member):
+    documents = []
+    for peer in members(member):
         optional = {
-            "isLearner": one.isLearner,
-            "isReadReplica": one.isReadReplica,
-            "name": one.name,
-            "clientURLs": list(one.clientURLs),
+            "isLearner": peer.isLearner,
+            "isReadReplica": peer.isReadReplica,
+            "name": peer.name,
+            "clientURLs": list(peer.clientURLs),
         }
         present = {name: value for name, value in optional.items() if value}
-        found.append({"id": one.ID, "peerURLs": list(one.peerURLs), **present})
-    return found
+        documents.append({"id": peer.ID, "peerURLs": list(peer.peerURLs), **present})
+    return documents

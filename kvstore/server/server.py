@@ -422,14 +422,14 @@ class Server:
         schemes: dict[tuple[str, int], set[str]] = {}
         for url in urls:
             schemes.setdefault((url.host, url.port), set()).add(url.scheme)
-        for (host, port), found in schemes.items():
-            secure = self._tls.client_port if found & {"https", "unixs"} else None
-            if found <= {"unix", "unixs"}:
+        for (host, port), served in schemes.items():
+            secure = self._tls.client_port if served & {"https", "unixs"} else None
+            if served <= {"unix", "unixs"}:
                 await listener.listen_unix(Path(host), tls=secure)
                 continue
             sockets = self._sockets.at(host, port)
             if secure is not None:
-                listener.listen_tls(sockets, secure, serves_cleartext="http" in found)
+                listener.listen_tls(sockets, secure, serves_cleartext="http" in served)
             else:
                 await listener.listen(sockets)
 

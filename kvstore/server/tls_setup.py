@@ -208,19 +208,19 @@ def _resolves_to(names: Sequence[str], address: str) -> bool:
                 return True
     endings = tuple(name[1:] for name in names if name.startswith("*."))
     return any(
-        found.lower() in names or found.lower().endswith(endings)
+        host.lower() in names or host.lower().endswith(endings)
         for names_of in (names_in_hosts, names_in_dns)
-        for found in names_of(address)
+        for host in names_of(address)
     )
 
 
 def _addresses_in(texts: Sequence[str]) -> frozenset[object]:
     """Parse the valid IP addresses among a certificate's subject alternative names."""
-    found = set()
+    addresses = set()
     for text in texts:
         with contextlib.suppress(ValueError):
-            found.add(ip_address(text))
-    return frozenset(found)
+            addresses.add(ip_address(text))
+    return frozenset(addresses)
 
 
 def _files(

@@ -72,7 +72,7 @@ class Explorer:
         before: set[PlannedFault] = {fault for fault in run.plan.faults if not fault.request}
         routes: dict[tuple[CallSite, bool], dict[int, list[_Route]]] = {}
         plan = _only(run.plan, before)
-        for moment in (found := moments(run)):
+        for moment in (reached := moments(run)):
             trigger = moment.trigger
             by_worker = routes.setdefault((trigger.site, trigger.is_negative), {})
             own = by_worker.setdefault(trigger.worker, [])
@@ -90,7 +90,7 @@ class Explorer:
                     if route.moment.quiet_s > _INTERVAL_S and not route.moment.trigger.is_renewal:
                         self._keep(key, route, is_interval=True)
         if not run.plan.faults:
-            self._share_time(found)
+            self._share_time(reached)
 
     def next_plan(self) -> Plan:
         """Return the plan to run next."""

@@ -113,9 +113,9 @@ class PlannedFault:
         Raises:
             ValueError: `text` is malformed.
         """
-        found = _FAULT.fullmatch(text)
-        kind = Fault.__members__.get(found["kind"].upper()) if found else None
-        if found is None or kind is None or len(kind) != 1:
+        match = _FAULT.fullmatch(text)
+        kind = Fault.__members__.get(match["kind"].upper()) if match else None
+        if match is None or kind is None or len(kind) != 1:
             names = ", ".join(str(each.name).lower() for each in Fault)
             raise ValueError(
                 f"not a fault: {text!r}. Write kind[:leader]@worker.request[+delay][/duration],"
@@ -123,12 +123,12 @@ class PlannedFault:
             )
         return cls(
             kind,
-            int(found["worker"]),
-            int(found["request"]),
-            float(found["delay"] or 0),
-            float(found["duration"] or 0),
-            hits_leader=bool(found["leader"]),
-            at_renewal=bool(found["renewal"]),
+            int(match["worker"]),
+            int(match["request"]),
+            float(match["delay"] or 0),
+            float(match["duration"] or 0),
+            hits_leader=bool(match["leader"]),
+            at_renewal=bool(match["renewal"]),
         )
 
 

@@ -94,16 +94,16 @@ def moments(run: Run) -> list[Moment]:
     """Return the moments of all requests and renewals, in order."""
     triggers = sorted([*run.triggers, *run.renewals], key=lambda trigger: trigger.at_s)
     following: dict[int, Trigger] = {}
-    found = []
+    latest_first = []
     for position, trigger in reversed(list(enumerate(triggers))):
         after = following.get(trigger.worker)
         if not trigger.is_renewal:
             following[trigger.worker] = trigger
         quiet_s = (after.at_s if after else run.virtual_s) - trigger.at_s
-        found.append(
+        latest_first.append(
             Moment(trigger, quiet_s, bool(after and after.changes_keys), triggers, position)
         )
-    return found[::-1]
+    return latest_first[::-1]
 
 
 class Durations:

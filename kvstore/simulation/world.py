@@ -327,8 +327,8 @@ def simulate(
             _tear_down(loop, injector, [*processes(), loop.kernel])
     _raise_runner_timeout(errors)
     # The last workers were unwound only after the result was taken.
-    found = (run.error, *(worker.failures.cut_short for worker in injector.workers))
-    return replace(run, error=next((error for error in found if error is not None), None))
+    causes = (run.error, *(worker.failures.cut_short for worker in injector.workers))
+    return replace(run, error=next((error for error in causes if error is not None), None))
 
 
 def _report_tasks(own: TaskFailures, injector: Injector, *, is_interrupted: bool) -> None:

@@ -74,5 +74,5 @@ def __getattr__(name: str) -> object:
     if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = import_module(f"{__name__}.{_LAZY_IMPORTS[name]}")
-    found = globals()[name] = getattr(module, name)
-    return found
+    attribute = globals()[name] = getattr(module, name)
+    return attribute

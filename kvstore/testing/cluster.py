@@ -88,7 +88,7 @@ class Cluster:
             for number, name in enumerate(names):
                 listed = names[:size] if number < size else [*names[:size], name]
                 shared = (
-                    f"--initial-cluster={','.join(f'{one}={urls[one]}' for one in listed)}",
+                    f"--initial-cluster={','.join(f'{peer}={urls[peer]}' for peer in listed)}",
                     f"--initial-cluster-token={self.directory.name}",
                     f"--initial-cluster-state={'new' if number < size else 'existing'}",
                     *flags,
@@ -221,15 +221,15 @@ class Cluster:
         Raises:
             TimeoutError: there was no such leader within `timeout_s`.
         """
-        found: list[Member] = []
+        leaders: list[Member] = []
 
         def is_found() -> bool:
             leader = self.leader_now()
-            found[:] = [] if leader is None or leader is other_than else [leader]
-            return bool(found)
+            leaders[:] = [] if leader is None or leader is other_than else [leader]
+            return bool(leaders)
 
         wait_until(is_found, timeout_s=timeout_s, what="a leader")
-        return found[0]
+        return leaders[0]
 
     def leader_now(self) -> Member | None:
         """Return the leader if it and a majority agree on it now, otherwise None."""

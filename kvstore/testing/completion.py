@@ -23,7 +23,7 @@ _ELSEWHERE: Fields = {"key": "", "value": "a change of keys that the test does n
 
 def last_revision(history: History) -> int:
     """Return the highest revision that the history's clients saw."""
-    return max([history.start_revision, *(one.revision for one in sightings(history))])
+    return max([history.start_revision, *(seen.revision for seen in sightings(history))])
 
 
 def unclaimed_revisions(history: History) -> list[int]:
@@ -37,14 +37,14 @@ def used_ranges(history: History, own: KeyRange) -> list[KeyRange]:
     """Return disjoint ranges with all keys that the history uses; `own` counts as a whole."""
     ranges = [key_range({"key": w.key, "range_end": w.range_end}) for w in history.watches]
     ranges += (key_range(part) for part in _parts_of_requests(history) if part.get("key"))
-    if any(one.start in own for one in ranges):
+    if any(keys.start in own for keys in ranges):
         ranges.append(own)
     merged: list[KeyRange] = []
-    for one in sorted((one for one in ranges if not one.is_empty), key=lambda one: one.start):
-        if not merged or one.start not in merged[-1]:
-            merged.append(one)
-        elif merged[-1].end is not None and (one.end is None or one.end > merged[-1].end):
-            merged[-1] = KeyRange(merged[-1].start, one.end)
+    for keys in sorted((keys for keys in ranges if not keys.is_empty), key=lambda keys: keys.start):
+        if not merged or keys.start not in merged[-1]:
+            merged.append(keys)
+        elif merged[-1].end is not None and (keys.end is None or keys.end > merged[-1].end):
+            merged[-1] = KeyRange(merged[-1].start, keys.end)
     return merged
 
 
@@ -102,13 +102,13 @@ def _revoked(history: History, events: Mapping[int, Mapping[str, Event]]) -> set
         (revision_of(o), o.arguments.get("id")) for o in history.operations if o.kind == "revoke"
     }
     lease_of = {kv["key"]: integer(kv, "lease", 0) for kv in history.start_keys}
-    found = set()
+    revisions = set()
     for revision in sorted(events):
         changes = events[revision].values()
         if all(e.is_delete and (revision, lease_of.get(e.key)) in revokes for e in changes):
-            found.add(revision)
+            revisions.add(revision)
         lease_of.update((event.key, event.lease) for event in changes)
-    return found
+    return revisions
 
 
 def _other_leases(history: History, events: Mapping[int, Mapping[str, Event]]) -> set[int]:

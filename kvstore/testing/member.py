@@ -305,13 +305,13 @@ class Member:
     def faults(self) -> list[str]:
         """Descriptions of the active faults; being killed is not listed."""
         offset_s = 0.0 if self._clock is None else self._clock.offset_s
-        found = {
+        conditions = {
             "paused": self.is_paused,
             "slow disk": self._slow is not None,
             "full disk": self._disk is not None and self._disk.is_full,
             f"clock off by {offset_s:+g} s": offset_s != 0.0,
         }
-        return [description for description, is_so in found.items() if is_so]
+        return [description for description, is_so in conditions.items() if is_so]
 
     @property
     def is_faulty(self) -> bool:

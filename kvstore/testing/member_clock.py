@@ -16,8 +16,8 @@ def libfaketime() -> Path | None:
     """Return the path of libfaketime: `KVSTORE_LIBFAKETIME`, or the system's copy."""
     if named := os.environ.get(LIBRARY_VARIABLE):
         return Path(named)
-    found = (path for place in _PLACES for name in _NAMES for path in Path(place).glob(name))
-    return next(found, None)
+    paths = (path for place in _PLACES for name in _NAMES for path in Path(place).glob(name))
+    return next(paths, None)
 
 
 class MemberClock:

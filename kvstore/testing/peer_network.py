@@ -211,7 +211,7 @@ def _socket_inode(port: int, remote_port: int) -> str | None:
 
     The local port alone is ambiguous: Linux reuses it for connections to different destinations.
     """
-    ends = [f"0100007F:{one:04X}" for one in (port, remote_port)]
+    ends = [f"0100007F:{number:04X}" for number in (port, remote_port)]
     for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
         columns = line.split()
         if columns[1:3] == ends and columns[9] != "0":
@@ -220,9 +220,9 @@ def _socket_inode(port: int, remote_port: int) -> str | None:
 
 
 def _descriptors(pid: int) -> Iterable[str]:
-    found = set()
+    targets = set()
     with contextlib.suppress(OSError):
         for entry in Path(f"/proc/{pid}/fd").iterdir():
             with contextlib.suppress(OSError):
-                found.add(str(entry.readlink()))
-    return found
+                targets.add(str(entry.readlink()))
+    return targets

@@ -263,10 +263,10 @@ class Session:
             "through another client: use `self.do`, or pass `cluster.endpoints` to allow that"
         )
         findings = (
-            replace(one, verdict=Verdict.UNKNOWN, steps=(*one.steps, why))
-            if one.verdict is Verdict.VIOLATED
-            else one
-            for one in strict.findings
+            replace(finding, verdict=Verdict.UNKNOWN, steps=(*finding.steps, why))
+            if finding.verdict is Verdict.VIOLATED
+            else finding
+            for finding in strict.findings
         )
         return replace(strict, findings=tuple(findings))
 
@@ -317,11 +317,11 @@ class Session:
                     for lease in client.leases():
                         client.revoke(lease)
                     client.delete(EVERYTHING)
-                    found = client.range(EVERYTHING, count_only=True)
+                    result = client.range(EVERYTHING, count_only=True)
                 except RpcError:
                     return False
-                revisions[:] = [found.header.revision]
-                return found.count == 0
+                revisions[:] = [result.header.revision]
+                return result.count == 0
 
             wait_until(is_empty, what="an empty store")
         return revisions[0]

@@ -81,7 +81,7 @@ class Taps:
         if path == WATCH_METHOD:
             return WatchTap(self, endpoint) if self.has_revisions else None
         method = _METHODS.get(path)
-        if method is None or any(one.kind == method.kind for one in _open_calls.get()):
+        if method is None or any(call.kind == method.kind for call in _open_calls.get()):
             return None  # in the latter case, the user records this very request
         return RequestTap(self, method, needs_leader=REQUIRE_LEADER in metadata)
 

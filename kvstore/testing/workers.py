@@ -71,10 +71,10 @@ class Workers:
         for future in finished:
             del self._begun[future]
         errors = (future.exception() for future in finished if not future.cancelled())
-        found = [error for error in errors if error is not None]
+        taken = [error for error in errors if error is not None]
         while self._loop is not None and self._loop.failed_assertions:
-            found.append(self._loop.failed_assertions.pop(0))
-        return found
+            taken.append(self._loop.failed_assertions.pop(0))
+        return taken
 
     def close(self) -> None:
         """Drop the queued actions, and end those in progress by closing their clients."""

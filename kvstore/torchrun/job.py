@@ -93,8 +93,8 @@ class Job:
 
     def state(self) -> tuple[bytes, int] | None:
         """Return the state and its revision, or None if there is none."""
-        found = self._client.get(_STATE)
-        return None if found is None else (found.value, found.mod_revision)
+        kv = self._client.get(_STATE)
+        return None if kv is None else (kv.value, kv.mod_revision)
 
     def swap_state(self, state: bytes, revision: int) -> tuple[bytes, int, bool] | None:
         """Replace the state if it is still at `revision`, where 0 means that there is none.
@@ -109,8 +109,8 @@ class Job:
             failure=[Get(_STATE)],
             idempotent=True,
         )
-        found = _found(result.results[-1])
-        return None if found is None else (found.value, found.mod_revision, found.value == state)
+        kv = _found(result.results[-1])
+        return None if kv is None else (kv.value, kv.mod_revision, kv.value == state)
 
     # --- the store: writes
 
@@ -184,7 +184,7 @@ class Job:
 
     def has(self, keys: Sequence[str]) -> bool:
         """Return whether all keys exist."""
-        return all(found is not None for found in self._read(keys))
+        return all(kv is not None for kv in self._read(keys))
 
     def count(self) -> int:
         """Return the number of keys."""
@@ -192,8 +192,8 @@ class Job:
 
     def keys(self) -> list[str]:
         """Return all keys, sorted."""
-        found = self._client.scan(with_prefix(_STORE), keys_only=True)
-        return [kv.key.removeprefix(_STORE).decode() for kv in found]
+        kvs = self._client.scan(with_prefix(_STORE), keys_only=True)
+        return [kv.key.removeprefix(_STORE).decode() for kv in kvs]
 
     def get(self, keys: Sequence[str], timeout_s: float = math.inf) -> list[bytes]:
         """Wait until each key has been written, and return the values.
@@ -203,8 +203,8 @@ class Job:
         """
         deadline = self._client.clock.monotonic() + timeout_s
         values = []
-        for key, found in zip(keys, self._read(keys), strict=True):
-            if (written := found or self._wait(key, deadline)) is None:
+        for key, kv in zip(keys, self._read(keys), strict=True):
+            if (written := kv or self._wait(key, deadline)) is None:
                 raise KeyMissing(f"no node wrote {key!r} within {timeout_s:g} s")
             values.append(written.value)
         return values

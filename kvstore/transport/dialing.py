@@ -88,7 +88,7 @@ class _Race(asyncio.Protocol):
                 done, attempts = await asyncio.wait(
                     attempts, timeout=_NEXT_ATTEMPT_S, return_when=asyncio.FIRST_COMPLETED
                 )
-                if self._winner is not None and self._winner in [one.result() for one in done]:
+                if self._winner is not None and self._winner in [task.result() for task in done]:
                     break
             for task in (resolving, *attempts):
                 task.cancel()
@@ -125,8 +125,8 @@ class _Race(asyncio.Protocol):
             ip_address(host)
         except ValueError:
             loop = asyncio.get_running_loop()
-            found = await loop.getaddrinfo(host, self._address.port, type=socket.SOCK_STREAM)
-            ips = [str(socket_address[0]) for *_, socket_address in found]
+            entries = await loop.getaddrinfo(host, self._address.port, type=socket.SOCK_STREAM)
+            ips = [str(socket_address[0]) for *_, socket_address in entries]
         else:
             ips = [host]
         self._ips = list(dict.fromkeys(self._ips + ips))

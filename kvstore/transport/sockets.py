@@ -60,7 +60,7 @@ async def listen(
     if given is not None:
         ports.append(given.listen(sockets, accepted))
         return
-    ports += [await loop.create_server(accepted, sock=one) for one in sockets]
+    ports += [await loop.create_server(accepted, sock=sock) for sock in sockets]
 
 
 def _require_unused(path: str) -> None:

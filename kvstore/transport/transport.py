@@ -386,7 +386,7 @@ class PeerTransport:
 
     def _is_handshaking(self, member: MemberId) -> bool:
         """Whether a connection to `member` has been dialed and waits for the peer's hello."""
-        return any(one.waits_for(member) for one in self._connections)
+        return any(connection.waits_for(member) for connection in self._connections)
 
     def _dial_now(self, member: MemberId) -> None:
         """Dial `member` immediately, cutting short any backoff."""

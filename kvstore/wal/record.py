@@ -132,13 +132,13 @@ def watermark_beyond(seal: Seal, image: bytes, offset: int, until: int | None = 
     `image` has only zeros from `until` on, so no record starts there.
     """
     highest = 0
-    found = image.find(seal.marker, offset, until)
-    while found >= 0:
-        record = decode(seal, image, found)
+    marker_at = image.find(seal.marker, offset, until)
+    while marker_at >= 0:
+        record = decode(seal, image, marker_at)
         if record is not None:
             highest = max(highest, record.durable)
-        next_offset = record.end if record is not None else found + 1
-        found = image.find(seal.marker, next_offset, until)
+        next_offset = record.end if record is not None else marker_at + 1
+        marker_at = image.find(seal.marker, next_offset, until)
     return highest
 
 

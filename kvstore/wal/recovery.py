@@ -157,8 +157,8 @@ def recover(
 
 
 def _segment_names(directory: Path, names: list[str]) -> list[str]:
-    found = sorted(name for name in names if name.endswith(SUFFIX))
-    for older, newer in itertools.pairwise(found):
+    segments = sorted(name for name in names if name.endswith(SUFFIX))
+    for older, newer in itertools.pairwise(segments):
         try:
             expected = segment_name(int(older.removesuffix(SUFFIX), 16) + 1)
         except ValueError:
@@ -166,7 +166,7 @@ def _segment_names(directory: Path, names: list[str]) -> list[str]:
         if newer != expected:
             # Segments are created and removed one at a time, durably, so a crash leaves no gap.
             raise CorruptWal(f"{directory / expected}: missing, though {newer} is there")
-    return found
+    return segments
 
 
 def _follow(

@@ -49,12 +49,12 @@ class SegmentReader:
     def zeros_from(self, offset: int) -> tuple[int, int]:
         """Return the offset of the trailing zeros (at least `offset`), and the file size."""
         zeros = bytes(self._piece_bytes)
-        found = offset
+        data_end = offset
         while piece := self._disk.read(self._path, offset, self._piece_bytes):
             if piece != zeros[: len(piece)]:
-                found = offset + len(piece.rstrip(b"\0"))
+                data_end = offset + len(piece.rstrip(b"\0"))
             offset += len(piece)
-        return found, offset
+        return data_end, offset
 
     def watermark_between(self, seal: Seal, offset: int, until: int) -> int:
         """Return the highest durable position in any record from `offset` on, or 0.

@@ -470,11 +470,11 @@ class WriteAheadLog:
 
     def _take_or_remove(self, blank: Path) -> None:
         """Reuse a spare from the previous run. Remove other files, which may be partly zeroed."""
-        found = Spare.found(blank)
-        if found is None or len(self._spares) >= SPARES_MAX:
+        numbered = Spare.found(blank)
+        if numbered is None or len(self._spares) >= SPARES_MAX:
             self._directory.disk.unlink(blank)
             return
-        number, spare = found
+        number, spare = numbered
         self._spares.append(spare)
         self._maintenance_count = max(self._maintenance_count, number)
 

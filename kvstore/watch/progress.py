@@ -29,13 +29,13 @@ class ProgressTimers:
 
     def due(self, now: float) -> list[WatchStream]:
         """Remove the expired timers and return their streams."""
-        found = []
+        streams = []
         while self._heap and self._heap[0][0] <= now:
             instant, _, stream = heappop(self._heap)
             if self._scheduled.get(stream) == instant:
                 del self._scheduled[stream]
-                found.append(stream)
-        return found
+                streams.append(stream)
+        return streams
 
     def schedule(self, now: float, interval_s: Callable[[], float]) -> None:
         """Start the timers that were added since the last call."""

@@ -72,18 +72,18 @@ class RangeIndex(Generic[Item]):
     def matching(self, key: bytes) -> list[Item]:
         """Return the items of all ranges that contain `key`."""
         single = self._single.get(key)
-        found = [] if single is None else [single]
+        items = [] if single is None else [single]
         if self._blocks:
             # `key` plus a zero byte is the next larger key; blocks that start there cannot match.
             count = bisect_right(self._block_starts, (key + b"\x00", b""))
             for block in self._blocks[:count]:
                 if block.highest_end > key:
-                    block.collect(key, found)
+                    block.collect(key, items)
         if self._unbounded_starts:
             unbounded = self._unbounded
             count = bisect_right(self._unbounded_starts, key)
-            found.extend([unbounded[start] for start in self._unbounded_starts[:count]])
-        return found
+            items.extend([unbounded[start] for start in self._unbounded_starts[:count]])
+        return items
 
     def _add_bounded(self, start: bytes, end: bytes, item: Item) -> None:
         if not self._blocks:

@@ -136,11 +136,11 @@ def fields(data: bytes, count_max: int | None = None) -> list[RawField]:
     Raises:
         MalformedProtobuf: the message is invalid, uses groups, or has over `count_max` fields.
     """
-    found: list[RawField] = []
+    parsed: list[RawField] = []
     position = 0
     end = len(data)
     while position < end:
-        if len(found) == count_max:
+        if len(parsed) == count_max:
             raise MalformedProtobuf("too many fields")
         key, position = decode_varint(data, position)
         number, wire_type = key >> 3, key & 7
@@ -162,5 +162,5 @@ def fields(data: bytes, count_max: int | None = None) -> list[RawField]:
                 raise MalformedProtobuf("truncated field")
             value = data[position : position + size]
             position += size
-        found.append(RawField(number, wire_type, value))
-    return found
+        parsed.append(RawField(number, wire_type, value))
+    return parsed

@@ -67,20 +67,20 @@ def _txn_body(result: PlanResult) -> bytes:
     parts = [_SUCCEEDED] if result.succeeded else []
     revision = result.revision - (1 if result.writes else 0)
     for index, step in enumerate(result.steps):
-        found = result.found[index]
+        key_value = result.found[index]
         if step.action == READ:
-            body = b"" if found is None else range_kvs((found,)) + _COUNT_ONE
+            body = b"" if key_value is None else range_kvs((key_value,)) + _COUNT_ONE
         elif step.action == PUT:
             revision = result.revision
-            if found is None:
+            if key_value is None:
                 parts.append(_put_done(revision))
                 continue
-            body = put_body(found)
-        elif found is None:
+            body = put_body(key_value)
+        elif key_value is None:
             body = b""
         else:
             revision = result.revision
-            body = delete_range_body(1, (found,) if step.wants_previous else ())
+            body = delete_range_body(1, (key_value,) if step.wants_previous else ())
         parts.append(response_op(step.action, revision, body))
     return b"".join(parts)
 

@@ -69,8 +69,8 @@ class AsyncCounter:
         Raises:
             ValueError: the key holds something other than a decimal integer.
         """
-        found = await self._committer.client.get(self.key)
-        return self._parsed(None if found is None else found.value)
+        kv = await self._committer.client.get(self.key)
+        return self._parsed(None if kv is None else kv.value)
 
     async def add(self, amount: int = 1) -> int:
         """Add `amount`, which may be negative, exactly once. Return the value that this produced.

@@ -271,10 +271,10 @@ class AsyncQueueEntry:
         self._own = result.kvs[0]
         return self._own
 
-    def _is_own(self, found: KeyValue | None) -> bool:
+    def _is_own(self, kv: KeyValue | None) -> bool:
         # A delayed duplicate of the join can create a deleted key again, at the end of the queue.
-        return found is not None and (
-            self._own is None or found.create_revision == self._own.create_revision
+        return kv is not None and (
+            self._own is None or kv.create_revision == self._own.create_revision
         )
 
     def _within_lease(self) -> AsyncKeyspace:
@@ -379,12 +379,12 @@ class AsyncQueueEntry:
 
     async def _unreported_loss(self) -> str | None:
         try:
-            found = await self._within_lease().get(self.own.key)
+            kv = await self._within_lease().get(self.own.key)
         except TRANSIENT:
             return None  # the lease was valid a moment ago, and there is no better evidence
         except KvstoreError as error:
             return f"its key can no longer be read: {error}"
-        return None if self._is_own(found) else _KEY_DELETED
+        return None if self._is_own(kv) else _KEY_DELETED
 
     async def leave(self) -> None:
         """Revoke the lease, which deletes the entry. If no member responds, it expires."""

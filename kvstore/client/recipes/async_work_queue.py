@@ -248,11 +248,11 @@ class AsyncWorkQueue:
                 await self._client.within(timeout_s).revoke(lease.lease_id)
 
     async def _read_front(self) -> Front:
-        found: Front | Window = self._window
-        while isinstance(found, Window):
-            found = self._layout.front(found, await self._committer.send(self._layout.read(found)))
-        self._window = found.cursors.window
-        return found
+        front: Front | Window = self._window
+        while isinstance(front, Window):
+            front = self._layout.front(front, await self._committer.send(self._layout.read(front)))
+        self._window = front.cursors.window
+        return front
 
     async def _claim(self, lease: AsyncLease, ticket: int | None) -> tuple[Claim | None, Front]:
         """Compete for items until one is claimed or none is left. Also return the last `Front`."""

@@ -82,9 +82,9 @@ class Marker:
         return Txn([self._is_unchanged], [self._put(b""), Get(self.key)], [Get(self.key)])
 
     def created(self, result: TxnResult) -> None:
-        found = _last_read(result)
-        assert found is not None, "either branch finds the key"
-        self.revision, self._create_revision = found.mod_revision, found.create_revision
+        marker = _last_read(result)
+        assert marker is not None, "either branch finds the key"
+        self.revision, self._create_revision = marker.mod_revision, marker.create_revision
 
     def commit(self, txn: Txn) -> Txn:
         """Return `txn`, which has no failure branch, as the marker's next commit."""

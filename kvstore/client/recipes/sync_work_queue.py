@@ -245,11 +245,11 @@ class WorkQueue:
                 self._client.within(timeout_s).revoke(lease.lease_id)
 
     def _read_front(self) -> Front:
-        found: Front | Window = self._window
-        while isinstance(found, Window):
-            found = self._layout.front(found, self._committer.send(self._layout.read(found)))
-        self._window = found.cursors.window
-        return found
+        front: Front | Window = self._window
+        while isinstance(front, Window):
+            front = self._layout.front(front, self._committer.send(self._layout.read(front)))
+        self._window = front.cursors.window
+        return front
 
     def _claim(self, lease: Lease, ticket: int | None) -> tuple[Claim | None, Front]:
         """Compete for items until one is claimed or none is left. Also return the last `Front`."""

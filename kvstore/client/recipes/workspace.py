@@ -35,8 +35,8 @@ class Workspace:
 
     def values(self, keys: KeyRange) -> dict[bytes, bytes]:
         """Return the contents of a range that has been read, in key order."""
-        found = ((key, self._values[key]) for key in sorted(self._values) if key in keys)
-        return {key: value for key, value in found if value is not None}
+        pairs = ((key, self._values[key]) for key in sorted(self._values) if key in keys)
+        return {key: value for key, value in pairs if value is not None}
 
     def record(self, keys: KeyRange, found: Iterable[KeyValue]) -> None:
         """Add the result of a read at `revision`."""
@@ -67,8 +67,8 @@ class Workspace:
 
     def is_leased(self, key: bytes) -> bool:
         """Whether a key that has been read was attached to a lease."""
-        found = self._reads[key]
-        return found is not None and found.lease != 0
+        kv = self._reads[key]
+        return kv is not None and kv.lease != 0
 
     def unread_rewrites(self) -> list[bytes]:
         """Return the keys that keep their leases, and have to be read before `operations`."""

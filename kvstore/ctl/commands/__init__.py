@@ -105,13 +105,13 @@ class _Root(GoGroup):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the command list of the help, grouped into sections."""
         for title, section in _SECTIONS.items():
-            found = [(name, self.get_command(ctx, name)) for name in section]
+            commands = [(name, self.get_command(ctx, name)) for name in section]
             with formatter.section(title):
                 formatter.write_dl(
                     [
-                        (name, one.get_short_help_str(_SUMMARY).removesuffix("."))
-                        for name, one in found
-                        if one
+                        (name, command.get_short_help_str(_SUMMARY).removesuffix("."))
+                        for name, command in commands
+                        if command
                     ]
                 )
 

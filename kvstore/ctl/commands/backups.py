@@ -55,15 +55,15 @@ def list_(context: click.Context, words: tuple[str, ...]) -> None:
     from kvstore.backup.catalog import spans
     from kvstore.backup.planning import listings
 
-    found: list[Span] = []
+    restorable: list[Span] = []
     parents: dict[str, dict[str, str | int]] = {}
     with open_archive(words, "") as archive:
         for listing in listings(archive.target):
-            found += spans(listing.complete, listing.all_changes())
+            restorable += spans(listing.complete, listing.all_changes())
             parents[listing.chain.id] = _parent(listing.origin)
             if not listing.complete:
                 click.echo(f"chain {listing.chain.id} has no complete full backup", err=True)
-    rows = [_row(span) for span in found]
+    rows = [_row(span) for span in restorable]
     match get_session(context).settings.write_out:
         case "json":
             write(dumped([{**row, **parents[str(row["chain"])]} for row in rows]))
@@ -115,10 +115,10 @@ def verify(words: tuple[str, ...], key_file: str, chain: str) -> None:
 
     count = 0
     with open_archive(words, key_file) as archive:
-        found = listings(archive.target, chain)
-        for listing in found:
+        chains = listings(archive.target, chain)
+        for listing in chains:
             changes, name = listing.all_changes(), f"chain {listing.chain.id}"
-            total = sum(changes.values()) + sum(sum(one.sizes.values()) for one in listing.fulls)
+            total = sum(changes.values()) + sum(sum(full.sizes.values()) for full in listing.fulls)
             try:
                 with _progress(f"verifying {name}", total) as progress:
                     problems = problems_of(archive, listing, changes, progress)
@@ -131,15 +131,15 @@ def verify(words: tuple[str, ...], key_file: str, chain: str) -> None:
                 else "no complete full backup"
             )
             unfinished = [
-                f"{one.full} is unused: it is unfinished, or its manifest is missing"
-                for one in listing.fulls
-                if one.parts is None
+                f"{stored.full} is unused: it is unfinished, or its manifest is missing"
+                for stored in listing.fulls
+                if stored.parts is None
             ]
             for line in [*unfinished, *(problems or [intact])]:
                 write(f"{name}: {line}")
         if count:
             raise Stop(Exit.ERROR, f"{archive.target} has {count} problem{'s' * (count > 1)}")
-        if not any(listing.complete for listing in found):
+        if not any(listing.complete for listing in chains):
             raise Stop(Exit.ERROR, f"{archive.target} holds no complete full backup")
 
 
@@ -243,7 +243,7 @@ def restore(  # noqa: PLR0913
         click.echo(f"restore the other members with: --chain {chain} {point}", err=True)
 
 
-restore.params[3:3] = [one for one in snapshots.restore.params if one.name in _SHARED_FLAGS]
+restore.params[3:3] = [flag for flag in snapshots.restore.params if flag.name in _SHARED_FLAGS]
 
 
 def _explain_raised_bump(bump: int, *, has_peers: bool) -> None:

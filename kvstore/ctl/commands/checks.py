@@ -158,10 +158,10 @@ def datascale(  # noqa: PLR0913 - etcdctl's flags
 
 
 def _of_load(loads: dict[str, tuple[int, int]], name: str) -> tuple[int, int]:
-    found = loads.get(_ALIASES.get(name, name))
-    if found is None:
+    load = loads.get(_ALIASES.get(name, name))
+    if load is None:
         raise Stop(Exit.BAD_FEATURE, f"unknown load option {name}")
-    return found
+    return load
 
 
 def _refuse_leftovers(session: Session, prefix: str) -> None:

@@ -193,18 +193,18 @@ def hashkv(context: click.Context, words: tuple[str, ...], rev: int, *, cluster:
 def health(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> None:
     del words
     session = get_session(context)
-    found = [_health(session, name) for name in endpoints_of(session, cluster=cluster)]
+    results = [_health(session, name) for name in endpoints_of(session, cluster=cluster)]
     match session.settings.write_out:
         case "simple":
-            for name, took, error in found:
+            for name, took, error in results:
                 if error:
                     click.echo(f"{name} is unhealthy: failed to commit proposal: {error}", err=True)
                 else:
                     write(f"{name} is healthy: successfully committed proposal: took = {took}")
         case "json":
-            write(dumped([_health_json(*one) for one in found]))
+            write(dumped([_health_json(*result) for result in results]))
         case "fields":
-            for name, took, error in found:
+            for name, took, error in results:
                 for line in (
                     f'"Endpoint" : {quoted(name)}',
                     f'"Health" : {_boolean(on=not error)}',
@@ -214,11 +214,11 @@ def health(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
                 ):
                     write(line)
         case "table":
-            rows = [[name, _boolean(on=not error), took, error] for name, took, error in found]
+            rows = [[name, _boolean(on=not error), took, error] for name, took, error in results]
             _print_table(("endpoint", "health", "took", "error"), rows)
         case _:
             raise Stop(Exit.BAD_FEATURE, "protobuf not supported as output format")
-    if any(error for _, _, error in found):
+    if any(error for _, _, error in results):
         raise Stop(Exit.ERROR, "unhealthy cluster")
 
 
@@ -284,10 +284,10 @@ def disarm_alarms(context: click.Context, words: tuple[str, ...]) -> None:
     if words:
         raise Stop(Exit.BAD_ARGS, "alarm disarm command accepts no arguments")
     session = get_session(context)
-    found = session.exchange(calls.alarms())
-    disarmed = rpc_pb2.AlarmResponse(header=found.header)
-    for one in calls.alarms().decode(found):
-        reply = session.exchange(calls.disarm(one))
+    raised = session.exchange(calls.alarms())
+    disarmed = rpc_pb2.AlarmResponse(header=raised.header)
+    for active in calls.alarms().decode(raised):
+        reply = session.exchange(calls.disarm(active))
         disarmed.header.CopyFrom(reply.header)
         disarmed.alarms.extend(reply.alarms)
     session.show(disarmed)
@@ -320,13 +320,13 @@ def member_id_of(text: str) -> int:
         ValueError: it is not one. The message is that of Go's `strconv.ParseUint`.
     """
     try:
-        found = int(text, 16)
+        member_id = int(text, 16)
     except ValueError:
-        found = -1
-    if found < 0 or found.bit_length() > _ID_BITS:
-        reason = "invalid syntax" if found < 0 else "value out of range"
+        member_id = -1
+    if member_id < 0 or member_id.bit_length() > _ID_BITS:
+        reason = "invalid syntax" if member_id < 0 else "value out of range"
         raise ValueError(f"strconv.ParseUint: parsing {quoted(text)}: {reason}")
-    return found
+    return member_id
 
 
 def _call_each(

@@ -115,10 +115,10 @@ def show(call: click.Context) -> None:
     defaults = Sources({"endpoints": STRINGS["endpoints"][0]}, {})
     rows = []
     for name in (*STRINGS, *BOOLEANS):
-        found = sources.find(name)
-        is_set = name != "endpoints" and found != defaults.find(name)
-        if is_set or (name == "endpoints" and found == sources.address):
-            rows.append((name, _without_secrets(name, found.text), found.origin))
+        setting = sources.find(name)
+        is_set = name != "endpoints" and setting != defaults.find(name)
+        if is_set or (name == "endpoints" and setting == sources.address):
+            rows.append((name, _without_secrets(name, setting.text), setting.origin))
     if sources.find("write-out").text == "json":
         write(json.dumps({name: {"value": text, "from": origin} for name, text, origin in rows}))
     else:

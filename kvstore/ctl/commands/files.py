@@ -56,9 +56,9 @@ def export(
     session = get_session(context)
     revision, start = revision_at(session, moment), os.fsencode(prefix)
     with session.client() as client:
-        found = list(client.scan(keys_with(start), revision=revision))
-    pairs = [(kv.key, kv.value) for kv in found if include_leased or not kv.lease]
-    warn_of_leased([kv.key for kv in found if kv.lease and not include_leased], "left out")
+        kvs = list(client.scan(keys_with(start), revision=revision))
+    pairs = [(kv.key, kv.value) for kv in kvs if include_leased or not kv.lease]
+    warn_of_leased([kv.key for kv in kvs if kv.lease and not include_leased], "left out")
     try:
         text, warnings = written(pairs, format_, start)
     except ValueError as error:
@@ -134,7 +134,7 @@ def import_(  # noqa: PLR0913  # one per flag
         text = _text(sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes(), encoding)
         format_ = format_ or format_of(file, text)
         settings, warnings = read(text, format_, start, options)
-        if start and settings and all(one.key.startswith(start * 2) for one in settings):
+        if start and settings and all(setting.key.startswith(start * 2) for setting in settings):
             warnings.append(
                 f"the names already start with {shown(start)}, "
                 f"so --prefix makes keys such as {shown(settings[0].key)}"
@@ -148,8 +148,10 @@ def import_(  # noqa: PLR0913  # one per flag
                 if warnings:
                     changed, new = importing.changes(client, restored)
             unchanged = len(settings) - len(changed)
-            leased = [one.key for one in changed if one.is_leased and not include_leased]
-            changed = [one for one in changed if include_leased or not one.is_leased]
+            leased = [
+                setting.key for setting in changed if setting.is_leased and not include_leased
+            ]
+            changed = [setting for setting in changed if include_leased or not setting.is_leased]
             warn_of_leased(leased, "left alone")
             if dry_run:
                 _show_plan(client, changed, new, source)
@@ -193,27 +195,27 @@ def _with_original_keys(
         The settings, and a warning for each whose key was replaced.
     """
     originals = importing.exported_from(client, prefix, new)
-    named = {one.key for one in settings}
+    named = {item.key for item in settings}
     restored, warnings = [], []
-    for one in settings:
-        keys = [key for key in originals.get(one.key, ()) if key not in named]
-        name = shown(one.key.removeprefix(prefix))
-        advice = f"--exact-names creates {shown(one.key)}"
+    for item in settings:
+        keys = [key for key in originals.get(item.key, ()) if key not in named]
+        name = shown(item.key.removeprefix(prefix))
+        advice = f"--exact-names creates {shown(item.key)}"
         if len(keys) > 1:
             cause = f"{name} could be the key {shown(keys[0])} or {shown(keys[1])}"
-            raise InvalidDocument(one.line, f"{cause}: use JSON or YAML; {advice}")
+            raise InvalidDocument(item.line, f"{cause}: use JSON or YAML; {advice}")
         if keys:
             warnings.append(
-                f"line {one.line}: {name} is taken as the existing key {shown(keys[0])}; {advice}"
+                f"line {item.line}: {name} is taken as the existing key {shown(keys[0])}; {advice}"
             )
-        restored.append(one._replace(key=keys[0]) if keys else one)
+        restored.append(item._replace(key=keys[0]) if keys else item)
     return restored, warnings
 
 
 def _show_plan(client: "Client", changed: Sequence[Setting], new: set[bytes], source: str) -> None:
     """Print the keys that would change, but not their values, which may be secrets."""
-    for one in changed:
-        write(f"{'+' if one.key in new else '~'} {visible(one.key)}")
+    for setting in changed:
+        write(f"{'+' if setting.key in new else '~'} {visible(setting.key)}")
     sys.stdout.flush()
     try:
         importing.checked_batches(client, changed)

@@ -13,11 +13,11 @@ def help_(context: click.Context, words: tuple[str, ...]) -> None:
     context = context.find_root()
     for word in words:
         command = context.command
-        found = command.get_command(context, word) if isinstance(command, click.Group) else None
-        if found is None:
+        child = command.get_command(context, word) if isinstance(command, click.Group) else None
+        if child is None:
             click.echo(f"Unknown help topic [`{' '.join(words)}`]", err=True)
             break  # like etcdctl, show the help of the last known command
-        context = click.Context(found, info_name=word, parent=context)
+        context = click.Context(child, info_name=word, parent=context)
     write(context.get_help())
 
 

@@ -53,8 +53,8 @@ def history(
     with session.admin() as client:
         events = deque(client.history(_keys(name, is_prefix=prefix)), maxlen=limit or None)
         with contextlib.suppress(TimesNotRecorded):  # etcd: the column stays empty
-            found = client.revision_times(event.kv.mod_revision for event in events)
-            times = {revision: local_time(time) for revision, time in found.items()}
+            noted = client.revision_times(event.kv.mod_revision for event in events)
+            times = {revision: local_time(time) for revision, time in noted.items()}
         if shows_authors:
             with contextlib.suppress(AuthorsNotRecorded):  # etcd: all are unknown
                 known = client.revision_authors(event.kv for event in events)
@@ -148,8 +148,8 @@ def _show(change: "Change") -> None:
 
 def _different_lines(change: "Change") -> Iterator[str]:
     before, after = (
-        [visible(line) for line in one.value.split(b"\n")] if one is not None else []
-        for one in (change.before, change.after)
+        [visible(line) for line in kv.value.split(b"\n")] if kv is not None else []
+        for kv in (change.before, change.after)
     )
     heads = 2
     for line in islice(difflib.unified_diff(before, after, n=1, lineterm=""), heads, None):
@@ -188,8 +188,8 @@ def revert(  # noqa: PLR0913  # one per flag
     with session.admin() as client:
         now = client.range(keys, count_only=True).header.revision
         plan = list(client.diff(keys, since=now, until=revision or now))
-        leased = [] if include_leased else [one.key for one in plan if _is_leased(one)]
-        plan = [one for one in plan if include_leased or not _is_leased(one)]
+        leased = [] if include_leased else [change.key for change in plan if _is_leased(change)]
+        plan = [change for change in plan if include_leased or not _is_leased(change)]
         for change in plan:
             _show(change)
         warn_of_leased(leased, "left alone")
@@ -220,7 +220,10 @@ def _conditions(keys: KeyRange, plan: "list[Change]", seen: int) -> "list[Compar
 
     return [
         ModRevision(keys) < seen + 1,
-        *(ModRevision(one.key) == (one.before.mod_revision if one.before else 0) for one in plan),
+        *(
+            ModRevision(step.key) == (step.before.mod_revision if step.before else 0)
+            for step in plan
+        ),
     ]
 
 
@@ -228,10 +231,10 @@ def _steps(plan: "list[Change]") -> "list[Operation]":
     from kvstore.client import Delete, Put
 
     return [
-        Delete(one.key)
-        if one.after is None
-        else Put(one.key, one.after.value, keep_lease=bool(one.before and one.before.lease))
-        for one in plan
+        Delete(step.key)
+        if step.after is None
+        else Put(step.key, step.after.value, keep_lease=bool(step.before and step.before.lease))
+        for step in plan
     ]
 
 

@@ -266,5 +266,5 @@ def _int_flag(name: str, parameters: dict[str, object]) -> int:
         raise Stop(Exit.ERROR, f'invalid argument "{text}" for "--{name}" flag: {error}') from error
 
 
-def _both(one: str, other: str) -> Stop:
-    return Stop(Exit.BAD_ARGS, f"`{one}` and `{other}` cannot be set at the same time, choose one")
+def _both(flag: str, other: str) -> Stop:
+    return Stop(Exit.BAD_ARGS, f"`{flag}` and `{other}` cannot be set at the same time, choose one")

@@ -135,11 +135,11 @@ def _acquired(session: Session, name: str, ttl_s: int, proposal: bytes | None) -
         stack.enter_context(_reporting_loss())
         stack.push(holder)
         _wait(acquire, holder, wakeups)
-        found = client.range(holder.key)
-        if not found.kvs:
+        result = client.range(holder.key)
+        if not result.kvs:
             raise Stop(Exit.ERROR, _EXPIRED)
         # etcdctl prints an empty value for a lock, where ours has a mark for other waiters.
-        yield _Held(found.header, replace(found.kvs[0], value=proposal or b""), wakeups)
+        yield _Held(result.header, replace(result.kvs[0], value=proposal or b""), wakeups)
 
 
 @contextmanager

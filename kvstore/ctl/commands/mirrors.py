@@ -252,13 +252,13 @@ class Mirror:
 
     def _former_copies(self, digests: dict[bytes, bytes], revision: int) -> list[bytes]:
         """Return the keys that once had the same value at the source, which has deleted them."""
-        found = set()
+        keys = set()
         for event in self._source.history(self._keys(), until=revision):
             key = self._renamed(event.kv.key)
             is_candidate = key in digests and not event.is_delete
             if is_candidate and digests[key] == hashlib.sha256(event.kv.value).digest():
-                found.add(key)
-        return sorted(found)
+                keys.add(key)
+        return sorted(keys)
 
     def _skips(self, kv: "KeyValue") -> bool:
         return self._skips_leased and kv.lease != 0
@@ -300,8 +300,8 @@ class Mirror:
         destination = self._destination.within(FOREVER_S)
         try:
             for key, value in changes:
-                found = destination.get(key)
-                if (None if found is None else found.value) != value:
+                kv = destination.get(key)
+                if (None if kv is None else kv.value) != value:
                     return False
         except PermissionDenied:  # the user may write but not read, so repeat the write
             return False
@@ -323,9 +323,9 @@ class Mirror:
 def _under(start: bytes) -> KeyRange:
     from kvstore.client import EVERYTHING, prefix
 
-    found = prefix(start) if start else EVERYTHING
-    assert isinstance(found, KeyRange)
-    return found
+    keys = prefix(start) if start else EVERYTHING
+    assert isinstance(keys, KeyRange)
+    return keys
 
 
 def _by_revision(events: "Sequence[Event]", count_max: int) -> "Iterator[list[Event]]":

@@ -75,7 +75,7 @@ def list_(context: click.Context) -> None:
     session = get_session(context)
     with _explained(), session.admin() as client:
         limits = client.rate_limit_list()
-    lines = [_line(found.user, found.requests_per_s, found.bytes_per_s) for found in limits]
+    lines = [_line(rate.user, rate.requests_per_s, rate.bytes_per_s) for rate in limits]
     session.show_lines(client.response, lines)
 
 

@@ -209,15 +209,15 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
     path = _snapshot_file(words[0], instead="verify")
     try:
         with _bar("checking", 2 * path.stat().st_size) as progress:
-            found = summary(path, progress)
+            totals = summary(path, progress)
     except CorruptSnapshot as problem:
         raise Stop(Exit.ERROR, str(problem)) from problem
     row = [
-        f"{found.hash:x}",
-        str(found.revision),
-        str(found.keys),
-        size(found.bytes),
-        found.version,
+        f"{totals.hash:x}",
+        str(totals.revision),
+        str(totals.keys),
+        size(totals.bytes),
+        totals.version,
     ]
     match get_session(context).settings.write_out:
         case "simple":
@@ -226,11 +226,11 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
             write(
                 dumped(
                     {
-                        "hash": found.hash,
-                        "revision": found.revision,
-                        "totalKey": found.keys,
-                        "totalSize": found.bytes,
-                        "version": found.version,
+                        "hash": totals.hash,
+                        "revision": totals.revision,
+                        "totalKey": totals.keys,
+                        "totalSize": totals.bytes,
+                        "version": totals.version,
                     }
                 )
             )
@@ -240,13 +240,13 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
                 write(line)
         case "fields":
             for name, value in (
-                ("Hash", found.hash),
-                ("Revision", found.revision),
-                ("Keys", found.keys),
-                ("Size", found.bytes),
+                ("Hash", totals.hash),
+                ("Revision", totals.revision),
+                ("Keys", totals.keys),
+                ("Size", totals.bytes),
             ):
                 write(f'"{name}" : {value}')
-            write(f'"Version" : {found.version}')
+            write(f'"Version" : {totals.version}')
         case _:
             raise Stop(Exit.BAD_FEATURE, "protobuf not supported as output format")
 

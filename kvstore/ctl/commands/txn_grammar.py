@@ -65,8 +65,8 @@ def comparison(line: str) -> "rpc_pb2.Compare":
 
 def _operands(line: str, target: str, rest: str) -> tuple[bytes, str, bytes]:
     """Parse `"key") operator "operand"`. An error message shows the part parsed so far."""
-    found = _REST.match(rest)
-    key, operator, operand = found.groups() if found else (None, "", None)
+    match = _REST.match(rest)
+    key, operator, operand = match.groups() if match else (None, "", None)
     if key is not None and operand is not None:
         try:
             return unquoted(key), operator, unquoted(operand)

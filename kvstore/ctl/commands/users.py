@@ -57,10 +57,10 @@ def disable(context: click.Context, words: tuple[str, ...]) -> None:
     "auth status command does not accept any arguments",
 )
 def status(client: "Admin") -> Iterable[str]:
-    found = client.auth_status()
+    state = client.auth_status()
     return [
-        f"Authentication Status: {'true' if found.is_enabled else 'false'}",
-        f"AuthRevision: {found.revision}",
+        f"Authentication Status: {'true' if state.is_enabled else 'false'}",
+        f"AuthRevision: {state.revision}",
     ]
 
 
@@ -115,13 +115,13 @@ def get(context: click.Context, words: tuple[str, ...], *, detail: bool) -> None
     require_arguments(words, 1, "user get command requires user name as its argument")
     session = get_session(context)
     with session.admin() as client:
-        found = client.user_get(words[0])
+        account = client.user_get(words[0])
         if not detail:
-            roles = "".join(f" {role}" for role in found.roles)
-            session.show_lines(client.response, [f"User: {found.name}", f"Roles:{roles}"])
+            roles = "".join(f" {role}" for role in account.roles)
+            session.show_lines(client.response, [f"User: {account.name}", f"Roles:{roles}"])
             return
-        write(f"User: {found.name}")
-        for role in found.roles:
+        write(f"User: {account.name}")
+        for role in account.roles:
             write("")
             lines = role_lines(client.role_get(role))
             session.show_lines(client.response, lines)

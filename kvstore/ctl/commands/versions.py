@@ -76,12 +76,12 @@ def _leader_endpoints(session: Session) -> list[str]:
 def _show(session: Session, reply: versions_pb2.ClusterVersionResponse) -> None:
     lines = [f"cluster version {reply.version}"]
     lines += [
-        f"{one.ID:x}, {one.name}, supports {one.version_max}"
-        if one.version_max
-        else f"{one.ID:x}, not started"
-        for one in reply.members
+        f"{member.ID:x}, {member.name}, supports {member.version_max}"
+        if member.version_max
+        else f"{member.ID:x}, not started"
+        for member in reply.members
     ]
-    common = min((one.version_max for one in reply.members), default=0)
+    common = min((member.version_max for member in reply.members), default=0)
     if common > reply.version:
         timer = f" in {format_duration(reply.rises_in)}, or" if reply.rises_in >= 0 else ""
         lines.append(f"rises to {common}{timer} with `kvstorectl cluster-version raise`")

@@ -126,13 +126,13 @@ def _interactive(session: Session) -> None:
                     for stream in streams:
                         stream.request_progress()
                 case ["watch", *arguments]:
-                    if (found := _from_line(text, arguments)) is not None:
+                    if (request := _from_line(text, arguments)) is not None:
                         with _reporting_cancellation(session):
-                            stream = found.opened(client).__enter__()
+                            stream = request.opened(client).__enter__()
                             streams.append(stream)
                             threading.Thread(
                                 target=_follow_in_thread,
-                                args=(session, stream, found.command),
+                                args=(session, stream, request.command),
                                 daemon=True,
                             ).start()
                 case _:

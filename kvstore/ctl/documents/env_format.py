@@ -215,13 +215,13 @@ def _cause(source: str) -> str:
 def _shell_entries(text: str) -> Iterator[Entry]:
     position, line = 0, 1
     while position < len(text):
-        found = _SHELL_LINE.match(text, position)
-        if found is None:
+        match = _SHELL_LINE.match(text, position)
+        if match is None:
             raise InvalidDocument(line, "expected NAME=VALUE, quoted as for the shell")
-        if found["name"]:
-            value = _SHELL_QUOTED.sub(_unquoted, found["word"])
-            yield Entry(found["name"], _field(value, found[0].partition("=")[2], line), line)
-        position, line = found.end(), line + found[0].count("\n")
+        if match["name"]:
+            value = _SHELL_QUOTED.sub(_unquoted, match["word"])
+            yield Entry(match["name"], _field(value, match[0].partition("=")[2], line), line)
+        position, line = match.end(), line + match[0].count("\n")
 
 
 def _unquoted(part: re.Match[str]) -> str:

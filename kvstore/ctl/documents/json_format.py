@@ -35,7 +35,7 @@ def write(pairs: Iterable[tuple[Field, Field]]) -> str:
     """Return one object, with a line for each pair."""
     lines = ",\n".join(f"  {_string(name)}: {_string(value)}" for name, value in pairs)
     text = f"{{\n{lines}\n}}\n" if lines else "{}\n"
-    return UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def _string(field: Field) -> str:

@@ -67,8 +67,8 @@ def flattened(root: Node, options: Options, budget: Budget, warnings: list[str])
     if root is None or isinstance(root, Null):
         raise InvalidDocument(1, "the document is empty")
     if not isinstance(root, dict):
-        found = "a list" if isinstance(root, list) else "a single value"
-        raise InvalidDocument(1, f"the document must be a mapping of keys to values, not {found}")
+        kind = "a list" if isinstance(root, list) else "a single value"
+        raise InvalidDocument(1, f"the document must be a mapping of keys to values, not {kind}")
     if root.keys() >= {"header", "kvs"} and isinstance(root["kvs"].node, list):
         raise InvalidDocument(
             root["kvs"].line, "this is the output of `get -w json`: create the file with `export`"

@@ -52,7 +52,7 @@ def write(pairs: Iterable[tuple[Field, Field]]) -> str:
     text = yaml.dump(
         dict(pairs), Dumper=_Dumper, allow_unicode=True, sort_keys=False, default_flow_style=False
     )
-    return UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def read(text: str, options: Options, warnings: list[str]) -> list[Entry]:
@@ -74,8 +74,8 @@ def read(text: str, options: Options, warnings: list[str]) -> list[Entry]:
     warnings += [
         f"line {line}: the tag {shown(tag)} is ignored" for tag, line in composer.tags.items()
     ]
-    if found := _NO_BREAK_INDENT.search(text):
-        line = text.count("\n", 0, found.start()) + 1
+    if match := _NO_BREAK_INDENT.search(text):
+        line = text.count("\n", 0, match.start()) + 1
         warnings.append(f"line {line} starts with a no-break space, which is text, not indentation")
     return tree.flattened(root, options, budget, warnings)
 

@@ -16,12 +16,12 @@ _BRANCH: Final = "↳ "
 
 def rows(top: TopClients, *, shows_connections: bool) -> list[list[str]]:
     """Return a row per client, followed by its connections if that is all that tells them apart."""
-    found = []
+    lines = []
     for client in top.clients:
-        found += _client_rows(client, shows_connections=shows_connections or not client.user)
+        lines += _client_rows(client, shows_connections=shows_connections or not client.user)
     if top.omitted_clients or top.forgotten_clients:
-        found.append(["(others)", "", *_cells(top.others)])
-    return found
+        lines.append(["(others)", "", *_cells(top.others)])
+    return lines
 
 
 def notes(top: TopClients) -> list[str]:
@@ -71,12 +71,12 @@ def _client_rows(client: ClientLoad, *, shows_connections: bool) -> list[list[st
     user, connections = _text(client.user) or "-", client.connections
     if len(connections) == 1 and client.other_connections is None:
         return [[user, _text(next(iter(connections))), *_cells(client.load)]]
-    found = [[user, _text(client.host), *_cells(client.load)]]
+    lines = [[user, _text(client.host), *_cells(client.load)]]
     if shows_connections and connections:
-        found += [["", _BRANCH + _text(name), *_cells(load)] for name, load in connections.items()]
+        lines += [["", _BRANCH + _text(name), *_cells(load)] for name, load in connections.items()]
         if client.other_connections is not None:
-            found.append(["", f"{_BRANCH}(others)", *_cells(client.other_connections)])
-    return found
+            lines.append(["", f"{_BRANCH}(others)", *_cells(client.other_connections)])
+    return lines
 
 
 def _cells(load: Load) -> list[str]:

@@ -48,7 +48,10 @@ def shaped(message: Message) -> Json:
                 "keys": [_base64(key) for key in message.keys] or None,
             }
         case rpc_pb2.LeaseLeasesResponse():
-            return {**_header(message.header), "leases": [{"id": one.ID} for one in message.leases]}
+            return {
+                **_header(message.header),
+                "leases": [{"id": lease.ID} for lease in message.leases],
+            }
         case rpc_pb2.WatchResponse():
             events: list[Json] = [as_struct(event) for event in message.events]
             return {
@@ -68,7 +71,7 @@ def as_struct(message: Message) -> "dict[str, Json]":
     result: dict[str, Json] = {}
     for field, value in message.ListFields():
         if is_repeated(field):
-            shown: Json = [_single(one) for one in value]
+            shown: Json = [_single(item) for item in value]
         else:
             shown = _single(value)
         if field.containing_oneof is not None:

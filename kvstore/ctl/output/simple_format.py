@@ -76,7 +76,7 @@ def _lease_lines(message: Message) -> Iterator[str]:
             yield line
         case rpc_pb2.LeaseLeasesResponse():
             yield f"found {len(message.leases)} leases"
-            yield from (lease(one.ID) for one in message.leases)
+            yield from (lease(status.ID) for status in message.leases)
         case _:
             raise AssertionError(f"no simple form of {type(message).__name__}")
 

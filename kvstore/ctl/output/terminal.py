@@ -37,8 +37,8 @@ def visible(data: bytes) -> str:
 def unescaped(text: str) -> bytes:
     """The inverse of `visible`: return the bytes that `text` represents."""
 
-    def read(found: re.Match[bytes]) -> bytes:
-        byte, letter = found.groups()
+    def read(match: re.Match[bytes]) -> bytes:
+        byte, letter = match.groups()
         return bytes.fromhex(byte.decode()) if byte else _LETTERS[letter]
 
     return _SPELLED.sub(read, text.encode(errors="surrogateescape"))

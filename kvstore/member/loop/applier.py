@@ -203,14 +203,14 @@ class Applier:
 
 def _read_short(entries: Sequence[Entry]) -> dict[LogIndex, ShortEntry] | None:
     """Decode the entries, keyed by index; None if any of them may take long to apply."""
-    found = {}
+    by_index = {}
     for entry in entries:
         if entry.kind is EntryKind.COMMAND:
             read = read_short(entry.data)
             if read is None:
                 return None
-            found[entry.index] = read
-    return found
+            by_index[entry.index] = read
+    return by_index
 
 
 def _measure(entries: Sequence[Entry]) -> tuple[int, int]:

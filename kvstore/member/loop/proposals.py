@@ -135,9 +135,9 @@ class Proposals:
     @property
     def outstanding(self) -> int:
         """The number of requests that have no response yet."""
-        waiting = sum(len(one.payloads) for one in self._waiting)
+        waiting = sum(len(request.payloads) for request in self._waiting)
         return waiting + sum(
-            len(one.payloads) for batch in self._sent.values() for one in batch.requests
+            len(request.payloads) for batch in self._sent.values() for request in batch.requests
         )
 
     @property
@@ -344,10 +344,10 @@ def _grouped(requests: Sequence[_Requests]) -> list[tuple[int, list[bytes]]]:
     """Merge consecutive requests of the same kind into (kind, payloads) groups."""
     groups: list[tuple[int, list[bytes]]] = []
     last = -1
-    for one in requests:
-        if one.kind == last:
-            groups[-1][1].extend(one.payloads)
+    for request in requests:
+        if request.kind == last:
+            groups[-1][1].extend(request.payloads)
         else:
-            last = one.kind
-            groups.append((last, one.payloads[:]))
+            last = request.kind
+            groups.append((last, request.payloads[:]))
     return [(stored_kind(kind, payloads), payloads) for kind, payloads in groups]

@@ -84,7 +84,7 @@ class QuorumSpace:
         if not self._reports:
             return None
         now = self._clock.monotonic()
-        self._reports = {one: kept for one, kept in self._reports.items() if kept[1] > now}
+        self._reports = {peer: kept for peer, kept in self._reports.items() if kept[1] > now}
         consensus = self._consensus
         if not consensus.is_leader:
             return None

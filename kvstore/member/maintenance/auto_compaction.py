@@ -56,10 +56,10 @@ class AutoCompaction:
 
     def _revision_before(self, instant: float) -> int:
         """Return the newest revision sampled at or before `instant`; 0 if there is none."""
-        found = 0
+        revision = 0
         while self._samples and self._samples[0][0] <= instant:
-            found = self._samples.popleft()[1]
-        return found
+            revision = self._samples.popleft()[1]
+        return revision
 
     def _compact(self, revision: int) -> None:
         logger.info("starting auto compaction", extra={"revision": revision})

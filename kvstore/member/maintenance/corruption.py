@@ -59,7 +59,7 @@ def contradicted(membership: Membership, states: States) -> set[MemberId]:
     if len(distinct) <= 1:
         return set()
     for state in distinct - {None}:
-        agreeing = {member for member, found in states.items() if found == state}
+        agreeing = {member for member, other in states.items() if other == state}
         if membership.has_majority(agreeing):
             return states.keys() - agreeing
     others = {states[member] for member in states.keys() - membership.read_replicas}
@@ -152,8 +152,8 @@ class CorruptionCheck:
         def compared(finished: _Round) -> None:
             # A read replica must be as sure of itself as any member.
             membership = replace(member.consensus.membership, read_replicas=frozenset())
-            found = contradicted(membership, finished.states(member.id))
-            done(found.isdisjoint({member.id, NO_MEMBER}))
+            suspects = contradicted(membership, finished.states(member.id))
+            done(suspects.isdisjoint({member.id, NO_MEMBER}))
 
         membership = member.consensus.membership
         self._compare(membership.members - membership.read_replicas, None, compared)
@@ -247,23 +247,23 @@ class CorruptionCheck:
         membership = self._member.consensus.membership
         now = self._member.clock.unix()
         self._compared_at = self.compared_at() | dict.fromkeys(states, now)
-        found = contradicted(membership, states)
-        if not found:
+        suspects = contradicted(membership, states)
+        if not suspects:
             skipped = [f"{other:x}" for other in sorted(membership.members - states.keys())]
             fields = {"members": len(states), "not-compared": skipped}
             logger.info("finished corruption check", extra=fields)
             return
         shown = {f"{other:x}": _described(state) for other, state in sorted(states.items())}
-        if NO_MEMBER in found:
+        if NO_MEMBER in suspects:
             logger.error(
                 "the members' data differ, and no majority agrees: it is unknown which is corrupt",
                 extra={"states": shown},
             )
         else:
-            corrupt = ",".join(f"{other:x}" for other in sorted(found))
+            corrupt = ",".join(f"{other:x}" for other in sorted(suspects))
             logger.error("the members' data differ", extra={"corrupt": corrupt, "states": shown})
-        for other in sorted(found):
-            if found <= membership.read_replicas:
+        for other in sorted(suspects):
+            if suspects <= membership.read_replicas:
                 self._member.links.send(other, Channel.HASH, _DIFFERS)
             else:
                 self._raise_alarm(other)
@@ -289,8 +289,8 @@ class CorruptionCheck:
             self._serve(sender, number, state)
         elif message[:1] == _RESPONSE_KIND and len(message) == _RESPONSE.size:
             _, number, is_found, crc, hashed, compacted, current = _RESPONSE.unpack(message)
-            found = HashResult(crc, compacted, hashed) if is_found else None
-            self._on_response(number, sender, HashResponse(found, current, compacted))
+            result = HashResult(crc, compacted, hashed) if is_found else None
+            self._on_response(number, sender, HashResponse(result, current, compacted))
         elif message == _DIFFERS:
             self._on_verdict(sender)
         else:
@@ -307,13 +307,13 @@ class CorruptionCheck:
 
         def hashed(response: HashResponse) -> None:
             del self._hashing_for[sender]
-            found = response.hash
+            result = response.hash
             message = _RESPONSE.pack(
                 _RESPONSE_KIND,
                 number,
-                found is not None,
-                0 if found is None else found.crc,
-                state if found is None else found.hash_revision,
+                result is not None,
+                0 if result is None else result.crc,
+                state if result is None else result.hash_revision,
                 response.compacted,
                 response.current,
             )

@@ -171,10 +171,10 @@ class Series:
         stored = self._load(self._id(number))
         if not stored:
             return None
-        found = raft_pb2.NotedTimes.FromString(stored)
-        if found.part != number:
+        noted = raft_pb2.NotedTimes.FromString(stored)
+        if noted.part != number:
             return None
-        return _Part(number, list(accumulate(found.unix_ms)), list(accumulate(found.revisions)))
+        return _Part(number, list(accumulate(noted.unix_ms)), list(accumulate(noted.revisions)))
 
     def _id(self, number: int) -> int:
         return self._layout.first_id + number % self._layout.parts_max

@@ -185,7 +185,7 @@ class Snapshots:
         if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
             return
         replicas = self._member.consensus.membership.read_replicas
-        reading = [one for one, sent in self._outgoing.items() if sent.txn is not None]
+        reading = [peer for peer, sent in self._outgoing.items() if sent.txn is not None]
         if to in replicas and len(replicas.intersection(reading)) >= _REPLICA_TRANSFERS_MAX:
             return
         if to in self._outgoing:

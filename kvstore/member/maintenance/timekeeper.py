@@ -60,9 +60,9 @@ class Timekeeper:
         """Return the first sample that includes each revision; None where that is unknown."""
         self._catch_up()
         first = self._series[-1].oldest
-        found = map(self._since, revisions)
+        samples = map(self._since, revisions)
         # Revisions that existed at the very first sample may be much older than it.
-        return [None if sample == first else sample for sample in found]
+        return [None if sample == first else sample for sample in samples]
 
     def oldest(self, revision: int) -> Sample | None:
         """Return the first sample with a revision of at least `revision`."""
@@ -71,12 +71,12 @@ class Timekeeper:
         return first if first is not None and first.revision >= revision else self._since(revision)
 
     def _at(self, moment: int) -> Sample | None:
-        found = (series.at(moment) for series in self._series)
-        return next((sample for sample in found if sample is not None), None)
+        samples = (series.at(moment) for series in self._series)
+        return next((sample for sample in samples if sample is not None), None)
 
     def _since(self, revision: int) -> Sample | None:
-        found = (series.since(revision) for series in self._series)
-        return next((sample for sample in found if sample is not None), None)
+        samples = (series.since(revision) for series in self._series)
+        return next((sample for sample in samples if sample is not None), None)
 
     def _record(self, sample: Sample) -> None:
         self._catch_up()

@@ -334,8 +334,8 @@ def _two_clusters(responses: Mapping[str, Response]) -> str:
     clusters = {got.cluster_id: url for url, got in responses.items() if got.cluster_id}
     if len(clusters) <= 1:
         return ""
-    found = ", ".join(f"{url} is of {cluster:x}" for cluster, url in clusters.items())
-    return f"the peers are of different clusters: {found}. Stop those that do not belong"
+    listed = ", ".join(f"{url} is of {cluster:x}" for cluster, url in clusters.items())
+    return f"the peers are of different clusters: {listed}. Stop those that do not belong"
 
 
 def _differing(config: PeersConfig, candidates: Mapping[str, Response]) -> dict[str, Response]:

@@ -83,27 +83,27 @@ class Request:
         Raises:
             ProtocolError: `data` is malformed.
         """
-        found = {"name": ""} | _object_in(data)
-        is_listening = found.get("dialed_as") is not None
+        record = {"name": ""} | _object_in(data)
+        is_listening = record.get("dialed_as") is not None
         return cls(
-            cluster_id=ClusterId(_number(found, "cluster_id")),
-            peer_urls=tuple(map(str, _field(found, "peer_urls", list))),
-            derived=MemberId(_number(found, "derived")),
-            old=MemberId(_number(found, "old")),
-            birth=_number(found, "birth"),
-            new=MemberId(_number(found, "new")),
-            replaces=MemberId(_number(found, "replaces")),
-            cause=_field(found, "cause", str)[:CAUSE_CHARACTERS_MAX],
-            base_index=_optional_number(found, "base_index"),
-            base_term=_optional_number(found, "base_term"),
-            stream=_optional_number(found, "stream"),
-            chunk=_optional_number(found, "chunk"),
-            name=_field(found, "name", str),
-            dialed_as=MemberId(_number(found, "dialed_as")) if is_listening else None,
-            joins=found.get("joins") is True,
-            was_removed=found.get("was_removed") is True,
-            surveys=found.get("surveys") is True,
-            confirms=found.get("confirms") is True,
+            cluster_id=ClusterId(_number(record, "cluster_id")),
+            peer_urls=tuple(map(str, _field(record, "peer_urls", list))),
+            derived=MemberId(_number(record, "derived")),
+            old=MemberId(_number(record, "old")),
+            birth=_number(record, "birth"),
+            new=MemberId(_number(record, "new")),
+            replaces=MemberId(_number(record, "replaces")),
+            cause=_field(record, "cause", str)[:CAUSE_CHARACTERS_MAX],
+            base_index=_optional_number(record, "base_index"),
+            base_term=_optional_number(record, "base_term"),
+            stream=_optional_number(record, "stream"),
+            chunk=_optional_number(record, "chunk"),
+            name=_field(record, "name", str),
+            dialed_as=MemberId(_number(record, "dialed_as")) if is_listening else None,
+            joins=record.get("joins") is True,
+            was_removed=record.get("was_removed") is True,
+            surveys=record.get("surveys") is True,
+            confirms=record.get("confirms") is True,
         )
 
 
@@ -173,22 +173,22 @@ class Response:
         Raises:
             ProtocolError: `data` is malformed.
         """
-        found = {"listed": []} | _object_in(data)
+        record = {"listed": []} | _object_in(data)
         try:
             return cls(
-                verdict=Verdict(_field(found, "verdict", str)),
-                is_confirmed=_field(found, "is_confirmed", bool),
-                cluster_id=ClusterId(_number(found, "cluster_id")),
-                membership=decode_membership(bytes.fromhex(_field(found, "membership", str))),
-                holder=MemberId(_number(found, "holder")),
-                knows_birth=_field(found, "knows_birth", bool),
-                cluster_version=_number(found, "cluster_version"),
-                admits=found.get("admits") is True,
-                donor=MemberId(_optional_number(found, "donor")),
-                offered_index=_optional_number(found, "offered_index"),
-                listed=tuple(map(str, _field(found, "listed", list))),
-                voters=_optional_number(found, "voters"),
-                is_quiet=found.get("is_quiet") is True,
+                verdict=Verdict(_field(record, "verdict", str)),
+                is_confirmed=_field(record, "is_confirmed", bool),
+                cluster_id=ClusterId(_number(record, "cluster_id")),
+                membership=decode_membership(bytes.fromhex(_field(record, "membership", str))),
+                holder=MemberId(_number(record, "holder")),
+                knows_birth=_field(record, "knows_birth", bool),
+                cluster_version=_number(record, "cluster_version"),
+                admits=record.get("admits") is True,
+                donor=MemberId(_optional_number(record, "donor")),
+                offered_index=_optional_number(record, "offered_index"),
+                listed=tuple(map(str, _field(record, "listed", list))),
+                voters=_optional_number(record, "voters"),
+                is_quiet=record.get("is_quiet") is True,
             )
         except ValueError as problem:
             raise ProtocolError(f"malformed repair message: {problem}") from problem
@@ -219,27 +219,27 @@ class Chunk(NamedTuple):
 
 def _object_in(data: bytes) -> dict[str, object]:
     try:
-        found = json.loads(data)
+        record = json.loads(data)
     except (ValueError, RecursionError) as problem:
         raise ProtocolError(f"malformed repair message: {problem}") from problem
-    if not isinstance(found, dict) or found.get("version") != _VERSION:
+    if not isinstance(record, dict) or record.get("version") != _VERSION:
         raise ProtocolError("repair message of an unknown version")
-    return found
+    return record
 
 
-def _field(found: dict[str, object], name: str, kind: type[_Value]) -> _Value:
-    value = found.get(name)
+def _field(record: dict[str, object], name: str, kind: type[_Value]) -> _Value:
+    value = record.get(name)
     if not isinstance(value, kind):
         raise ProtocolError(f"malformed repair message: {name} is no {kind.__name__}")
     return value
 
 
-def _optional_number(found: dict[str, object], name: str) -> int:
-    return _number(found, name) if name in found else 0
+def _optional_number(record: dict[str, object], name: str) -> int:
+    return _number(record, name) if name in record else 0
 
 
-def _number(found: dict[str, object], name: str) -> int:
-    value = _field(found, name, int)
+def _number(record: dict[str, object], name: str) -> int:
+    value = _field(record, name, int)
     if not 0 <= value < _ID_END:
         raise ProtocolError(f"malformed repair message: {name} is out of range")
     return value

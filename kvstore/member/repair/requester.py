@@ -122,10 +122,10 @@ def has_run_before(responses: Sequence[Response], own: MemberId) -> bool:
 
     `own` is the ID that a first start would derive from the flags; 0 if it would ask for one.
     """
-    ours = [one for one in responses if one.verdict is not Verdict.OTHER_CLUSTER]
+    ours = [reply for reply in responses if reply.verdict is not Verdict.OTHER_CLUSTER]
     return any(
-        one.verdict in {Verdict.ABSENT, Verdict.CONNECTED} or own in one.membership.removed
-        for one in [one for one in ours if one.is_confirmed] or ours
+        reply.verdict in {Verdict.ABSENT, Verdict.CONNECTED} or own in reply.membership.removed
+        for reply in [reply for reply in ours if reply.is_confirmed] or ours
     )
 
 
@@ -204,8 +204,8 @@ class Requester:
     def step(self, responses: Sequence[Response], now: float) -> Step:
         """Decide on the responses to one round of requests."""
         self.request = replace(self.request, replaces=NOBODY)
-        ours = [one for one in responses if one.verdict is not Verdict.OTHER_CLUSTER]
-        leader = next((one for one in ours if one.is_confirmed), None)
+        ours = [reply for reply in responses if reply.verdict is not Verdict.OTHER_CLUSTER]
+        leader = next((reply for reply in ours if reply.is_confirmed), None)
         if offer := self._best_offer(ours):
             return Fetch(offer)
         # Shared storage fails on several members at once. Only a new start can see it come back.
@@ -301,7 +301,7 @@ def _obstacle(
     """Return what prevents the repair for good, if it lasts; "" if nothing does."""
     if responses and not ours:
         return "only members of another cluster respond. Check --initial-cluster and --data-dir"
-    if any(one.verdict is Verdict.CONNECTED for one in ours):
+    if any(reply.verdict is Verdict.CONNECTED for reply in ours):
         return _DUPLICATE
     if leader is None and ours and all(map(_has_no_quorum_left, ours)):
         return (

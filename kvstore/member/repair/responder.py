@@ -73,12 +73,12 @@ class Responder:
         cluster = self._member.cluster
         since = self._member.clock.monotonic() - _WAITING_SHOWN_S
         waiting = {
-            one: "waiting"
-            for one, asked_at in self._asked_at.items()
+            peer: "waiting"
+            for peer, asked_at in self._asked_at.items()
             if asked_at > since
-            and one in cluster.applied.members
-            and one in cluster.peers
-            and not self._is_connected(one)
+            and peer in cluster.applied.members
+            and peer in cluster.peers
+            and not self._is_connected(peer)
         }
         successors = dict.fromkeys(cluster.successors & cluster.applied.joining, "catching_up")
         return successors | waiting | dict.fromkeys(self.donor.transfers.recipients, "catching_up")
@@ -148,8 +148,8 @@ class Responder:
         if request.old:
             return request.old
         urls = set(request.peer_urls)
-        found = (one for one, own in membership.peer_urls.items() if not urls.isdisjoint(own))
-        return min(found, default=NOBODY)
+        holders = (peer for peer, own in membership.peer_urls.items() if not urls.isdisjoint(own))
+        return min(holders, default=NOBODY)
 
     def _verdict(self, request: Request, holder: MemberId) -> Verdict:
         member = self._member
@@ -187,7 +187,7 @@ class Responder:
         if states.get(holder) != "waiting":
             fields = {"member": f"{holder:x}", "cause": cause}
             logger.warning("a member has lost its data, and asks to be replaced", extra=fields)
-        self._asked_at = {one: at for one, at in self._asked_at.items() if one in states}
+        self._asked_at = {peer: at for peer, at in self._asked_at.items() if peer in states}
         self._asked_at[holder] = self._member.clock.monotonic()
 
 

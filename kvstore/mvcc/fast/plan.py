@@ -88,7 +88,7 @@ class Plan:
     def steps_otherwise(self) -> list[Step]:
         """Return the steps to run if a condition fails."""
         if self.reads_compared:
-            return [Step(READ, one.key, wants_previous=False) for one in self.conditions]
+            return [Step(READ, test.key, wants_previous=False) for test in self.conditions]
         return self.otherwise
 
 
@@ -135,16 +135,16 @@ def execute(plan: Plan, batch: WriteBatch, has_lease: Callable[[LeaseId], bool])
 def _run_steps(steps: list[Step], batch: WriteBatch, result: PlanResult) -> None:
     for step in steps:
         is_returned = step.action == READ or step.wants_previous
-        found = batch.read(step.key, is_kept=True) if is_returned else None
-        if found is not None:
-            result.read_bytes += len(found)
+        previous = batch.read(step.key, is_kept=True) if is_returned else None
+        if previous is not None:
+            result.read_bytes += len(previous)
         if step.action == PUT:
             batch.put(step.key, step.value, step.lease)
         elif step.action == READ:
             batch.counts.ranges += 1
-        elif batch.delete(step.key) and found is None:
-            found = b""
-        result.found.append(found)
+        elif batch.delete(step.key) and previous is None:
+            previous = b""
+        result.found.append(previous)
     if len(steps) > 1:
         batch.counts.txns += 1
     result.writes = batch.end_request()

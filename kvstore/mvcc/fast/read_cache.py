@@ -69,17 +69,17 @@ class ReadCache:
     def key_values(self, txn: Reader, keys: list[bytes]) -> list[bytes | None]:
         """Return the same as `live_key_values`, reading only the cache misses from `txn`."""
         short, long = self._short.entries, self._long.entries
-        found = [short.get(key) or long.get(key) for key in keys]
-        misses = [index for index, key_value in enumerate(found) if key_value is None]
+        kvs = [short.get(key) or long.get(key) for key in keys]
+        misses = [index for index, key_value in enumerate(kvs) if key_value is None]
         if not misses:
-            return found
+            return kvs
         stored = live_key_values(txn, [keys[index] for index in misses])
         for index, key_value in zip(misses, stored, strict=True):
-            found[index] = key_value
+            kvs[index] = key_value
             if key_value is not None and (pool := self._pool_for(len(key_value))) is not None:
                 pool.put(keys[index], key_value)
         self._evict()
-        return found
+        return kvs
 
     def advance(self, revision: int, changed: list[tuple[bytes, bytes]]) -> None:
         """Move to `revision`; `changed` has the (key, record) pairs written since the last call.

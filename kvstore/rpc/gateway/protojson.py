@@ -130,15 +130,15 @@ def _set(message: Message, field: FieldDescriptor, value: object, depth: int) ->
         for item in value:
             if field.message_type is not None:
                 yield from _fill(values.add(), item, depth + 1)
-            elif (one := _scalar(field, item)) is not None:
-                values.append(one)
+            elif (scalar := _scalar(field, item)) is not None:
+                values.append(scalar)
             yield 1
     elif field.message_type is not None:
         part = getattr(message, field.name)
         part.SetInParent()
         yield from _fill(part, value, depth + 1)
-    elif (one := _scalar(field, value)) is not None:
-        setattr(message, field.name, one)
+    elif (scalar := _scalar(field, value)) is not None:
+        setattr(message, field.name, scalar)
 
 
 def _scalar(field: FieldDescriptor, value: object) -> object:

@@ -122,13 +122,13 @@ def _routes() -> dict[str, GatewayRoute]:
         )
         for service in module.DESCRIPTOR.services_by_name.values()
     }
-    found = {}
+    routes = {}
     for name, paths in _PATHS.items():
         methods = services[name].methods_by_name
         for method_name, path in paths.items():
-            found[f"/v3/{path}"] = _route(name, methods[method_name])
-    found |= {old: found[new] for old, new in _OLD_PATHS.items()}
-    return found
+            routes[f"/v3/{path}"] = _route(name, methods[method_name])
+    routes |= {old: routes[new] for old, new in _OLD_PATHS.items()}
+    return routes
 
 
 def _route(service: str, method: MethodDescriptor) -> GatewayRoute:

@@ -17,8 +17,8 @@ def with_token(headers: Mapping[str, str]) -> Mapping[str, str]:
         name, _, value = cookie.strip().partition("=")
         if name == _TOKEN_COOKIE:
             return {**headers, "authorization": value.strip('"')}
-    _, found, token = headers.get("sec-websocket-protocol", "").partition(f"{_BEARER},")
-    return {**headers, "authorization": token.strip()} if found else headers
+    _, bearer, token = headers.get("sec-websocket-protocol", "").partition(f"{_BEARER},")
+    return {**headers, "authorization": token.strip()} if bearer else headers
 
 
 class WebSocketExchange:

@@ -56,10 +56,10 @@ def costliest(weights: Weights) -> tuple[bytes, float]:
     # A clear majority: of two equally busy folders, neither should pass for the culprit.
     dominant = [prefix for prefix, weight in sums.items() if weight > 0.6 * keyed]
     if dominant:
-        found = max(dominant, key=len)
+        chosen = max(dominant, key=len)
     else:
-        found = max([name for name in sums if _parent(name) in _ROOTS], key=sums.__getitem__)
-    return found, sums[found]
+        chosen = max([name for name in sums if _parent(name) in _ROOTS], key=sums.__getitem__)
+    return chosen, sums[chosen]
 
 
 def _parent(key: bytes) -> bytes:

@@ -77,9 +77,9 @@ class ClusterService:
         new = member_id(peer_urls, token="", added_unix_s=int(self._member.clock.unix()))
         change = Change(kind=kind, member=new, peer_urls=peer_urls, is_learner=is_learner)
 
-        def body(found: list[rpc_pb2.Member]) -> bytes:
-            added = next((one for one in found if new == one.ID), None)
-            return rpc_pb2.MemberAddResponse(member=added, members=found).SerializeToString()
+        def body(listed: list[rpc_pb2.Member]) -> bytes:
+            added = next((entry for entry in listed if new == entry.ID), None)
+            return rpc_pb2.MemberAddResponse(member=added, members=listed).SerializeToString()
 
         self._reconfiguration.change(change, partial(self._reply, call, body))
 
@@ -127,9 +127,9 @@ class ClusterService:
         call.reply(header + body(members(self._member)))
 
 
-def _list_body(found: list[rpc_pb2.Member]) -> bytes:
+def _list_body(listed: list[rpc_pb2.Member]) -> bytes:
     """Encode the member list that is the body of every response except MemberAdd's."""
-    return rpc_pb2.MemberListResponse(members=found).SerializeToString()
+    return rpc_pb2.MemberListResponse(members=listed).SerializeToString()
 
 
 def _peer_urls(texts: Sequence[str]) -> tuple[str, ...]:
@@ -145,7 +145,7 @@ def members(member: Member) -> list[rpc_pb2.Member]:
     """Return the members sorted by id; an unstarted member has no name or client URLs."""
     membership, attributes = member.cluster.applied, member.keyspace.tables.attributes
     learners = shown_learners(membership)
-    found = []
+    messages = []
     for member_id_ in sorted(membership.members):
         message = rpc_pb2.Member(
             ID=member_id_,
@@ -157,5 +157,5 @@ def members(member: Member) -> list[rpc_pb2.Member]:
         if published is not None:
             message.name = published.name
             message.clientURLs.extend(published.client_urls)
-        found.append(message)
-    return found
+        messages.append(message)
+    return messages

@@ -178,11 +178,11 @@ class _RangeStream:
         deadline = member.clock.monotonic() + member.config.limits.slice_s / 10
         while True:  # read at least one slice, even if the deadline has already passed
             try:
-                found = next(self._slices)
+                batch = next(self._slices)
             except StopIteration as end:
                 self._finish(*end.value)
                 return
-            for key_value in found:
+            for key_value in batch:
                 self._take(key_value)
             if member.clock.monotonic() >= deadline or call.unsent_bytes > _UNSENT_BYTES_MAX:
                 break

@@ -61,9 +61,9 @@ class ClusterVersionService:
             version=versions.version,
             members=[
                 versions_pb2.MemberVersion(
-                    ID=one, name=published[one].name if supported else "", version_max=supported
+                    ID=peer, name=published[peer].name if supported else "", version_max=supported
                 )
-                for one, supported in versions.supported().items()
+                for peer, supported in versions.supported().items()
             ],
             rises_in=-1 if left_s is None else ceil(left_s),
         )

@@ -34,14 +34,14 @@ class AuthSettings:
 
     def problems(self) -> list[str]:
         """Validate the settings, including the key files, and return all problems."""
-        found = []
+        problems = []
         if self.token_ttl_s <= 0:
-            found.append("--auth-token-ttl must be greater than 0")
+            problems.append("--auth-token-ttl must be greater than 0")
         try:
             jwt_keys(self)
         except (JwtProblem, OSError) as problem:
-            found.append(f"--auth-token: {problem}")
-        return found
+            problems.append(f"--auth-token: {problem}")
+        return problems
 
 
 def jwt_keys(settings: AuthSettings) -> "JwtKeys | None":

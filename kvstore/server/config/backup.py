@@ -36,7 +36,7 @@ class BackupSettings:
             return ["--backup-key-file needs --backup-target"] if self.key_file else []
         from kvstore.backup.location import parse_location, read_key  # noqa: PLC0415 - rarely used
 
-        found = [
+        problems = [
             f"--backup-{name} must be above 0"
             for name, value in (
                 ("interval", self.policy.interval_s),
@@ -45,16 +45,16 @@ class BackupSettings:
             if value <= 0
         ]
         if self.policy.retention_s < 0:
-            found.append("--backup-retention must not be negative")
+            problems.append("--backup-retention must not be negative")
         try:
             location = parse_location(self.target)
         except ValueError as problem:
-            found.append(f"--backup-target: {problem}")
+            problems.append(f"--backup-target: {problem}")
         else:
             if isinstance(location, Path) and location.is_relative_to(data_dir.absolute()):
-                found.append("--backup-target must be outside the data directory")
+                problems.append("--backup-target must be outside the data directory")
         try:
             read_key(self.key_file)
         except ValueError as problem:
-            found.append(f"--backup-key-file {problem}")
-        return found
+            problems.append(f"--backup-key-file {problem}")
+        return problems

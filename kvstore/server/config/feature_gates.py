@@ -52,7 +52,7 @@ FEATURES: Mapping[str, Feature] = {
     ),
 }
 _GROUPS = {"AllAlpha": Stage.ALPHA, "AllBeta": Stage.BETA}
-DEFAULTS: Mapping[str, bool] = {name: one.is_on_by_default for name, one in FEATURES.items()}
+DEFAULTS: Mapping[str, bool] = {name: gate.is_on_by_default for name, gate in FEATURES.items()}
 
 
 def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list[str]]:
@@ -61,7 +61,7 @@ def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list
     wanted = dict(DEFAULTS)
     for name, is_on in given.items():
         if name in _GROUPS:
-            wanted |= {one: is_on for one, it in FEATURES.items() if it.stage is _GROUPS[name]}
+            wanted |= {gate: is_on for gate, it in FEATURES.items() if it.stage is _GROUPS[name]}
     wanted |= {name: is_on for name, is_on in given.items() if name in FEATURES}
     for name, feature in FEATURES.items():
         if feature.older_flag and values.is_given(feature.older_flag):
@@ -87,7 +87,7 @@ def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list
 
 
 def _given(text: str) -> tuple[dict[str, bool], list[str]]:
-    found: dict[str, bool] = {}
+    gates: dict[str, bool] = {}
     problems = []
     for part in filter(None, map(str.strip, text.split(","))):
         name, separator, value = part.partition("=")
@@ -102,5 +102,5 @@ def _given(text: str) -> tuple[dict[str, bool], list[str]]:
             continue
         if name not in FEATURES and name not in _GROUPS:
             problems.append(f"unrecognized feature gate: {name}")
-        found[name] = is_on
-    return found, problems
+        gates[name] = is_on
+    return gates, problems

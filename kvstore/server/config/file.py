@@ -208,7 +208,7 @@ def _duration(nanoseconds: int) -> str:
 def _unknown(name: str) -> str:
     names = [
         *FLAGS,
-        *(f"{group}.{one}" for group, flags in GROUPS.items() for one in flags if group),
+        *(f"{group}.{flag}" for group, flags in GROUPS.items() for flag in flags if group),
     ]
     close = get_close_matches(name, names, n=1, cutoff=0.8)
     return f"unknown setting {name!r}" + (f", did you mean {close[0]!r}?" if close else "")

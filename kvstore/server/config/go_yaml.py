@@ -82,7 +82,7 @@ def boolean(text: str) -> bool:
     Raises:
         ValueError: `text` is not a boolean.
     """
-    found = _BOOLEANS.get(text.lower())
-    if found is None or text not in (text.lower(), text.upper(), text.capitalize()):
+    value = _BOOLEANS.get(text.lower())
+    if value is None or text not in (text.lower(), text.upper(), text.capitalize()):
         raise ValueError(f"{text} is neither true nor false")
-    return found
+    return value

@@ -38,22 +38,22 @@ class Rotation:
         Raises:
             ValueError: `text` is not a JSON object with valid settings.
         """
-        found = json.loads(text)
-        if not isinstance(found, dict):
+        options = json.loads(text)
+        if not isinstance(options, dict):
             raise ValueError("not a JSON object")  # noqa: TRY004  # a flag value
-        found = {name.lower(): value for name, value in found.items() if value is not None}
-        for name, value in found.items():
+        options = {name.lower(): value for name, value in options.items() if value is not None}
+        for name, value in options.items():
             kind = {"maxsize": int, "maxage": int, "maxbackups": int}.get(name, bool)
             if name not in json.loads(ROTATION_DEFAULT):
                 raise ValueError(f"unknown log rotation setting {name!r}")
             if type(value) is not kind or value < 0:
                 raise ValueError(f"invalid value {value!r} for log rotation setting {name!r}")
         return cls(
-            bytes_max=(found.get("maxsize") or 100) * MIB,
-            days_max=found.get("maxage", 0),
-            files_max=found.get("maxbackups", 0),
-            uses_local_time=found.get("localtime", False),
-            compresses=found.get("compress", False),
+            bytes_max=(options.get("maxsize") or 100) * MIB,
+            days_max=options.get("maxage", 0),
+            files_max=options.get("maxbackups", 0),
+            uses_local_time=options.get("localtime", False),
+            compresses=options.get("compress", False),
         )
 
 
@@ -73,20 +73,20 @@ class LogConfig:
 
     def problems(self) -> list[str]:
         """Validate the settings, and return all problems."""
-        found = []
+        problems = []
         if self.logger not in ("zap", "capnslog"):
-            found.append(f'unknown logger option "{self.logger}"')
+            problems.append(f'unknown logger option "{self.logger}"')
         if self.level not in LOG_LEVELS:
-            found.append(f'unrecognized level: "{self.level}"')
+            problems.append(f'unrecognized level: "{self.level}"')
         if self.format not in LOG_FORMATS:
-            found.append(f'unknown log format: "{self.format}", must be json or console')
+            problems.append(f'unknown log format: "{self.format}", must be json or console')
         files = [Path(output) for output in self.outputs if output not in STREAMS]
         if self.rotation is not None and len(set(files)) != 1:
-            found.append("--enable-log-rotation needs one file in --log-outputs")
+            problems.append("--enable-log-rotation needs one file in --log-outputs")
         reasons = (
             (file, _write_error(file, creates_dir=self.rotation is not None)) for file in files
         )
-        return [*found, *(f"--log-outputs {file}: {why}" for file, why in reasons if why)]
+        return [*problems, *(f"--log-outputs {file}: {why}" for file, why in reasons if why)]
 
 
 def _write_error(file: Path, *, creates_dir: bool) -> str:
@@ -95,7 +95,7 @@ def _write_error(file: Path, *, creates_dir: bool) -> str:
         return "is a directory"
     folder = file.parent
     if creates_dir:
-        folder = next(one for one in file.parents if one.exists())
+        folder = next(parent for parent in file.parents if parent.exists())
     if not folder.is_dir():
         return f"there is no directory {folder}"
     if not os.access(file if file.exists() else folder, os.W_OK):

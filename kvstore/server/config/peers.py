@@ -32,13 +32,15 @@ def problems(values: FlagValues) -> list[str]:
     config = peers_config(values)
     if config is None:
         return [f"--{name} needs --peers" for name in _DEPENDENT if values.is_given(name)]
-    found = [f"--peers cannot be used with --{name}" for name in _EXCLUDED if values.is_given(name)]
+    problems = [
+        f"--peers cannot be used with --{name}" for name in _EXCLUDED if values.is_given(name)
+    ]
     if len(values.urls("initial-advertise-peer-urls")) > 1:
-        found.append("--peers needs exactly one URL in --initial-advertise-peer-urls")
+        problems.append("--peers needs exactly one URL in --initial-advertise-peer-urls")
     if not values.boolean("auto-repair"):
-        found.append("--peers needs --auto-repair, by which a node joins")
+        problems.append("--peers needs --auto-repair, by which a node joins")
     if config.voters < 1:
-        found.append("--voters must be at least 1")
+        problems.append("--voters must be at least 1")
     if min(config.replace_voter_after_s, config.forget_after_s) < 0:
-        found.append("--replace-voter-after and --forget-after must not be negative")
-    return found
+        problems.append("--replace-voter-after and --forget-after must not be negative")
+    return problems

@@ -91,29 +91,29 @@ class ListenConfig:
 
     def problems(self) -> list[str]:
         """Return all problems, with etcd's messages where it has one."""
-        found = [
+        problems = [
             f"expected IP in URL for binding ({url})"
             for url in (*self.peer_urls, *self.served_urls)
             if url.scheme in ("http", "https") and not url.has_bindable_host
         ]
-        found += [
+        problems += [
             f"cannot listen on {url}: peer TLS is not supported over Unix sockets"
             for url in self.peer_urls
             if url.scheme == "unixs"
         ]
         if self.has_ui and not self.has_gateway:
-            found.append("--enable-ui needs --enable-grpc-gateway, which the web UI uses")
-        found += self.tls_rules.problems()
+            problems.append("--enable-ui needs --enable-grpc-gateway, which the web UI uses")
+        problems += self.tls_rules.problems()
         client_urls = (*self.client_urls, *self.client_http_urls)
         for urls, files in ((client_urls, self.client_tls), (self.peer_urls, self.peer_tls)):
-            found += _tls_problems(urls, files)
+            problems += _tls_problems(urls, files)
         has_secure_metrics = any(url.scheme in ("https", "unixs") for url in self.metrics_urls)
         if has_secure_metrics and not (self.client_tls.is_given or self.client_tls.is_automatic):
-            found.append(
+            problems.append(
                 "client TLS key/cert (--cert-file, --key-file) must be provided "
                 "for metrics secure url"
             )
-        found += [
+        problems += [
             f"--{side}-cert-allowed-cn and --{side}-cert-allowed-hostname are mutually exclusive"
             for side, files in (("client", self.client_tls), ("peer", self.peer_tls))
             if files.allowed_names and files.allowed_hosts
@@ -125,49 +125,49 @@ class ListenConfig:
             empty = next((text for text in texts if "://:" in text), None)
             if empty is not None:
                 listed = ",".join(texts)
-                found.append(
+                problems.append(
                     f'--{flag} "{listed}" must be "host:port" (unexpected empty host ({empty}))'
                 )
         if not self.allows_insecure_peers:
-            found += [
+            problems += [
                 f"--listen-peer-urls {url} has no TLS and can be reached from other machines: "
                 "anyone who connects can read and change all data. Use TLS or loopback, or set "
                 "--peer-insecure-bind if you trust the network"
                 for url in self.peer_urls
                 if url.scheme == "http" and url.has_bindable_host and not url.is_loopback
             ]
-        return found
+        return problems
 
 
 def _tls_problems(urls: Sequence[Url], files: TlsFiles) -> list[str]:
     """Return the problems of serving these URLs with these files, with etcd's messages."""
-    found = []
+    problems = []
     if bool(files.certificate) != bool(files.key):
-        found.append(
+        problems.append(
             "KeyFile and CertFile must both be present"
             f"[key: {files.key}, cert: {files.certificate}]"
         )
     elif not files.is_given and not files.is_automatic:
-        found += [
+        problems += [
             f"cannot listen on TLS for {url.host}:{url.port}: "
             "KeyFile and CertFile are not presented"
             for url in urls
             if url.scheme in ("https", "unixs")
         ]
     if bool(files.client_certificate) != bool(files.client_key):
-        found.append(
+        problems.append(
             "ClientKeyFile and ClientCertFile must both be present or both absent: "
             f"key: {files.client_key}, cert: {files.client_certificate}]"
         )
-    found += [f"{path}: no such file" for path in files.paths if not Path(path).is_file()]
-    if not found and files.is_given:
+    problems += [f"{path}: no such file" for path in files.paths if not Path(path).is_file()]
+    if not problems and files.is_given:
         try:
             server_context(files, TlsRules())
             client_context(files, TlsRules())
             revocations(files)
         except (OSError, ValueError) as problem:
-            found.append(f"{files.certificate}: {problem}")
-    return found
+            problems.append(f"{files.certificate}: {problem}")
+    return problems
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -270,18 +270,18 @@ class ServerConfig:
 
     def problems(self) -> list[str]:
         """Return the problems that do not depend on the data directory."""
-        found = self.listen.problems() + self.raft.problems() + self.log.problems()
-        found += self.auth.problems() + self.cluster.discovery.problems()
-        found += self.backup.problems(self.data_dir)
+        problems = self.listen.problems() + self.raft.problems() + self.log.problems()
+        problems += self.auth.problems() + self.cluster.discovery.problems()
+        problems += self.backup.problems(self.data_dir)
         if not self.name:
-            found.append("--name must not be empty")
+            problems.append("--name must not be empty")
         for flag, value in (
             ("max-request-bytes", self.limits.request_bytes_max),
             ("max-txn-ops", self.limits.txn_ops_max),
         ):
             if value <= 0:
-                found.append(f"--{flag} must be >0 (set to {value})")
-        return found
+                problems.append(f"--{flag} must be >0 (set to {value})")
+        return problems
 
     def bootstrap_problems(self) -> list[str]:
         """Return the problems that matter only to a member without data (etcd's VerifyBootstrap).
@@ -291,13 +291,13 @@ class ServerConfig:
         members = self.cluster.initial_members
         if self.name not in members:
             return [f'couldn\'t find local name "{self.name}" in the initial cluster configuration']
-        found = []
+        problems = []
         if self.cluster.state == "new":
-            found += self._mismatched_peer_urls()
+            problems += self._mismatched_peer_urls()
         listed = [url for addresses in members.values() for url in addresses]
         if len(set(listed)) < len(listed):
-            found.append(f"initial cluster {self.cluster} has duplicate url")
-        return found
+            problems.append(f"initial cluster {self.cluster} has duplicate url")
+        return problems
 
     def _mismatched_peer_urls(self) -> list[str]:
         """Check this member's entry in `--initial-cluster` against its advertised peer URLs."""

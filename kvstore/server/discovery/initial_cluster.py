@@ -92,12 +92,12 @@ def _join(client: Client, token: str, own: MemberId, own_urls: str) -> str:
     size = _size(client.get(f"{registry}/_config/size"))
     _check_not_full(client.range(prefix(members)).kvs, size, own_key)
     client.put(own_key, own_urls)
-    found = client.range(prefix(members))
-    _check_not_full(found.kvs, size, own_key)
-    by_key = {kv.key: kv for kv in found.kvs}
+    registered = client.range(prefix(members))
+    _check_not_full(registered.kvs, size, own_key)
+    by_key = {kv.key: kv for kv in registered.kvs}
     if len(by_key) < size:
         logger.info("waiting for members", extra={"found": len(by_key), "wanted": size})
-        start = found.header.revision + 1
+        start = registered.header.revision + 1
         with client.watch(prefix(members), start_revision=start, no_deletes=True) as watch:
             for event in watch:
                 by_key.setdefault(event.kv.key, event.kv)
@@ -114,11 +114,11 @@ def _size(stored: KeyValue | None) -> int:
     return int(stored.value)
 
 
-def _check_not_full(found: Iterable[KeyValue], size: int, own_key: bytes) -> None:
+def _check_not_full(kvs: Iterable[KeyValue], size: int, own_key: bytes) -> None:
     """Raise DiscoveryRefused if other members have filled the cluster."""
-    if len(first := _in_order(found)[:size]) == size and own_key not in {kv.key for kv in first}:
+    if len(first := _in_order(kvs)[:size]) == size and own_key not in {kv.key for kv in first}:
         raise DiscoveryRefused("discovery: cluster is full")
 
 
-def _in_order(found: Iterable[KeyValue]) -> list[KeyValue]:
-    return sorted(found, key=lambda kv: kv.create_revision)
+def _in_order(kvs: Iterable[KeyValue]) -> list[KeyValue]:
+    return sorted(kvs, key=lambda kv: kv.create_revision)

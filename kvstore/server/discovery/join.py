@@ -29,7 +29,7 @@ async def join_cluster(
     listed = {name: url_texts(urls) for name, urls in config.cluster.initial_members.items()}
     others = [text for name, texts in listed.items() if name != config.name for text in texts]
     try:
-        found = await describe_cluster(others, context_for, timeout_s=_REQUEST_TIMEOUT_S)
+        cluster = await describe_cluster(others, context_for, timeout_s=_REQUEST_TIMEOUT_S)
     except CannotDescribe as problem:
         raise ConfigurationRefused(
             [
@@ -37,14 +37,14 @@ async def join_cluster(
                 f"from the given URLs ({problem})"
             ]
         ) from problem
-    known = {urls: member for member, urls in found.membership.peer_urls.items()}
-    replicas = found.membership.read_replicas
+    known = {urls: member for member, urls in cluster.membership.peer_urls.items()}
+    replicas = cluster.membership.read_replicas
     ids, problems = await run_in_thread(
         lambda: match_members(*_without_other_replicas(config.name, listed, known, replicas))
     )
     if problems:
         raise ConfigurationRefused(problems)
-    return ids[config.name], found.cluster_id, found.membership
+    return ids[config.name], cluster.cluster_id, cluster.membership
 
 
 def _without_other_replicas(
@@ -59,10 +59,12 @@ def _without_other_replicas(
     """
     comparer, own = UrlComparer(), listed[name]
     candidates = [own] if own in known else [urls for urls in known if comparer.are_same(own, urls)]
-    kept = {urls: one for urls, one in known.items() if one not in replicas or urls in candidates}
+    kept = {
+        urls: peer for urls, peer in known.items() if peer not in replicas or urls in candidates
+    }
     ignored = {url for urls in known.keys() - kept.keys() for url in urls}
-    rest = {one: tuple(url for url in urls if url not in ignored) for one, urls in listed.items()}
-    return {one: urls for one, urls in rest.items() if urls}, kept
+    rest = {name: tuple(url for url in urls if url not in ignored) for name, urls in listed.items()}
+    return {name: urls for name, urls in rest.items() if urls}, kept
 
 
 def match_members(

@@ -24,7 +24,7 @@ def initial_cluster_by_dns(domain: str, name: str, own: str) -> str:
     mine = set(urls) & set(advertised)
     for comparer in (UrlComparer(timeout_s=0), UrlComparer()):  # peers may not resolve yet
         mine = mine or {
-            url for url in urls if any(comparer.are_same([url], [one]) for one in advertised)
+            url for url in urls if any(comparer.are_same([url], [own]) for own in advertised)
         }
     if not mine:
         raise DiscoveryRefused(

@@ -55,6 +55,6 @@ def histograms(
     samples: Iterable[tuple[tuple[str, ...], Histogram]],
 ) -> Metric:
     family = HistogramMetricFamily(name, help_text, labels=labels)
-    for values, found in samples:
-        family.add_metric(values, buckets=found.cumulated(), sum_value=found.sum)
+    for values, observed in samples:
+        family.add_metric(values, buckets=observed.cumulated(), sum_value=observed.sum)
     return family

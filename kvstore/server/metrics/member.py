@@ -44,7 +44,7 @@ class WorkCollector(Collector):
             "kvstore_member_repair",
             "1 for each member under repair, which is waiting for a quorum or catching_up.",
             ("member", "state"),
-            [((f"{one:x}", state), 1) for one, state in sorted(node.repairs.states().items())],
+            [((f"{peer:x}", state), 1) for peer, state in sorted(node.repairs.states().items())],
         )
         yield gauge(
             "kvstore_member_is_recovering",
@@ -78,8 +78,8 @@ class WorkCollector(Collector):
             "On the leader, the committed entries that each read replica has not acknowledged.",
             ("member",),
             [
-                ((f"{one:x}",), max(committed - consensus.match_index(one), 0))
-                for one in (replicas if member.is_leader else ())
+                ((f"{replica:x}",), max(committed - consensus.match_index(replica), 0))
+                for replica in (replicas if member.is_leader else ())
             ],
         )
 
@@ -204,7 +204,7 @@ class WorkCollector(Collector):
             "Number of long-lived read transactions that are open.",
             member.keyspace.readers,
         )
-        for name, help_text, found in (
+        for name, help_text, observed in (
             (
                 "etcd_disk_wal_fsync_duration_seconds",
                 "Latency of WAL writes including their fsync.",
@@ -242,7 +242,7 @@ class WorkCollector(Collector):
                 metrics.hash_at_revision,
             ),
         ):
-            yield histogram(name, help_text, found)
+            yield histogram(name, help_text, observed)
         yield from self._compaction()
 
     def _compaction(self) -> Iterable[Metric]:
@@ -257,12 +257,12 @@ class WorkCollector(Collector):
             "Unix time at which the last compaction finished.",
             metrics.removed_unix_s,
         )
-        for name, help_text, found in (
+        for name, help_text, observed in (
             ("pause", "Duration of each step of a compaction.", metrics.removal_slices_ms),
             ("total", "Total duration of each compaction.", metrics.removals_ms),
         ):
             full_name = f"etcd_debugging_mvcc_db_compaction_{name}_duration_milliseconds"
-            yield histogram(full_name, help_text, found)
+            yield histogram(full_name, help_text, observed)
 
     def _leases(self) -> Iterable[Metric]:
         metrics = self._node.member.metrics

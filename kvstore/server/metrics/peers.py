@@ -56,15 +56,15 @@ class PeerCollector(Collector):
             "etcd_network_peer_round_trip_time_seconds",
             "Round-trip time of pings to peers.",
             ("To",),
-            [((f"{other:x}",), found) for other, found in sorted(transport.round_trips.items())],
+            [((f"{other:x}",), times) for other, times in sorted(transport.round_trips.items())],
         )
         yield from _transfers("send", "To", metrics.snapshots_sent)
         yield from _transfers("receive", "From", metrics.snapshots_received)
 
 
-def _transfers(way: str, label: str, found: Transfers) -> Iterable[Metric]:
+def _transfers(way: str, label: str, transfers: Transfers) -> Iterable[Metric]:
     name, labels = f"etcd_network_snapshot_{way}", (label,)
-    arrived = {member: sum(seconds.counts) for member, seconds in found.seconds.items()}
+    arrived = {member: sum(seconds.counts) for member, seconds in transfers.seconds.items()}
     yield counters(
         f"{name}_success", "Number of completed snapshot transfers.", labels, _by_member(arrived)
     )
@@ -72,19 +72,19 @@ def _transfers(way: str, label: str, found: Transfers) -> Iterable[Metric]:
         f"{name}_failures",
         "Number of failed snapshot transfers.",
         labels,
-        _by_member(found.failures),
+        _by_member(transfers.failures),
     )
     yield gauges(
         f"{name}_inflights_total",
         "Number of snapshot transfers in progress.",
         labels,
-        _by_member(dict.fromkeys(found.under_way, 1)),
+        _by_member(dict.fromkeys(transfers.under_way, 1)),
     )
     yield histograms(
         f"{name}_total_duration_seconds",
         "Duration of snapshot transfers.",
         labels,
-        [((f"{member:x}",), seconds) for member, seconds in sorted(found.seconds.items())],
+        [((f"{member:x}",), seconds) for member, seconds in sorted(transfers.seconds.items())],
     )
 
 

@@ -178,9 +178,9 @@ class MemberCollector(Collector):
 
     def _keys(self) -> int:
         stored = self._member.keyspace.trees()
-        found = stored.count(Tree.KEYS) + stored.count(Tree.LONG_KEYS)
-        if found > _KEYS_COUNTED_MAX:
-            return found
+        count = stored.count(Tree.KEYS) + stored.count(Tree.LONG_KEYS)
+        if count > _KEYS_COUNTED_MAX:
+            return count
         everything = RangeQuery(keys=KeyRange(b"\x00", None), count_only=True)
         return self._member.keyspace.view().range(everything).count
 

@@ -58,9 +58,9 @@ class RpcCollector(Collector):
 
     def rows(self) -> bytes:
         """Return the counters of calls and messages in the Prometheus text format."""
-        found: dict[str, list[Tally]] = {}
+        by_path: dict[str, list[Tally]] = {}
         for path, _, tally in self._tallies.items():
-            found.setdefault(path, []).append(tally)
+            by_path.setdefault(path, []).append(tally)
         lines: list[str] = []
         for name, help_text, attribute in (
             ("started", "Number of RPCs started.", "started"),
@@ -69,11 +69,11 @@ class RpcCollector(Collector):
         ):
             lines += _header(f"grpc_server_{name}_total", help_text)
             for path, labels in self._label_texts.items():
-                count = sum(_count(tally, attribute) for tally in found.get(path, ()))
+                count = sum(_count(tally, attribute) for tally in by_path.get(path, ()))
                 lines.append(f"grpc_server_{name}_total{{{labels}}} {count}\n")
         lines += _header("grpc_server_handled_total", "Number of RPCs completed, by status code.")
         for path, labels in self._label_texts.items():
-            lines.append(_handled(labels, found[path]) if path in found else self._unused[path])
+            lines.append(_handled(labels, by_path[path]) if path in by_path else self._unused[path])
         return "".join(lines).encode()
 
     def collect(self) -> Iterable[Metric]:
@@ -82,12 +82,12 @@ class RpcCollector(Collector):
             yield counter(
                 f"etcd_network_client_grpc_{direction}_bytes_total",
                 f"Number of bytes {direction} on gRPC client connections.",
-                sum(getattr(one, f"bytes_{direction}") for one in self._listeners),
+                sum(getattr(listener, f"bytes_{direction}") for listener in self._listeners),
             )
-        found = list(self._tallies.items())
+        tallies = list(self._tallies.items())
         by_version: Counter[tuple[str, str]] = Counter()
         failures: Counter[tuple[str, str]] = Counter()
-        for path, version, tally in found:
+        for path, version, tally in tallies:
             by_version["stream" if tally.is_stream else "unary", version] += tally.started
             if path in _STREAM_APIS:
                 failures["receive", _STREAM_APIS[path]] += _failures(tally)
@@ -103,19 +103,19 @@ class RpcCollector(Collector):
             ("Type", "API"),
             sorted(failures.items()),
         )
-        if any(tally.clock is not None for _, _, tally in found):
+        if any(tally.clock is not None for _, _, tally in tallies):
             yield histograms(
                 "grpc_server_handling_seconds",
                 "Latency of RPCs.",
                 ("grpc_method", "grpc_service", "grpc_type"),
-                self._times(found),
+                self._times(tallies),
             )
 
     def _times(
-        self, found: Iterable[tuple[str, str, Tally]]
+        self, tallies: Iterable[tuple[str, str, Tally]]
     ) -> Iterator[tuple[tuple[str, ...], Histogram]]:
         merged: dict[str, Histogram] = {}
-        for path, _, tally in found:
+        for path, _, tally in tallies:
             total = merged.setdefault(path, Histogram(tally.seconds.bounds))
             total.sum += tally.seconds.sum
             total.counts = [

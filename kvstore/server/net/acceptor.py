@@ -62,14 +62,14 @@ class Acceptor:
         """Whether each connection that is being set up has a TLS handshake."""
         self._refused = 0
         self._warning_due = float("-inf")
-        for one in listening:
-            self._resume(one)
+        for sock in listening:
+            self._resume(sock)
 
     def close(self) -> None:
         """Stop accepting, and drop the connections that have not sent anything yet."""
-        for one in self._listening:
-            self._loop.remove_reader(one)
-            one.close()
+        for sock in self._listening:
+            self._loop.remove_reader(sock)
+            sock.close()
         for connection in list(self._undecided):
             self._drop(connection)
         for task, has_handshake in self._starting.items():

@@ -53,8 +53,8 @@ async def run_in_thread(lookup: Callable[[], _Result]) -> _Result:
         problem: Exception | None = None
         try:
             result = lookup()
-        except Exception as found:  # re-raised in the caller
-            problem = found
+        except Exception as error:  # re-raised in the caller
+            problem = error
         finally:
             _slots.release()
         with contextlib.suppress(RuntimeError):  # the loop is closed
@@ -76,8 +76,8 @@ def addresses_of(host: str) -> frozenset[object]:
         return _LOCALHOST
     with contextlib.suppress(ValueError):
         return frozenset({ip_address(host)})
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return frozenset(ip_address(str(entry[4][0])) for entry in found)
+    entries = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return frozenset(ip_address(str(entry[4][0])) for entry in entries)
 
 
 def names_in_hosts(address: str) -> frozenset[str]:
@@ -100,10 +100,10 @@ def names_in_dns(address: str) -> frozenset[str]:
     except ImportError:
         return frozenset()
     try:
-        found = dns.resolver.resolve_address(address)
+        answer = dns.resolver.resolve_address(address)
     except dns.exception.DNSException:
         return frozenset()
-    return frozenset(item.target.to_text(omit_final_dot=True) for item in found)
+    return frozenset(item.target.to_text(omit_final_dot=True) for item in answer)
 
 
 class UrlComparer:
@@ -150,16 +150,16 @@ class UrlComparer:
         if _port(one) != _port(two):
             return False
         if one.scheme.startswith("unix"):
-            found, others = frozenset[object]({one.host}), frozenset[object]({two.host})
+            hosts, others = frozenset[object]({one.host}), frozenset[object]({two.host})
         else:
             try:
-                found, others = self._addresses(one.host), self._addresses(two.host)
+                hosts, others = self._addresses(one.host), self._addresses(two.host)
             except OSError as problem:
                 self.difference = str(problem)
                 return False
-        if found & others:
+        if hosts & others:
             return True
-        self.difference = f"resolved urls: {_shown(one, found)} != {_shown(two, others)}"
+        self.difference = f"resolved urls: {_shown(one, hosts)} != {_shown(two, others)}"
         return False
 
     def _addresses(self, host: str) -> frozenset[object]:
@@ -187,5 +187,5 @@ def _listed(addresses: Sequence[Url]) -> str:
     return "[" + " ".join(f'"{address}"' for address in addresses) + "]"
 
 
-def _shown(address: Url, found: frozenset[object]) -> str:
-    return " or ".join(f'"{address._replace(host=text)}"' for text in sorted(map(str, found)))
+def _shown(address: Url, hosts: frozenset[object]) -> str:
+    return " or ".join(f'"{address._replace(host=text)}"' for text in sorted(map(str, hosts)))

@@ -35,8 +35,8 @@ class ListeningSockets:
     def close(self) -> None:
         """Close the reserved sockets that nobody has taken."""
         while self._reserved:
-            for one in self._reserved.popitem()[1]:
-                one.close()
+            for sock in self._reserved.popitem()[1]:
+                sock.close()
 
     def at(self, host: str, port: int) -> list[socket.socket]:
         """Return non-blocking sockets that listen on every address of `host`.
@@ -46,23 +46,23 @@ class ListeningSockets:
         Raises:
             OSError: a socket cannot be bound; none is left open.
         """
-        found = self._reserved.pop((host, port), None) or listening_sockets(host, port)
+        sockets = self._reserved.pop((host, port), None) or listening_sockets(host, port)
         family = _wildcard_family(host)
         if family is None:
-            return found
+            return sockets
         other, name = (
             (socket.AF_INET6, "::") if family == socket.AF_INET else (socket.AF_INET, "0.0.0.0")  # noqa: S104  # a wildcard address was configured
         )
         if (other, port) not in self._wildcards:
             try:
-                found.append(_listening(other, (name, port)))
+                sockets.append(_listening(other, (name, port)))
             except OSError as problem:
                 if problem.errno not in _UNAVAILABLE:
                     logger.warning(
                         "listening on only one of IPv4 and IPv6",
                         extra={"host": host, "port": port, "error": str(problem)},
                     )
-        return found
+        return sockets
 
 
 def reserved(urls: Iterable[Url]) -> Reserved:
@@ -93,38 +93,38 @@ def listening_sockets(host: str, port: int) -> list[socket.socket]:
         )
     )
     with contextlib.ExitStack() as opened:
-        found, missing = [], OSError(errno.EADDRNOTAVAIL, f"{host} has no address")
+        sockets, missing = [], OSError(errno.EADDRNOTAVAIL, f"{host} has no address")
         for family, address in addresses:
             try:
-                one = _listening(family, address)
+                sock = _listening(family, address)
             except OSError as problem:
                 if problem.errno not in _UNAVAILABLE:
                     raise
                 missing = problem
             else:
-                found.append(opened.enter_context(contextlib.closing(one)))
-        if not found:
+                sockets.append(opened.enter_context(contextlib.closing(sock)))
+        if not sockets:
             raise missing
         opened.pop_all()
-        return found
+        return sockets
 
 
 def _listening(family: int, address: tuple[object, ...]) -> socket.socket:
     with contextlib.ExitStack() as opened:
-        one = opened.enter_context(contextlib.closing(socket.socket(family, socket.SOCK_STREAM)))
-        one.settimeout(0)
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock = opened.enter_context(contextlib.closing(socket.socket(family, socket.SOCK_STREAM)))
+        sock.settimeout(0)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
-            one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         try:
-            one.bind(address)
+            sock.bind(address)
         except OSError as problem:
             why = str(problem.strerror).lower()
             text = f"cannot bind {address[0]}:{address[1]}: {why}"
             raise OSError(problem.errno, text) from None
-        one.listen(BACKLOG)
+        sock.listen(BACKLOG)
         opened.pop_all()
-        return one
+        return sock
 
 
 def _wildcard_family(host: str) -> int | None:

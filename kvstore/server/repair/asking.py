@@ -78,7 +78,7 @@ def _replica_urls(result: Response | str) -> list[str]:
     if isinstance(result, str) or not result.is_confirmed:
         return []
     membership = result.membership
-    return [url for one in membership.read_replicas for url in membership.peer_urls.get(one, ())]
+    return [url for peer in membership.read_replicas for url in membership.peer_urls.get(peer, ())]
 
 
 def peers_to_ask(config: ServerConfig, files: RepairDirectory) -> set[str]:

@@ -165,11 +165,11 @@ class RepairDirectory:
             store_identity(self._data_dir, identity)
         failpoint.hit("repair_before_log")
         # The flags describe the first members, so the log must get the current ones from here.
-        wal, found = WriteAheadLog.open(
+        wal, recovered = WriteAheadLog.open(
             self._wal_dir, disk=self._disk, limits=limits, identity=owner, entropy=entropy
         )
         try:
-            if found.is_new or found.base.index == 0:
+            if recovered.is_new or recovered.base.index == 0:
                 Journal.begin_new(wal, membership, generation=1)
         finally:
             wal.close()

@@ -252,11 +252,11 @@ def restore_with(load: Load, plan: Plan, size_bytes: int) -> Restored:
 
 def _require_empty(plan: Plan) -> None:
     for directory in filter(None, (plan.data_dir, plan.wal_dir)):
-        found = {*directory.iterdir()} if directory.exists() else set()
-        found -= {directory / _LOST_AND_FOUND, plan.data_dir / RESTORE_STAGING, plan.wal_dir}
-        if found:
+        paths = {*directory.iterdir()} if directory.exists() else set()
+        paths -= {directory / _LOST_AND_FOUND, plan.data_dir / RESTORE_STAGING, plan.wal_dir}
+        if paths:
             raise RestoreRefused(
-                f'data-dir "{directory}" not empty or could not be read: it holds {min(found).name}'
+                f'data-dir "{directory}" not empty or could not be read: it holds {min(paths).name}'
             )
 
 
@@ -274,7 +274,7 @@ def _wal_directory(plan: Plan, staging: Path) -> Path:
 
 
 def _create_durably(directory: Path) -> None:
-    missing = [one for one in (directory, *directory.parents) if not one.exists()]
+    missing = [path for path in (directory, *directory.parents) if not path.exists()]
     disk = RealDisk()
     disk.make_directory(directory)
     for created in missing:
@@ -448,8 +448,8 @@ def summary(path: Path, progress: Progress) -> Summary:
     """
     check_digest(path, progress)
     if is_bolt_file(path):
-        found = summary_of_etcd(path, progress)
-        return Summary(found.hash, found.revision, found.keys, found.bytes, found.version)
+        etcd = summary_of_etcd(path, progress)
+        return Summary(etcd.hash, etcd.revision, etcd.keys, etcd.bytes, etcd.version)
     backend = _SummaryBackend()
     builder = SnapshotBuilder(backend, None)
     for chunk in chunks_of(path):

@@ -53,11 +53,11 @@ class BoltFile:
             if not path.stat().st_size:
                 raise CorruptSnapshot(f"{path} is empty")
             self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
-        found = [meta for size in _PAGE_BYTES for at in (0, size) if (meta := self._meta(at, size))]
-        if not found:
+        metas = [meta for size in _PAGE_BYTES for at in (0, size) if (meta := self._meta(at, size))]
+        if not metas:
             self._data.close()
             raise CorruptSnapshot(f"{path} is not a bbolt file, or its meta pages are damaged")
-        self._page_bytes, root, self._pages, _ = max(found, key=lambda meta: meta.transaction)
+        self._page_bytes, root, self._pages, _ = max(metas, key=lambda meta: meta.transaction)
         self._buckets = dict(self._items(root))
 
     def __enter__(self) -> "BoltFile":
@@ -130,14 +130,14 @@ class BoltFile:
             return [BRANCH.unpack_from(page, offset)[2] for offset in offsets], []
         if flags != IS_LEAF:
             raise CorruptSnapshot(f"{self._path}: unexpected page type {flags} in a tree")
-        found = []
+        elements = []
         for offset in range(PAGE.size, PAGE.size + count * LEAF.size, LEAF.size):
             _, at, key_bytes, value_bytes = LEAF.unpack_from(page, offset)
             middle = offset + at + key_bytes
             if middle + value_bytes > len(page):
                 raise CorruptSnapshot(f"{self._path}: an item extends beyond its page")
-            found.append((page[offset + at : middle], page[middle : middle + value_bytes]))
-        return [], found
+            elements.append((page[offset + at : middle], page[middle : middle + value_bytes]))
+        return [], elements
 
 
 def is_bolt_file(path: Path) -> bool:
@@ -149,7 +149,7 @@ def is_bolt_file(path: Path) -> bool:
 
 def fnv(data: bytes) -> int:
     """Return the 64-bit FNV-1a hash, the checksum of a meta page."""
-    found = _FNV_START
+    digest = _FNV_START
     for byte in data:
-        found = (found ^ byte) * _FNV_PRIME % (1 << 64)
-    return found
+        digest = (digest ^ byte) * _FNV_PRIME % (1 << 64)
+    return digest

@@ -235,12 +235,12 @@ def _attached_keys(backend: Backend, leases: dict[LeaseId, int]) -> list[tuple[L
     txn = backend.begin_read()
     try:
         heads = chain.from_iterable(scan_heads(txn, b"", None)) if leases else ()
-        found = []
+        attached = []
         for head in heads:
             lease_id = LeaseId(HEAD.unpack_from(head)[5])
             if lease_id in leases:
-                found.append((lease_id, key_of(head[HEAD_BYTES:])))
-        return found
+                attached.append((lease_id, key_of(head[HEAD_BYTES:])))
+        return attached
     finally:
         txn.close()
 
@@ -266,8 +266,8 @@ def _revision(stored_key: bytes) -> tuple[Revision, bool]:
     return Revision(main, sub), rest == _DELETED
 
 
-def _number(found: dict[bytes, bytes], name: bytes) -> int:
-    value = found.get(name, b"").rjust(_NUMBER.size, b"\0")
+def _number(bucket: dict[bytes, bytes], name: bytes) -> int:
+    value = bucket.get(name, b"").rjust(_NUMBER.size, b"\0")
     if len(value) != _NUMBER.size:
         raise CorruptSnapshot(f"{name.decode()} is not a valid number")
     number: int = _NUMBER.unpack(value)[0]

@@ -119,11 +119,11 @@ def _history(txn: Reader, store: Store, progress: Progress) -> Iterator[Item]:
     """Yield every stored version of every key, in revision order."""
     start, end = 0, store.revision + 1
     while start < end:
-        found, start = changes(
+        batch, start = changes(
             txn, _EVERYTHING, range(start, end), revisions_max=SLICE, previous_above=end
         )
         size = 0
-        for main, events in found:
+        for main, events in batch:
             for event, sub in zip(events, _stored_subs(txn, main), strict=False):
                 size += len(event.key_value)
                 if event.is_delete:

@@ -153,11 +153,11 @@ def names_in(certificate: x509.Certificate) -> Names:
     """Return the names in a certificate; of several common names, the last."""
     common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     try:
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
         hosts = []
     else:
-        hosts = [str(name.value) for name in found.value]
+        hosts = [str(name.value) for name in extension.value]
     return Names(str(common[-1].value) if common else "", hosts)
 
 

@@ -124,28 +124,28 @@ class TlsRules:
 
     def problems(self) -> list[str]:
         """Return all problems, with etcd's messages."""
-        found = [
+        problems = [
             f'unexpected TLS cipher suite "{name}"'
             for name in self.cipher_suites
             if name not in {*_CIPHERS_1_2, *_CIPHERS_1_3, *_CIPHERS_BROKEN}
         ]
         if self.unavailable_suites and _CIPHERS_1_2.keys().isdisjoint(self.cipher_suites):
-            found.append(
+            problems.append(
                 "--cipher-suites has only 3DES and RC4 for TLS 1.2, which are not available: "
                 "add a suite with AES or CHACHA20"
             )
-        found += [
+        problems += [
             f'unexpected TLS version "{text}", must be one of: TLS1.2, TLS1.3'
             for text in filter(None, (self.version_min, self.version_max))
             if text not in VERSIONS
         ]
-        if not found and self.version_max and self.version_min > self.version_max:
-            found.append(
+        if not problems and self.version_max and self.version_min > self.version_max:
+            problems.append(
                 f"min version ({self.version_min}) is greater than max version ({self.version_max})"
             )
         if self.cipher_suites and self.version_min == "TLS1.3":
-            found.append("cipher suites cannot be configured when only TLS1.3 is enabled")
-        return found
+            problems.append("cipher suites cannot be configured when only TLS1.3 is enabled")
+        return problems
 
 
 def server_context(

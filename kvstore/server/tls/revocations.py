@@ -81,21 +81,21 @@ def revoked_serials(file: str, ca_file: str, *, now: datetime.datetime) -> Revok
     try:
         lists = lists_in(content)
         trusted = x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
-        signed = [found for found in lists if any(_has_signed(each, found) for each in trusted)]
+        signed = [crl for crl in lists if any(_has_signed(each, crl) for each in trusted)]
         if not signed:
             raise ValueError(f"the CRL is not signed by any CA in {ca_file}")  # noqa: TRY301  # gets the same prefix as other errors
     except ValueError as problem:
         raise ValueError(f"{file}: {problem}") from problem
-    for found in lists:
-        if found not in signed:
+    for crl in lists:
+        if crl not in signed:
             logger.warning(
                 "ignoring a CRL that no trusted CA has signed",
-                extra={"file": file, "issuer": found.issuer.rfc4514_string()},
+                extra={"file": file, "issuer": crl.issuer.rfc4514_string()},
             )
-        elif found.next_update_utc is not None and found.next_update_utc < now:
+        elif crl.next_update_utc is not None and crl.next_update_utc < now:
             logger.warning(
                 "the CRL has expired; newer revocations may be missing",
-                extra={"file": file, "since": found.next_update_utc.isoformat()},
+                extra={"file": file, "since": crl.next_update_utc.isoformat()},
             )
     return Revoked.of(signed)
 
@@ -114,10 +114,10 @@ def _is_root(ca: x509.Certificate) -> bool:
     return True
 
 
-def _has_signed(ca: x509.Certificate, found: x509.CertificateRevocationList) -> bool:
-    if ca.subject != found.issuer:
+def _has_signed(ca: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:
+    if ca.subject != crl.issuer:
         return False
     try:
-        return found.is_signature_valid(ca.public_key())  # type: ignore[arg-type]
+        return crl.is_signature_valid(ca.public_key())  # type: ignore[arg-type]
     except (TypeError, UnsupportedAlgorithm):
         return False

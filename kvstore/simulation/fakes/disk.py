@@ -138,8 +138,8 @@ class SimDisk:
         return sorted(path.name for path in self._names if path.parent == directory)
 
     def read(self, path: Path, start: int = 0, size: int = -1) -> bytes:
-        found = bytes(self._find(path).live[start:])
-        return found if size < 0 else found[:size]
+        data = bytes(self._find(path).live[start:])
+        return data if size < 0 else data[:size]
 
     def create(self, path: Path) -> SimFile:
         self.step("create", path)

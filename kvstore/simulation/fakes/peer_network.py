@@ -216,10 +216,10 @@ class SimNetwork:
         self._endpoints[two].link_up(one)
 
     def _direction(self, direction: _Lane) -> _Direction:
-        found = self._directions.get(direction)
-        if found is None:
-            found = self._directions[direction] = _Direction()
-        return found
+        state = self._directions.get(direction)
+        if state is None:
+            state = self._directions[direction] = _Direction()
+        return state
 
     def _pump(self, between: _Lane, direction: _Direction) -> None:
         if direction is not self._directions.get(between) or not direction.queue:

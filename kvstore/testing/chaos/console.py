@@ -123,10 +123,10 @@ class Console:
     def cut(self, arguments: Sequence[str]) -> None:
         """Block the traffic from one member to another, in that direction only."""
         source, target = self._exactly(arguments, "cut FROM TO")
-        one, other = self._member(source), self._member(target)
-        if one is other:
+        member, other = self._member(source), self._member(target)
+        if member is other:
             raise CommandRefused("cannot cut a member off from itself")
-        self.cluster.cut(one, other)
+        self.cluster.cut(member, other)
 
     def slow_disk(self, arguments: Sequence[str]) -> None:
         """Delay a member's fsyncs."""

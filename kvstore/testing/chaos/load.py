@@ -217,20 +217,20 @@ class Load:
 
     def _compare_hashes(self, revision: int) -> None:
         """Check that all members have the same hash at `revision`, like etcd's corruption check."""
-        found: dict[str, KeyspaceHash] = {}
+        hashes: dict[str, KeyspaceHash] = {}
 
         def are_comparable() -> bool:
             # A member hashes its applied state, which may lag behind the commit index.
             for endpoint, client in self._members.items():
                 try:
-                    found[endpoint] = client.hash_kv(revision)
+                    hashes[endpoint] = client.hash_kv(revision)
                 except RpcError:
                     return False
-            return len({hashed.compact_revision for hashed in found.values()}) == 1
+            return len({hashed.compact_revision for hashed in hashes.values()}) == 1
 
         wait_until(are_comparable, timeout_s=HEAL_S, what=f"hashes at revision {revision}")
-        if len({hashed.hash for hashed in found.values()}) > 1:
-            self.problems.append(f"members differ at revision {revision}: {found}")
+        if len({hashed.hash for hashed in hashes.values()}) > 1:
+            self.problems.append(f"members differ at revision {revision}: {hashes}")
 
     # --- the verdict
 

@@ -72,11 +72,11 @@ class Tallies:
             if len(self._versions) >= VERSIONS_MAX:
                 version = _OTHER
             self._versions.add(version)
-        found = self._tallies.get((path, version))
-        if found is None:
-            found = Tally(is_stream=is_stream, clock=self._clock)
-            self._tallies[path, version] = found
-        return found
+        tally = self._tallies.get((path, version))
+        if tally is None:
+            tally = Tally(is_stream=is_stream, clock=self._clock)
+            self._tallies[path, version] = tally
+        return tally
 
     def items(self) -> Iterator[tuple[str, str, Tally]]:
         """Yield path, version and tally of every method that was called."""

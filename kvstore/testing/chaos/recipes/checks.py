@@ -104,10 +104,10 @@ def _missing_evidence(evidence: Evidence) -> str:
 def _counts(operations: Sequence[Operation]) -> Iterator[str]:
     """Show what the run exercised."""
     counts = {
-        "completed": sum(one.outcome is Outcome.OK for one in operations),
-        "lost": sum(one.error in {"LockLost", "ClaimLost"} for one in operations),
-        "fenced off": sum("was_fenced_off" in one.fields for one in operations),
-        "canceled": sum(one.error == "CancelledError" for one in operations),
+        "completed": sum(call.outcome is Outcome.OK for call in operations),
+        "lost": sum(call.error in {"LockLost", "ClaimLost"} for call in operations),
+        "fenced off": sum("was_fenced_off" in call.fields for call in operations),
+        "canceled": sum(call.error == "CancelledError" for call in operations),
     }
     counts["failed otherwise"] = len(operations) - sum(counts.values()) + counts["fenced off"]
     return (f"{count} {what}" for what, count in counts.items() if count)
@@ -115,13 +115,13 @@ def _counts(operations: Sequence[Operation]) -> Iterator[str]:
 
 def stuck_workers(operations: Sequence[Operation]) -> list[str] | None:
     """Return the workers without a success that began after the faults; None if they never end."""
-    heal = next((one for one in operations if one.kind == Control.HEAL), None)
+    heal = next((call for call in operations if call.kind == Control.HEAL), None)
     if heal is None:
         return None
     recovered = {
-        one.client
-        for one in operations
-        if one.outcome is Outcome.OK and one.invoked > heal.returned
+        call.client
+        for call in operations
+        if call.outcome is Outcome.OK and call.invoked > heal.returned
     }
     return [str(worker) for worker in items(heal.arguments, "workers") if worker not in recovered]
 
@@ -165,7 +165,7 @@ def _violated(guarantee: str, violations: Sequence[Violation]) -> Finding:
         guarantee=guarantee,
         verdict=Verdict.VIOLATED,
         summary=violations[0].text + more,
-        operations=tuple(sorted({one.index for each in shown for one in each.operations})),
+        operations=tuple(sorted({call.index for each in shown for call in each.operations})),
         steps=tuple(
             line
             for violation in shown

@@ -87,10 +87,10 @@ def check_transfers(evidence: Evidence) -> Iterator[Violation]:
         if (transfer := transfers.get(receipt.value)) is not None:
             expected[text(transfer.fields, "source")] -= integer(transfer.fields, "amount")
             expected[text(transfer.fields, "target")] += integer(transfer.fields, "amount")
-            found = _balances(bank.at(receipt.revision))
-            if found != expected:
+            balances = _balances(bank.at(receipt.revision))
+            if balances != expected:
                 where = f"at revision {receipt.revision}"
-                yield Violation(f"the balances {where} are {found}, not {expected}", [transfer])
+                yield Violation(f"the balances {where} are {balances}, not {expected}", [transfer])
         expected = _balances(bank.at(receipt.revision))
     for transfer in transfers.values():
         if any(items(transfer.fields, "totals")):
@@ -111,21 +111,21 @@ def check_cache(evidence: Evidence) -> Iterator[Violation]:
 
 def _check_snapshots(store: Timeline, follower: Operation) -> Iterator[Violation]:
     previous = 0
-    for snapshot in (mapping(one, "a snapshot") for one in items(follower.fields, "snapshots")):
+    for snapshot in (mapping(item, "a snapshot") for item in items(follower.fields, "snapshots")):
         revision = integer(snapshot, "revision")
         least = max(previous, integer(snapshot, "at_least", 0))
         if revision < least:
             yield Violation(f"a cache is at revision {revision}, behind {least}", [follower])
         stored = {key: put.value for key, put in store.at(revision).items()}
         if snapshot["keys"] != stored:
-            found = f"a cache has {snapshot['keys']} at revision {revision}"
-            yield Violation(f"{found}, where the store had {stored}", [follower])
+            cached = f"a cache has {snapshot['keys']} at revision {revision}"
+            yield Violation(f"{cached}, where the store had {stored}", [follower])
         previous = revision
 
 
 def _check_changes(store: Timeline, follower: Operation) -> Iterator[Violation]:
     announced: dict[str, object] = {}
-    for change in (mapping(one, "a change") for one in items(follower.fields, "changes")):
+    for change in (mapping(item, "a change") for item in items(follower.fields, "changes")):
         key = text(change, "key")
         stored = store.at(integer(change, "revision")).get(key)
         if change["value"] != (stored and stored.value):

@@ -88,13 +88,15 @@ class RecipeLoad:
                 self._finish()
             except (MemberDidNotStart, TimeoutError, RpcError) as problem:
                 self.problems.append(f"the run did not finish: {problem}")
-            self.problems += [problem for one in self._processes for problem in one.problems]
+            self.problems += [
+                problem for process in self._processes for problem in process.problems
+            ]
 
     def judged(self, directory: Path, *, counts: Mapping[str, int]) -> ChaosResult:
         """Check the history, and write it and its timeline to `directory`."""
         history = self.recorder.history()
         operations = sorted(self._all_operations(), key=lambda operation: operation.invoked)
-        numbered = (dataclasses.replace(one, index=index) for index, one in enumerate(operations))
+        numbered = (dataclasses.replace(call, index=index) for index, call in enumerate(operations))
         return check_and_save(
             dataclasses.replace(history, operations=tuple(numbered)),
             check_recipes,
@@ -107,7 +109,7 @@ class RecipeLoad:
         return [*self.recorder.history().operations, *self._operations]
 
     def _start_processes(self, stack: contextlib.ExitStack) -> None:
-        ports = {one.name: int(one.endpoint.rpartition(":")[2]) for one in self._cluster.members}
+        ports = {node.name: int(node.endpoint.rpartition(":")[2]) for node in self._cluster.members}
         for number in _PROCESSES:
             name = plan.process_name(number)
             network = self._networks[name] = ClientNetwork(name, self._members)
@@ -126,7 +128,7 @@ class RecipeLoad:
             self._processes.append(process)
         first_workers = {plan.worker_name(number, Action.CHANGE) for number in _PROCESSES}
         wait_until(
-            lambda: first_workers <= {one.client for one in self._operations if not one.error},
+            lambda: first_workers <= {call.client for call in self._operations if not call.error},
             timeout_s=HEAL_S,
             what="the workers to start",
         )
@@ -208,7 +210,9 @@ class RecipeLoad:
             self._wait(lambda: not stuck_workers(self._all_operations()), "the workers to recover")
         for process in self._processes:
             process.stop_workers()
-        self._wait(lambda: all(one.has_stopped for one in self._processes), "the workers to stop")
+        self._wait(
+            lambda: all(child.has_stopped for child in self._processes), "the workers to stop"
+        )
         self._inspect()
 
     def _wait(self, condition: Callable[[], bool], what: str) -> None:

@@ -118,7 +118,7 @@ def check_observers(evidence: Evidence) -> Iterator[Violation]:
     for observer in evidence.operations(Action.OBSERVE):
         seen = [
             (integer(leader, "token"), integer(leader, "revision"), text(leader, "value"))
-            for leader in (mapping(one, "a leader") for one in items(observer.fields, "leaders"))
+            for leader in (mapping(item, "a leader") for item in items(observer.fields, "leaders"))
         ]
         for leader in seen:
             if leader not in leaders:

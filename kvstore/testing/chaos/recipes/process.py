@@ -130,7 +130,7 @@ def _stop_in_order(
 ) -> Iterator[Running]:
     """Stop the workers, and yield what to wait for. An observer needs another leader to notice."""
     for is_observer in (True, False):
-        group = [one for one in running if (one[0].action is Action.OBSERVE) == is_observer]
+        group = [pair for pair in running if (pair[0].action is Action.OBSERVE) == is_observer]
         for worker, _ in group:
             worker.stopping.set()
         yield from (activity for _, activity in group)
@@ -147,7 +147,7 @@ def _run_threads(number: int, seed: int, endpoints: Sequence[str]) -> None:
             Worker(client, action, process=number, seed=seed, record=_print_operation)
             for action in Action
         ]
-        running = [(one, threading.Thread(target=repeat, args=(one,))) for one in workers]
+        running = [(worker, threading.Thread(target=repeat, args=(worker,))) for worker in workers]
         for _, thread in running:
             thread.start()
         _wait_for_line()
@@ -176,7 +176,8 @@ async def _run_tasks(number: int, seed: int, endpoints: Sequence[str]) -> None:
             for action in Action
         ]
         running = [
-            (one, group.create_task(_repeat_with_cancellations(one, group))) for one in workers
+            (worker, group.create_task(_repeat_with_cancellations(worker, group)))
+            for worker in workers
         ]
         await asyncio.to_thread(_wait_for_line)
         for task in _stop_in_order(running):
