@@ -1,5 +1,7 @@
 """The replicated state machine: applies log entries with the same results on every member.
 
+Internal: not part of the public API.
+
 * **Entries:** `command` defines their format, `state_machine` applies them in transactions, and
   `permits` checks permissions. `demand` estimates their disk space before they are proposed.
 * **KV requests:** `operations` applies single requests and `txn` transactions; this is the slow

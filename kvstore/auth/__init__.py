@@ -1,5 +1,7 @@
 """Users, roles and permissions: the replicated part of authentication and RBAC.
 
+Internal: not part of the public API.
+
 `store` holds users and roles and authorizes requests; `permissions` merges key ranges.
 `simple_tokens` and `jwt_tokens` resolve a token to an `Identity`, `passwords` hashes passwords, and
 `problems` defines configuration errors. The package is pure: apply changes the store within its

@@ -1,5 +1,7 @@
 """The storage backend: ordered trees of bytes, with one writer and snapshot views for readers.
 
+Internal: not part of the public API.
+
 * **Interface:** `backend` defines it, `schema` lists the trees, and `slices` groups single reads.
 * **LMDB:** members run on `lmdb_backend`, whose transactions are in `lmdb_txn`. `checkpoint` makes
   its state survive a power failure, `lmdb_file` parses the data file's meta pages and freelist,

@@ -1,5 +1,7 @@
 """Continuous backup: full backups, and the committed log entries between them, in a target.
 
+Internal: not part of the public API.
+
 * **Format:** `names` lays out the pieces in a target, `contents` encodes them, and `envelope`
   compresses, checksums and encrypts them. `archive` combines these to read and write pieces.
 * **Targets:** `target` is the interface; `directory_target` and `s3_target` implement it, and

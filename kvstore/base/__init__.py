@@ -1,5 +1,7 @@
 """Building blocks that every other package may use. They import no other package of ours.
 
+Internal, except for what docs/reference/api.md lists.
+
 * `clock` and `entropy` are the only sources of time and randomness, so that a simulation can
   replace both. `failpoint` marks each durable step, so that a test can stop there.
 * `errors`, `limits`, `ids`, `etcd_ids`, `key_range` and `version` are the shared vocabulary.

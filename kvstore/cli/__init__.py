@@ -1,5 +1,7 @@
 """Command-line entry points. They parse flags, call other packages and print the results.
 
+Internal: not part of the public API.
+
 - `server`: `kvstored`, one member, with etcd's flags (parsed by `kvstore.server.config.flags`).
 - `control`: `kvstorectl`, the etcdctl replacement. Its commands are in `kvstore.ctl`.
   `lazy_imports` shortens its start.

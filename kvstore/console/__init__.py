@@ -1,5 +1,7 @@
 """The web UI, served at `/ui/` by a member or by `kvstore ui`.
 
+Internal: not part of the public API.
+
 `page/` holds the static files: ES modules and one style sheet, with no build step. The UI uses the
 JSON gateway (`/v3/...`), which etcd also has, and one document of its own, the `overview` of the
 members. `page` serves the files. `relay` proxies requests to a cluster, which `upstream` connects

@@ -1,5 +1,7 @@
 """The implementation of `kvstorectl`, a drop-in replacement for etcdctl 3.7.
 
+Internal: not part of the public API.
+
     commands/     the command tree, with one module per group of commands
     output/       etcdctl's output formats, and the table printer for our own commands
     framework     click classes that parse flags as etcdctl does, and format usage errors

@@ -1,5 +1,7 @@
 """The kernel: C code that verifies and walks the pages of a keyspace, without the GIL.
 
+Internal: not part of the public API.
+
 It is optional. Each function has a model in Python, which defines its result and runs in its
 absence (docs/internals/scans.md). `tools/build_kernel.py` compiles every C file here.
 

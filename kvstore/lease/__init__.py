@@ -1,5 +1,7 @@
 """Leases: every member knows their keys, but only the leader knows when they expire.
 
+Internal: not part of the public API.
+
 There are two kinds of state, which must stay separate:
 
 - Replicated state is the same on every member, and only apply changes it: the leases with their

@@ -1,5 +1,7 @@
 """`kvstore local`: clusters on this machine, with one process per member.
 
+Internal: not part of the public API.
+
 - `commands` defines the command line.
 - `topology` computes the members' ports, directories and flags, without I/O.
 - `up` starts a cluster and supervises it, in the foreground or as a daemon.

@@ -1,5 +1,7 @@
 """One member of the cluster: the loop that drives Raft, the WAL and the state machine.
 
+Internal: not part of the public API.
+
 This package owns the requests that wait for a response. It never blocks and uses no sockets or
 threads, so the simulation runs the same code as the server.
 

@@ -1,5 +1,7 @@
 """`kvstore migrate`: keeps a standby cluster in step with a live etcd, and then takes over.
 
+Internal: not part of the public API.
+
 The standby starts from a snapshot of the etcd (`kvstore.lease.standby` says what makes it one).
 Each later revision is replayed as one transaction, so both clusters number their revisions alike.
 The command stores nothing: the standby's revision is its position.

@@ -1,5 +1,7 @@
 """The MVCC keyspace: every version of every key, indexed by revision.
 
+Internal: not part of the public API.
+
 The package is pure: it translates requests into changes to a backend's trees, and trees into
 responses. It has no log, clock or clients, and the member calls it from one thread.
 

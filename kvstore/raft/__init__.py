@@ -1,5 +1,7 @@
 """Raft: consensus on opaque bytes, with no knowledge of keys, sockets or threads.
 
+Internal: not part of the public API.
+
 The code follows figure 2 of the Raft paper (Ongaro and Ousterhout, "In Search of an Understandable
 Consensus Algorithm", extended version). Comments give each rule its number in the figure, such as
 `AppendEntries 3`. Extensions cite sections of Ongaro's thesis.

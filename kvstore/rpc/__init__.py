@@ -1,5 +1,7 @@
 """etcd's API: the gRPC services, the JSON gateway and the HTTP endpoints.
 
+Internal: not part of the public API.
+
 A service validates a request in etcd's order, passes it to the member, and responds with etcd's
 codes and messages. Handlers never block: they keep the call object and respond from a callback in a
 later loop iteration.

@@ -1,5 +1,7 @@
 """The server process: configuration, sockets, threads and signals around one member.
 
+Internal: not part of the public API.
+
 This is the composition root: no package below it reads flags. Start with `config.settings`, then
 read `server`.
 

@@ -1,5 +1,7 @@
 """The peer transport: the connections between members, which carry Raft and all other messages.
 
+Internal: not part of the public API.
+
 From the bytes up:
 
 * `session`: the protocol of one connection, sans-I/O: frames, handshake, queues and pings.

@@ -1,5 +1,7 @@
 """The write-ahead log (WAL), on which every write waits. Format: docs/internals/formats/wal.md.
 
+Internal: not part of the public API.
+
 Entries, term, vote and the log's base become durable here before anything is acknowledged.
 
 Invariants:

@@ -1,5 +1,7 @@
 """Watches: delivers every matching change to each watcher, in order, without blocking writes.
 
+Internal: not part of the public API.
+
 A watcher is *synced* (it has been offered every revision up to the hub's), *behind* (it replays
 history until it is synced; etcd calls this unsynced) or *future* (its start revision does not exist
 yet). New changes go to synced watchers only. They are indexed by key range, so watchers of other

@@ -1,5 +1,7 @@
 """Sans-I/O wire protocols: HTTP/2, gRPC, HTTP/1.1, WebSocket and protobuf.
 
+Internal, except for what docs/reference/api.md lists.
+
 Nothing here uses sockets, tasks or clocks. `kvstore.server.net` passes in received bytes and the
 current time, and collects the bytes to send. So all protocol behavior, including timeouts, can be
 tested with function calls.

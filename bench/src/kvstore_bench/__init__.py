@@ -1,5 +1,7 @@
 """`kvstore bench`: compares kvstore with a real etcd on the same machine and disk.
 
+Internal: not part of the public API.
+
 A run starts one cluster of each. It measures every *cell* (a workload at one level, usually the
 number of requests in flight) on both, in several rounds of alternating order. Absolute throughput
 varies with the machine's load, so the results to read are the median ratio and the CPU time per

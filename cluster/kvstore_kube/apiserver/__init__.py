@@ -1,5 +1,7 @@
 """A stateless Kubernetes API server on kvstore or etcd. Several replicas may share one store.
 
+Internal: not part of the public API.
+
 The layers, from the top; imports only point down (see the contract in pyproject.toml):
 
     server               wires up the parts, listens, and runs each request through the filters

@@ -1,5 +1,7 @@
 """The `kvstore kube` commands, registered in the entry-point group `kvstore.commands`.
 
+Internal: not part of the public API.
+
 kube               the command group, which imports each command lazily
 apiserver          the API server; `kube_apiserver` runs it with upstream's flags, for envtest
 server_options, release_options, addition_options    the options that those two share

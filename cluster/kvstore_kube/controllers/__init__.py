@@ -1,5 +1,7 @@
 """The controllers of kube-controller-manager, which drive the cluster toward its desired state.
 
+Internal: not part of the public API.
+
 Most controllers have two parts. A *plan* is a pure function that compares the current state with
 the desired state and returns the actions to take. `reconcile` executes the plan and is idempotent.
 Plans take the time as `now`, in Unix seconds.

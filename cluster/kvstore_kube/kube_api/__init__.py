@@ -1,5 +1,7 @@
 """Kubernetes API machinery: schemas, decoding, patches, defaults, validation and tables. Pure.
 
+Internal, except for what docs/reference/api.md lists.
+
 Objects are unstructured JSON, as clients send it; there are no model classes. Schemas are data, and
 functions operate on both. Nothing here has a clock, an RNG or a socket: `now`, random suffixes and
 UIDs are arguments.

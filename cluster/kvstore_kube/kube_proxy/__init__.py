@@ -1,5 +1,7 @@
 """kube-proxy: routes Service addresses to their endpoints on one node.
 
+Internal: not part of the public API.
+
     proxy      the sync loop, from informers to the data plane
     rules      maps each Service address to its endpoints (pure)
     ruleset    renders those rules as an nftables table (pure)

@@ -1,5 +1,7 @@
 """The kubelet: runs the pods of one node, in runc or as host processes.
 
+Internal: not part of the public API.
+
     idle_node  a node that only pretends to run containers, for tests
     server     the HTTP API: logs, exec, attach and port-forward
     kubelet    the main loop, with one worker per pod

@@ -1,5 +1,7 @@
 """Sets up and runs the Kubernetes components of a local cluster.
 
+Internal: not part of the public API.
+
 companion         plans the API server process of `kvstore local up --kube`
 nodes             plans the other components, for `--nodes`
 leftovers         removes the containers, mounts and networks that outlive them

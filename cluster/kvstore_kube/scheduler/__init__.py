@@ -1,5 +1,7 @@
 """The scheduler: assigns pending pods to nodes, like kube-scheduler's default profile.
 
+Internal: not part of the public API.
+
     scheduler            the scheduling loop: writes bindings, conditions and events
     queue                the scheduling queue of pending pods
     cache                nodes and their pods, updated incrementally for cheap snapshots

@@ -1,5 +1,7 @@
 """Coordination recipes, built only on keys, transactions, watches and leases.
 
+Internal: not part of the public API.
+
 Each recipe is written once, as `async_<name>`, against `AsyncKeyspace` and the primitives of
 `async_runtime`. tools/generate_sync_client.py derives the blocking `sync_<name>` from it. Logic
 without I/O is in the other modules, which both variants share.

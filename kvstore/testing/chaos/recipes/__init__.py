@@ -1,5 +1,7 @@
 """The chaos workload for the client's recipes: locks, elections, queues, caches and the others.
 
+Internal, except for what docs/reference/api.md lists.
+
 `load` runs the workload. It starts worker processes (`process`), half with the blocking client and
 half with asyncio, and disturbs them: it pauses them, cuts them off, revokes their leases and
 compacts the history. `async_worker` uses the recipes, and records each use as an operation;
