@@ -123,11 +123,16 @@ def generated_files(python: Path, flat: dict[str, str]) -> dict[str, str]:
     generated: dict[str, str] = {}
     for file in files:
         module = module_name(file.name)
-        generated[f"{module}.py"] = message_module(file, sources[file.name])
-        generated[f"{module}.pyi"] = relative_imports(stubs[f"{module}.pyi"])
+        texts = {
+            f"{module}.py": message_module(file),
+            f"{module}.pyi": relative_imports(stubs[f"{module}.pyi"]),
+        }
         if file.service and file.name not in SERVER_ONLY:
-            generated[f"{module}_grpc.py"] = stub_module(stubs[f"{module}_grpc.py"])
-            generated[f"{module}_grpc.pyi"] = relative_imports(stubs[f"{module}_grpc.pyi"])
+            texts[f"{module}_grpc.py"] = stub_module(stubs[f"{module}_grpc.py"])
+            texts[f"{module}_grpc.pyi"] = relative_imports(stubs[f"{module}_grpc.pyi"])
+        generated |= {
+            name: f"# {notice(sources[file.name])}\n{text}" for name, text in texts.items()
+        }
     return generated
 
 
@@ -135,7 +140,7 @@ def module_name(proto: str) -> str:
     return proto.removesuffix(".proto") + "_pb2"
 
 
-def message_module(file: FileDescriptorProto, source: Path) -> str:
+def message_module(file: FileDescriptorProto) -> str:
     """Return the module that defines the messages of `file` in our pool."""
     imports = "".join(
         f"from . import {module_name(name)} as _{module_name(name)}  # must be defined first\n"
@@ -143,7 +148,6 @@ def message_module(file: FileDescriptorProto, source: Path) -> str:
     )
     literal = "\n".join(f"    {line}" for line in bytes_literals(file.SerializeToString()))
     return (
-        f"# {notice(source)}\n"
         f"{imports}from .pool import define as _define\n\n"
         f"DESCRIPTOR = _define(\n{literal},\n    globals(),\n)\n"
     )

@@ -1,5 +1,7 @@
 """Chooses between the blocking client's two transports.
 
+Not generated, unlike most `sync_` modules: edit this file.
+
 `grpcio_channel` is the default. `socket_channel` serves where grpcio cannot: in a forked child,
 under gevent or eventlet, for TLS without verification, for very many calls at once, and in commands
 that end sooner than grpcio is imported.

@@ -1,4 +1,7 @@
-"""The concurrency primitives of the blocking client: those of `async_runtime`, for threads."""
+"""The concurrency primitives of the blocking client: those of `async_runtime`, for threads.
+
+Not generated, unlike most `sync_` modules: edit this file.
+"""
 
 import threading
 from collections.abc import Callable
