@@ -5,6 +5,8 @@ The package is installed into a fresh environment, and used from a directory tha
 pytest plugin, the checker and the benchmark. Options select the installer and the Python.
 
 The installation commands of the manual are run as well.
+
+With `--installed`, it only tests the package that this Python has, as the release workflow does.
 """
 
 import argparse
@@ -115,13 +117,13 @@ def free_port() -> int:
         return int(server.getsockname()[1]) % 20_000 + 20_000
 
 
-def smoke_test(programs: Path, folder: Path) -> None:
+def smoke_test(programs: Path, folder: Path, *, is_compiled: bool) -> None:
     """Exercise the installed commands and the pytest plugin."""
     version = run(programs / "kvstore", "--version", cwd=folder)
     print(version, end="")
-    if shutil.which("cc") and "(compiled)" not in version:
-        sys.exit("there is a C compiler, and the modules are not compiled")
-    if "(compiled)" in version:
+    if ("(compiled)" in version) != is_compiled:
+        sys.exit(f"the modules should be {'compiled' if is_compiled else 'pure Python'}")
+    if is_compiled:
         run(programs / "python", "-c", "import kvstore.kernel._native", cwd=folder)
     run(programs / "kvstore", "bench", "run", "--help", cwd=folder)
     run(programs / "python", "-c", BENCH, cwd=folder)
@@ -191,11 +193,19 @@ def main() -> None:
     parser.add_argument("--form", choices=("wheel", "sdist", "git"), default="wheel")
     parser.add_argument("--by", choices=("pip", "uv"), default="pip")
     parser.add_argument("--python", default=sys.executable)
+    parser.add_argument("--installed", choices=("compiled", "pure"))
     given = parser.parse_args()
+    if given.installed:
+        with tempfile.TemporaryDirectory(prefix="kvstore-installed-") as scratch:
+            folder = users_folder(Path(scratch))
+            smoke_test(
+                Path(sys.executable).parent, folder, is_compiled=given.installed == "compiled"
+            )
+        return
     what = built(given.form, given.python)
     with tempfile.TemporaryDirectory(prefix="kvstore-installed-") as scratch:
         programs = installed(what, given.by, given.python, Path(scratch))
-        smoke_test(programs, users_folder(Path(scratch)))
+        smoke_test(programs, users_folder(Path(scratch)), is_compiled=bool(shutil.which("cc")))
     if given.form == "wheel":
         with tempfile.TemporaryDirectory(prefix="kvstore-pages-") as home:
             run_manual_commands(what, Path(home))
