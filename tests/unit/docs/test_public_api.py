@@ -40,6 +40,7 @@ def test_every_form_of_import_is_found(text, expected):
     assert imports(text) == expected
 
 
+@pytest.mark.slow
 def test_the_manual_and_the_examples_import_only_what_is_listed():
     public = {*MODULES, *MESSAGES, *dict(python_names())}
 
