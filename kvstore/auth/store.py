@@ -147,8 +147,8 @@ class AuthStore:
 
     def has_role(self, user: str, role: str) -> bool:
         """Whether the user exists and has this role."""
-        found = self._users.get(user)
-        return found is not None and role in found.roles
+        account = self._users.get(user)
+        return account is not None and role in account.roles
 
     def users(self) -> list[str]:
         """Return the names of all users, sorted bytewise."""
@@ -172,8 +172,8 @@ class AuthStore:
         Raises:
             RoleNotFound: the role does not exist.
         """
-        found = self._role(role)
-        return [_WHOLE_KEYSPACE] if role == ROOT_ROLE else list(found.keyPermission)
+        record = self._role(role)
+        return [_WHOLE_KEYSPACE] if role == ROOT_ROLE else list(record.keyPermission)
 
     def password_hash(self, user: str) -> bytes:
         """Return the hash of a user's password.
@@ -183,12 +183,12 @@ class AuthStore:
         """
         if not self.is_enabled:
             raise AuthNotEnabled
-        found = self._users.get(user)
-        if found is None:
+        account = self._users.get(user)
+        if account is None:
             raise AuthenticationFailed
-        if found.options.no_password:
+        if account.options.no_password:
             raise NoPasswordUser
-        return found.password
+        return account.password
 
     def password_stamp(self, user: str) -> str | None:
         """Return the stamp of a user's current password; None if there is no such user."""
@@ -323,12 +323,12 @@ class AuthStore:
         Raises:
             UserNotFound, RoleNotFound: in this order.
         """
-        found = self._user(user)
+        account = self._user(user)
         if role != ROOT_ROLE:
             self._role(role)
-        if role in found.roles:
+        if role in account.roles:
             return
-        self._put_roles(txn, user, [*found.roles, role])
+        self._put_roles(txn, user, [*account.roles, role])
         self._changed(txn)
 
     def revoke_role(self, txn: WriteTxn, user: str, role: str) -> None:
@@ -339,10 +339,10 @@ class AuthStore:
         """
         if self.is_enabled and user == ROOT_USER and role == ROOT_ROLE:
             raise InvalidAuthManagement
-        found = self._user(user)
-        if role not in found.roles:
+        account = self._user(user)
+        if role not in account.roles:
             raise RoleNotGranted
-        self._put_roles(txn, user, [other for other in found.roles if other != role])
+        self._put_roles(txn, user, [other for other in account.roles if other != role])
         self._changed(txn)
 
     def add_role(self, txn: WriteTxn, name: str) -> None:
@@ -386,8 +386,8 @@ class AuthStore:
             raise PermissionNotGiven
         if not is_valid_range(permission.key, permission.range_end):
             raise InvalidAuthManagement
-        found = self._role(role)
-        others = [other for other in found.keyPermission if not _is_same_range(other, permission)]
+        record = self._role(role)
+        others = [other for other in record.keyPermission if not _is_same_range(other, permission)]
         self._put_role(txn, role, sorted([*others, permission], key=_permission_order))
         self._changed(txn)
 
@@ -397,10 +397,10 @@ class AuthStore:
         Raises:
             RoleNotFound, PermissionNotGranted: in this order.
         """
-        found = self._role(role)
+        record = self._role(role)
         revoked = auth_pb2.Permission(key=key, range_end=range_end)
-        rest = [other for other in found.keyPermission if not _is_same_range(other, revoked)]
-        if len(rest) == len(found.keyPermission):
+        rest = [other for other in record.keyPermission if not _is_same_range(other, revoked)]
+        if len(rest) == len(record.keyPermission):
             raise PermissionNotGranted
         self._put_role(txn, role, rest)
         self._changed(txn)
@@ -485,8 +485,8 @@ def _address(short: bytes, long: bytes, name: str) -> bytes:
     return long + sha256(encoded).digest()
 
 
-def _is_same_range(one: auth_pb2.Permission, other: auth_pb2.Permission) -> bool:
-    return one.key == other.key and one.range_end == other.range_end
+def _is_same_range(grant: auth_pb2.Permission, other: auth_pb2.Permission) -> bool:
+    return grant.key == other.key and grant.range_end == other.range_end
 
 
 def _permission_order(permission: auth_pb2.Permission) -> tuple[bytes, bytes]:

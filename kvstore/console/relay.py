@@ -98,8 +98,8 @@ class Relay:
             names = json.dumps([endpoint.name for endpoint in endpoints]).encode()
             respond(HttpResponse(status=200, body=names, content_type="application/json"))
         elif request.path in ROUTES or request.path in (_METRICS, overview.PATH):
-            one = [endpoint for number, endpoint in enumerate(endpoints) if str(number) == chosen]
-            rotation = Rotation(one) if one else self._rotation
+            named = [endpoint for number, endpoint in enumerate(endpoints) if str(number) == chosen]
+            rotation = Rotation(named) if named else self._rotation
             self._tasks.create_task(self._serve(request, respond, rotation))
         else:
             respond(_problem(404, Code.NOT_FOUND, "Not Found"))
@@ -122,7 +122,7 @@ class Relay:
         self._steer(survey)
         if survey.members:
             return overview.document(self._name, survey.members)
-        reasons = [f"{one.name}: {report.problem}" for one, report in survey.reports.items()]
+        reasons = [f"{peer.name}: {report.problem}" for peer, report in survey.reports.items()]
         return survey.refusal or _unreachable(reasons)
 
     def _steer(self, survey: Survey) -> None:
@@ -222,7 +222,7 @@ def _is_read(request: HttpRequest) -> bool:
     try:
         txn = json.loads(request.body)
         operations = [*txn.get("success", ()), *txn.get("failure", ())]
-        return all(one.keys() == {"request_range"} for one in operations)
+        return all(op.keys() == {"request_range"} for op in operations)
     except (ValueError, TypeError, AttributeError, RecursionError):
         return False  # the cluster reports what is wrong with it
 

@@ -84,12 +84,12 @@ class MaintenanceService:
     def _hash_kv(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.HashKVRequest, raw)
 
-        def done(found: HashResult, seconds: float) -> None:
+        def done(result: HashResult, seconds: float) -> None:
             self._member.metrics.hash_at_revision.observe(seconds)
             body = rpc_pb2.HashKVResponse(
-                hash=found.crc,
-                compact_revision=found.compact_revision,
-                hash_revision=found.hash_revision,
+                hash=result.crc,
+                compact_revision=result.compact_revision,
+                hash_revision=result.hash_revision,
             )
             call.reply(self._header() + body.SerializeToString())
 
@@ -101,9 +101,9 @@ class MaintenanceService:
     def _hash(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.HashRequest, raw)
 
-        def done(found: int, seconds: float) -> None:
+        def done(crc: int, seconds: float) -> None:
             self._member.metrics.hash.observe(seconds)
-            call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
+            call.reply(self._header() + rpc_pb2.HashResponse(hash=crc).SerializeToString())
 
         self._jobs.begin(call, lambda view, _handoff: view.hash_all(), done)
 
