@@ -12,12 +12,13 @@ unexport PYTHONSAFEPATH
 
 VENV := .venv
 BIN := $(VENV)/bin
-# Stamp files: what the environment has, named as in tools/make_environment.py. READY has it all.
+# Stamp files: what the environment has, named as in tools/make_environment.py. READY has all but DOCS.
 RUNS := $(VENV)/.runs
 EXTRAS := $(VENV)/.extras
 COMPILER := $(VENV)/.compiler
 TESTS := $(VENV)/.tests
 READY := $(VENV)/.ready
+DOCS := $(VENV)/.docs
 SEEDS ?= 100
 CUTS ?= 1000
 DAMAGES ?= 1000
@@ -53,7 +54,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -65,7 +66,7 @@ help: ## Show this list
 MOVED := $(shell [ ! -e $(VENV)/.project ] || \
   { read -r root <$(VENV)/.project; [ "$$root" = "$$(pwd -P)" ]; } || echo moved)
 .PHONY: moved
-$(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
+$(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY) $(DOCS): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
 	@python=; needs="$$(command -v uv >/dev/null && echo venv || echo ensurepip)"; \
 	for candidate in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
 	  if "$$candidate" -c "import sys, $$needs; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then \
@@ -110,6 +111,10 @@ etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
 
 wheel: $(READY) ## Build dist/*.whl for this Python, and test it in a fresh environment
 	@$(BIN)/python tools/try_wheel.py
+
+docs: $(DOCS) ### Build the manual as a site in build/site; a broken link fails the build
+	@$(BIN)/mkdocs build
+	@echo "To read it at http://127.0.0.1:8000, run: python3 -m http.server -b 127.0.0.1 -d build/site"
 
 check: $(READY) ### Check formatting, lint, types, layers, generated code and mypyc
 	@$(BIN)/ruff format --check

@@ -33,6 +33,7 @@ class Purpose(NamedTuple):
 PURPOSES = {
     "runs": Purpose("the runtime dependencies", 30),
     "compiler": Purpose("mypyc", 35, "compiler"),
+    "docs": Purpose("MkDocs", 30, "docs"),
     "tests": Purpose("what the tests need", 50, "tests", tuple(extras())),
     "lowest": Purpose("the oldest dependencies", 50, "tests", tuple(extras()), lower_bounds()),
     "ready": Purpose("the development tools", 80, "dev", tuple(extras())),
