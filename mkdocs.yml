@@ -41,6 +41,7 @@ plugins:
         python:
           paths: [., cluster]
           options:
+            filters: ["!^_"]
             inherited_members: true
             members_order: source
             merge_init_into_class: true

@@ -133,4 +133,15 @@ def _public_modules() -> Iterator[tuple[str, list[str]]]:
 
 def _module_page(module: str, names: list[str]) -> str:
     options = f"    options: {{members: {names}}}\n" if names else ""
-    return f"{_RANKED_BELOW_GUIDES}# {module}\n\n::: {module}\n{options}"
+    page = f"{_RANKED_BELOW_GUIDES}# {module}\n\n::: {module}\n{options}"
+    for name in _shadowed_exports(module):
+        page += f"\n::: {module}.{name}.{name}\n"
+        page += "    options: {show_root_heading: true, show_root_full_path: false}\n"
+    return page
+
+
+def _shadowed_exports(module: str) -> list[str]:
+    """Return the exports that have the name of their submodule, which mkdocstrings omits."""
+    package = ROOT / module.replace(".", "/") / "__init__.py"
+    source = package.read_text() if package.exists() else ""
+    return re.findall(rf"^from {module}\.(\w+) import .*\b\1\b", source, re.MULTILINE)

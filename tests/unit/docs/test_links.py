@@ -23,6 +23,7 @@ _GATEWAY_ROUTES = {
     "kvstore/replica/",
     "kvstore/times",
     "kvstore/authors",
+    "kvstore/usage",
     "kvstore/version/",
 }
 _LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
