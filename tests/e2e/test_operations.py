@@ -50,7 +50,7 @@ def machines() -> Iterator[Machines]:
 
 
 def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines) -> None:
-    page = sections()
+    page = sections() | sections(guide="backup")
     (unit,) = (one.text for one in page["Deploying three members"] if one.language == "ini")
     _install, certificates, readable, variables = (
         machines.text(one.text) for one in page["Deploying three members"] if one.language == "sh"
@@ -68,11 +68,11 @@ def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines)
         users = re.sub(r"(user add \w+)", rf"\1 {responses}", shell("Authentication"))
         assert "Authentication Enabled" in machines.run(variables + users)
         variables += f"export ETCDCTL_USER=root:{PASSWORD}\n"
-        machines.run(variables + "kvstorectl put /app/colour blue\n" + shell("Backup and restore"))
+        machines.run(variables + "kvstorectl put /app/colour blue\n" + shell("Snapshots"))
         machines.run(variables + "kvstorectl put /app/colour red\n" + shell("Space quota"))
     for machine in (1, 2, 3):
         (machines.directory / f"db{machine}" / "data").rename(machines.directory / f"old{machine}")
-        restore = [one.text for one in page["Backup and restore"] if one.language == "sh"][1]
+        restore = [one.text for one in page["Snapshots"] if one.language == "sh"][1]
         machines.run(machines.text(restore, machine))
     with machines.services(unit) as running:
         read = "kvstorectl get /app/colour --print-value-only"

@@ -104,9 +104,9 @@ class Machines:
         assert codes == [0, 0, 0]
 
 
-def sections(tree: Path = ROOT) -> dict[str, list[Block]]:
-    """Return the examples of the guide in this source tree, by section title."""
-    page = (tree / "docs/guides/operations.md").read_text()
+def sections(tree: Path = ROOT, guide: str = "operations") -> dict[str, list[Block]]:
+    """Return the examples of a guide in this source tree, by section title."""
+    page = (tree / f"docs/guides/{guide}.md").read_text()
     return {
         part.partition("\n")[0]: [
             Block(*match) for match in re.findall(r"```(\w+)\n(.*?)```", part, re.DOTALL)
