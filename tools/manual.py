@@ -2,7 +2,8 @@
 
 Pages keep their paths in the repository, so the same relative links work in both places. Whatever
 a page links to outside docs/ becomes a page too: a document as it is, a source file as a code
-block, and a directory as a list. README.md is the start page, and has the table of contents.
+block, and a directory as a list of its modules. README.md is the start page, and gives the
+navigation.
 """
 
 import posixpath
@@ -88,7 +89,7 @@ def _file(path: str, config: MkDocsConfig) -> File:
     if source.suffix in {".css", ".md", ".png"}:
         return File(path, str(ROOT), config.site_dir, config.use_directory_urls)
     if source.is_dir():
-        children = sorted(child.name for child in source.glob("*.*"))
+        children = sorted(child.name for child in source.glob("*.py"))
         body = "".join(f"* [`{name}`]({source.name}/{name})\n" for name in children)
     else:
         body = f"```{source.suffix.removeprefix('.')}\n{source.read_text()}```\n"
