@@ -60,8 +60,6 @@ class Budget:
         self._requests = _Bucket(0)
         self._bytes = _Bucket(0)
         self._refilled_at = clock.monotonic()
-        self._expected_bytes: dict[str, int] = {}
-        """The likely size of the next response, by method."""
         self._waiting: deque[tuple[float, Waiter]] = deque()
         """With their deadlines."""
         self._overdue: deque[Waiter] = deque()
@@ -97,20 +95,21 @@ class Budget:
         self._requests.add(-requests)
         self._bytes.add(-size_bytes)
 
-    def take_advance(self, method: str) -> int:
-        """Charge the likely size of a response, and return it for `settle`.
+    def take_advance(self, expected_bytes: Callable[[], int | None]) -> int:
+        """Charge the expected size of a response, and return it for `settle`.
 
-        Otherwise any number of large ranges would be admitted before the first is charged.
+        Otherwise any number of large ranges would be admitted before the first is charged. An
+        unknown size costs the whole bucket, so that two such requests run at a time.
         """
-        advance = self._expected_bytes.get(method, self._bytes.rate)
+        if not self._bytes.rate:
+            return 0
+        expected = expected_bytes()
+        advance = self._bytes.rate if expected is None else expected
         self.take(0, advance)
         return advance
 
-    def settle(self, method: str, advance: int, size_bytes: int) -> None:
+    def settle(self, advance: int, size_bytes: int) -> None:
         """Charge a response, less the advance that was taken for it."""
-        if size_bytes:
-            expected = self._expected_bytes.get(method, 0)
-            self._expected_bytes[method] = max(size_bytes, expected // 2)
         self.take(0, size_bytes - advance)
         self._schedule()
 

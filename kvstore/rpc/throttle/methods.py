@@ -23,6 +23,7 @@ from kvstore.rpc.pipeline import Handler, Pipeline
 from kvstore.rpc.recovery_gate import PROBE_SERVICES
 from kvstore.rpc.steps import run_step
 from kvstore.rpc.throttle.budget import Budget, Waiter
+from kvstore.rpc.throttle.response_sizes import expected_bytes
 from kvstore.rpc.throttle.streams import ThrottledStream
 
 _NEVER_LIMITED: Final = (
@@ -34,11 +35,6 @@ _NEVER_LIMITED: Final = (
     "/etcdserverpb.Maintenance/Snapshot",
 )
 """Probes, lease renewals with the login that they may need, and root's one stream."""
-_MAY_READ_RANGES: Final = (
-    "/etcdserverpb.KV/Range",
-    "/etcdserverpb.KV/Txn",
-    "/etcdserverpb.KV/DeleteRange",
-)
 
 
 class Throttle:
@@ -103,7 +99,9 @@ class Throttle:
         user = self._access.clients.of(call).user
         if not user:
             return method.open(call)
-        stream = ThrottledStream(call, path, user, self._budgets, self._accounting)
+        stream = ThrottledStream(
+            call, path, user, self._budgets, self._accounting, keyspace=self._member.keyspace
+        )
         stream.open(method.open)
         return stream
 
@@ -131,7 +129,7 @@ class Throttle:
         if budget is None:
             handle(call, raw)
         elif budget.is_available:
-            _serve(budget, path, handle, call, raw)
+            self._serve(budget, path, handle, call, raw)
         else:
             self._hold(user, path, handle, call, raw)
 
@@ -141,7 +139,8 @@ class Throttle:
         def proceed() -> None:
             budget.drop(len(raw))
             if call.is_open:
-                run_step(partial(_serve, budget, path, handle, call, raw), partial(fail_call, call))
+                serve = partial(self._serve, budget, path, handle, call, raw)
+                run_step(serve, partial(fail_call, call))
 
         def failed(error: RpcError) -> None:
             budget.drop(len(raw))
@@ -157,8 +156,9 @@ class Throttle:
         accounting.count_slowed(user, call.origin)
         budget.wait(Waiter(proceed, failed))
 
-
-def _serve(budget: Budget, path: str, handle: Handler, call: UnaryCall, raw: bytes) -> None:
-    budget.take(1, len(raw))
-    advance = budget.take_advance(path) if path in _MAY_READ_RANGES else 0
-    handle(MeteredCall(call, partial(budget.settle, path, advance)), raw)
+    def _serve(
+        self, budget: Budget, path: str, handle: Handler, call: UnaryCall, raw: bytes
+    ) -> None:
+        budget.take(1, len(raw))
+        advance = budget.take_advance(partial(expected_bytes, self._member.keyspace, path, raw))
+        handle(MeteredCall(call, partial(budget.settle, advance)), raw)

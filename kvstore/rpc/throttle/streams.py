@@ -2,22 +2,23 @@
 
 from collections import deque
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 from kvstore.base.errors import RpcError, TooManyRequests
 from kvstore.base.limits import MIB
+from kvstore.member.keyspace import Keyspace
 from kvstore.rpc.access import IGNORED_STREAM
 from kvstore.rpc.call import StreamCall, StreamHandler
 from kvstore.rpc.load.accounting import Accounting
 from kvstore.rpc.throttle.budget import Budget, Waiter
+from kvstore.rpc.throttle.response_sizes import RANGE_STREAM, expected_bytes
 from kvstore.wire.origin import Origin
 
 _FULL_BYTES: Final = 8 * MIB
 """With this much unsent, every handler stops sending until `drained`."""
 _WATCH: Final = "/etcdserverpb.Watch/Watch"
 """Its messages wait for any length of time, because an error would end all its watchers."""
-_RANGE_STREAM: Final = "/etcdserverpb.KV/RangeStream"
-"""Paid for like a range, and never paused: its view keeps LMDB from reusing pages."""
 
 
 class ThrottledStream:
@@ -27,20 +28,24 @@ class ThrottledStream:
     whose client is slow to read. So watchers fall behind and catch up, and nothing is buffered.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # the call and injected dependencies
         self,
         call: StreamCall,
         path: str,
         user: str,
         budgets: dict[str, Budget],
         accounting: Accounting,
+        *,
+        keyspace: Keyspace,
     ) -> None:
         self._call = call
         self._user = user
         self._budgets = budgets
         self._accounting = accounting
         self._is_patient = path == _WATCH
-        self._is_range = path == _RANGE_STREAM
+        self._is_range = path == RANGE_STREAM
+        """Paid for like a range, and never paused: its view keeps LMDB from reusing pages."""
+        self._keyspace = keyspace
         self._handler: StreamHandler = IGNORED_STREAM
         self._held: deque[bytes] | None = None
         """The messages that wait. Only the first has a place in the budget's queue."""
@@ -167,14 +172,15 @@ class ThrottledStream:
         if budget is not None:
             budget.take(1, len(message))
             if self._is_range:
-                self._prepaid_bytes += budget.take_advance(_RANGE_STREAM)
+                expected = partial(expected_bytes, self._keyspace, RANGE_STREAM, message)
+                self._prepaid_bytes += budget.take_advance(expected)
         self._handler.message_received(message)
 
     def _settle(self) -> None:
         """Refund what is left of a range's advance."""
         budget = self._budgets.get(self._user)
         if budget is not None and self._is_range:
-            budget.settle(_RANGE_STREAM, self._sent_bytes + self._prepaid_bytes, self._sent_bytes)
+            budget.settle(self._sent_bytes + self._prepaid_bytes, self._sent_bytes)
             self._sent_bytes = self._prepaid_bytes = 0
 
     def _wait(self, budget: Budget) -> None:

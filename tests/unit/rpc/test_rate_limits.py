@@ -6,7 +6,9 @@ import pytest
 
 from kvstore.client import (
     EVERYTHING,
+    Get,
     PermissionDenied,
+    Put,
     RateLimit,
     RootNotLimited,
     Timing,
@@ -101,6 +103,50 @@ async def test_responses_count_even_if_their_requests_arrive_together(root, nois
     _, results = await timed(*(noisy.range(prefix("large")) for _ in range(16)))
 
     assert 16 - refusals(results) in (4, 5), "a second's burst, three seconds, and one on credit"
+
+
+def range_stream(client, key):
+    return client.exchange(calls.range_stream(rpc_pb2.RangeRequest(key=key.encode())))
+
+
+READS = {
+    "get": lambda client, key: client.get(key),
+    "prefix": lambda client, key: client.range(prefix(key)),
+    "stream": range_stream,
+    "txn": lambda client, key: client.txn(success=[Get(key)]),
+    "writing txn": lambda client, key: client.txn(success=[Put("k", "v"), Get(key)]),
+    "long txn": lambda client, key: client.txn(success=[*[Get("k")] * 20, Get(key)]),
+    "put": lambda client, key: client.put(key, "v", previous=True),
+    "delete": lambda client, key: client.delete(key, previous=True),
+}
+
+
+@pytest.mark.parametrize("read", READS.values(), ids=READS)
+def test_a_small_response_lets_no_burst_of_large_ones_through(read):
+    @with_users
+    async def scenario(root, noisy, polite):
+        keys = [f"large/{letter}" for letter in "abcdefgh"]
+        for key in keys:
+            await root.put(key, bytes(100_000))
+        await limit(root, bytes_per_s=10_000)
+        await read(noisy, "small")
+
+        _, results = await timed(*(read(noisy, key) for key in keys))
+
+        assert len(keys) - refusals(results) in (1, 2)
+
+    scenario()
+
+
+@with_users
+async def test_small_writes_and_lists_stay_concurrent_after_a_large_response(root, noisy, polite):
+    await root.put("large", bytes(100_000))
+    await limit(root, bytes_per_s=1_000_000)
+    await noisy.get("large")
+    for kind in ("prefix", "stream", "writing txn", "put"):
+        alone_s, _ = await timed(*(READS[kind](polite, "k") for _ in range(50)))
+        seconds, results = await timed(*(READS[kind](noisy, "k") for _ in range(50)))
+        assert (refusals(results), seconds < 3 * alone_s) == (0, True), kind
 
 
 @with_users
