@@ -84,6 +84,10 @@ def notice_of(index: int, author: str, kind: int, payload: bytes, response: byte
         access = auth_pb2.Permission.Type.DESCRIPTOR.values_by_number.get(permission.permType)
         fields["permission"] = permission.permType if access is None else access.name
         fields["key"], fields["range end"] = _shown(permission.key), _shown(permission.range_end)
+    if isinstance(request, rate_limits_pb2.RateLimit):
+        fields = {name: value for name, value in fields.items() if value != 0}
+        if not request.requests_per_second and not request.bytes_per_second:
+            return Notice(index, author, "removed a rate limit", fields)
     return Notice(index, author, form.message, fields)
 
 

@@ -48,10 +48,7 @@ _ADMINISTRATION: Final[dict[int, tuple[str, type[Message], str]]] = {
     OperationKind.AUTH_ROLE_REVOKE_PERMISSION: (
         "role revoke-permission", rpc_pb2.AuthRoleRevokePermissionRequest, "role {0.role}",
     ),
-    OperationKind.AUTH_RATE_LIMIT: (
-        "limit set", rate_limits_pb2.RateLimit,
-        "user {0.user}, {0.requests_per_second} requests/s, {0.bytes_per_second} bytes/s",
-    ),
+    OperationKind.AUTH_RATE_LIMIT: ("limit set", rate_limits_pb2.RateLimit, "user {0.user}"),
 }  # fmt: skip
 """The other requests to list: the name, the message, and those of its fields that may be shown."""
 
@@ -74,6 +71,10 @@ class LoggedRequest(NamedTuple):
     @property
     def name(self) -> str:
         """The kind, as `kvstorectl` calls it; empty for those that an audit leaves out."""
+        if self.kind == OperationKind.AUTH_RATE_LIMIT and not _rates(
+            rate_limits_pb2.RateLimit.FromString(self.payload)
+        ):
+            return "limit remove"
         if self.kind in _ADMINISTRATION:
             return _ADMINISTRATION[self.kind][0]
         return _NAMES.get(self.kind, "")
@@ -103,7 +104,7 @@ class LoggedRequest(NamedTuple):
             case _:
                 _, message_type, template = _ADMINISTRATION[self.kind]
                 request = message_type.FromString(payload)
-                return [_with_permission(request, template.format(request))]
+                return [_subject(request, template.format(request))]
 
 
 def logged_requests(entry: bytes) -> Iterator[LoggedRequest]:
@@ -130,7 +131,14 @@ def _written(txn: rpc_pb2.TxnRequest) -> Iterator[KeyRange]:
             yield from _written(operation.request_txn)
 
 
-def _with_permission(request: Message, detail: str) -> Subject:
+def _rates(limit: rate_limits_pb2.RateLimit) -> list[str]:
+    rates = {"requests/s": limit.requests_per_second, "bytes/s": limit.bytes_per_second}
+    return [f"{rate} {unit}" for unit, rate in rates.items() if rate]
+
+
+def _subject(request: Message, detail: str) -> Subject:
+    if isinstance(request, rate_limits_pb2.RateLimit):
+        return Subject(None, ", ".join([detail, *_rates(request)]))
     if isinstance(request, rpc_pb2.AuthRoleRevokePermissionRequest):
         return Subject(KeyRange.of(request.key, request.range_end), detail)
     if isinstance(request, rpc_pb2.AuthRoleGrantPermissionRequest):

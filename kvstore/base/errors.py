@@ -459,6 +459,12 @@ class TooManyRequests(RequestRefused):
     message = "etcdserver: too many requests"
 
 
+class RateLimited(TooManyRequests):
+    """A user is over its limit. Clients raise `TooManyRequests`; the code is for generic ones."""
+
+    code = Code.RESOURCE_EXHAUSTED
+
+
 class Unimplemented(RequestRefused):
     """The RPC is unknown, or kvstore does not implement it."""
 

@@ -61,6 +61,32 @@ def test_a_history_shows_every_change_with_its_time(endpoint: str, client: Clien
     lines = ctl("--endpoints", endpoint, "history", "app/colour").splitlines()
     assert [line.split("\t")[0] for line in lines] == [str(last - 1), str(last)]
 
+    compacted = client.put("app/other", "").header.revision
+    client.compact(compacted)
+    with at_terminal(endpoint, "history", "app/colour") as person:
+        assert person.ended() == 0
+    assert f"no history since the compaction at revision {compacted}" in person.text
+    assert "audit" in person.text
+
+
+def test_names_of_users_and_roles_are_escaped_only_in_a_terminal(endpoint, client) -> None:
+    name = "ann\x1b[2J\nroot"
+    client.user_add(name, None)
+    client.role_add(name)
+    client.user_grant_role(name, name)
+    client.role_grant_permission(name, name, "read")
+    for words, count in (
+        (("user", "list"), 1),
+        (("role", "list"), 1),
+        (("user", "get", name), 2),
+        (("role", "get", name), 2),
+        (("user", "get", name, "--detail"), 3),
+    ):
+        with at_terminal(endpoint, *words) as person:
+            assert person.ended() == 0
+        assert person.raw.count(r"ann\x1b[2J\nroot") == count
+    assert ctl("--endpoints", endpoint, "user", "list").strip() == name
+
 
 def test_a_prefix_is_diffed_and_restored_after_a_preview(endpoint: str, client: Client) -> None:
     client.put("old/a", "1")

@@ -74,7 +74,9 @@ def check_every_way_in(member):
             urllib.request.urlopen(request, timeout=60)
         with refusal.value as response:
             assert json.load(response)["message"] == TooManyRequests.message
-        assert {call.result().decision for call in calls} == {("UNKNOWN", TooManyRequests.message)}
+            assert response.status == 429
+        decisions = {call.result().decision for call in calls}
+        assert decisions == {("RESOURCE_EXHAUSTED", TooManyRequests.message)}
     assert member.metric("kvstore_rate_limit_refused_total") == 5
     assert member.metric("kvstore_rate_limit_slowed_total") == 5
 

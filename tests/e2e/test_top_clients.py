@@ -258,8 +258,14 @@ def test_a_restart_repeats_no_change_but_names_the_active_alarm():
         member.kill()
         member.start()
         member.wait_for_log('"msg":"an alarm is active","alarm":"NOSPACE"')
-        ctl("--endpoints", member.endpoint, "alarm", "disarm")
+        with Client(member.endpoint) as client:
+            client.user_add("root", "secret")
+            client.user_grant_role("root", "root")
+            client.auth_enable()
+        ctl("--endpoints", member.endpoint, "--user=root:secret", "alarm", "disarm")
         member.wait_for_log('"msg":"cleared an alarm"')
+        (cleared,) = (line for line in member.log().splitlines() if "cleared an alarm" in line)
+        assert '"by":"root"' in cleared
 
         assert "added a role" not in member.log()
         assert "raised an alarm" not in member.log()

@@ -55,6 +55,10 @@ def test_du_names_the_key_whose_history_fills_the_quota(endpoint):
     assert key["history_bytes"] // key["history_versions"] // 1000 == 100
 
 
+def test_du_explains_a_star_that_was_pasted_from_its_output(endpoint):
+    assert "leave out the *" in run(endpoint, "du", "config/*").stderr
+
+
 def test_du_requires_the_root_role(endpoint):
     refused = run(endpoint, "du", user="reader")
     assert (refused.returncode, refused.stdout) == (1, "")

@@ -23,7 +23,7 @@ export class ClientsView {
       { class: "page clients" },
       h("h1", {}, "Clients"),
       h("p", { class: "quiet" }, "The costliest first, over the last 5 to 10 seconds. A loop time of 100% is all that one member has."),
-      h("label", {}, this.connections, " Show the connections of users"),
+      h("label", {}, this.connections, " Show all connections"),
       this.problem,
       this.list,
     );
@@ -96,11 +96,17 @@ function clientRows({ user, host, load, connections = [], other_connections: res
   const name = user ? shownText(user) : quiet("none");
   if (connections.length === 1 && !rest) return [[name, mono(connections[0].address), ...cells(load)]];
   const rows = [[name, mono(host), ...cells(load)]];
-  if (connections.length && (showsConnections || !user)) {
-    rows.push(...connections.map((connection) => ["", mono(`↳ ${connection.address}`), ...cells(connection.load)]));
-    if (rest) rows.push(["", quiet("↳ others"), ...cells(rest)]);
-  }
+  if (user && !showsConnections) return rows;
+  const shown = connections.filter((connection) => showsConnections || standsOut(connection.load, load));
+  rows.push(...shown.map((connection) => ["", mono(`↳ ${connection.address}`), ...cells(connection.load)]));
+  if (rest && connections.length && shown.length === connections.length) rows.push(["", quiet("↳ others"), ...cells(rest)]);
   return rows;
+}
+
+/** Whether a connection is busy, or has been. Rows for idle ones would push other clients out of sight. */
+function standsOut(load = {}, whole = {}) {
+  const isBusy = load.requests_per_second >= 1 || load.loop_share >= 0.001 || load.sent_bytes_per_second >= 1000;
+  return isBusy || Number(load.total_requests) > Number(whole.total_requests) / 5;
 }
 
 function cells(load = {}) {

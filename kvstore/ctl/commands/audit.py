@@ -71,7 +71,7 @@ def audit(  # noqa: PLR0913  # one per flag
     if since_ms is not None and until_ms is not None and until_ms < since_ms:
         raise Stop(Exit.BAD_ARGS, "--until is before --since")
     wanted = Filter(_keys(name, is_prefix=prefix), author, since_ms, until_ms)
-    count = 0
+    count, has_keys = 0, False
     with open_archive((target,), key_file) as archive:
         stretches, gaps = plan_audit(listings(archive.target, chain), wanted)
         for stretch in stretches:
@@ -83,9 +83,12 @@ def audit(  # noqa: PLR0913  # one per flag
                         write(_padded(_TITLES))
                     show(record, chain_id)
                     count += 1
+                    has_keys = has_keys or bool(record.revision)
             sys.stdout.flush()
     if not count:
         print_status("no change matches" if stretches else "the backup has no changes of that time")
+    if stretches and name is not None and not prefix and not has_keys:
+        print_status("no change of exactly this key is listed: --prefix adds those below it")
     if gaps:
         raise Stop(Exit.ERROR, "\n".join(["the list is incomplete:", *gaps]))
 

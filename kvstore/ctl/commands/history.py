@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kvstore.base.errors import Compacted
 from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
@@ -22,6 +23,7 @@ from kvstore.ctl.session import write
 
 if TYPE_CHECKING:
     from kvstore.client import Author, Change, Comparison, Event, Operation
+    from kvstore.client.sync_admin import Admin
 
 _REVERTED_MAX = 127
 """The most keys per revert. etcd allows 128 comparisons, and one guards the whole range."""
@@ -52,6 +54,7 @@ def history(
     shows_authors = authors or is_json or sys.stdout.isatty()  # scripts count a pipe's columns
     with session.admin() as client:
         events = deque(client.history(_keys(name, is_prefix=prefix)), maxlen=limit or None)
+        compacted = 0 if events else _compact_revision(client, _keys(name, is_prefix=prefix))
         with contextlib.suppress(TimesNotRecorded):  # etcd: the column stays empty
             noted = client.revision_times(event.kv.mod_revision for event in events)
             times = {revision: local_time(time) for revision, time in noted.items()}
@@ -80,7 +83,23 @@ def history(
     colors = {"created": "green", "deleted": "red"}
     show_table([title.upper() for title in titles], rows, [colors.get(row[2], "") for row in rows])
     if not rows:
-        print_status(f"{'no key with this prefix has a' if prefix else 'this key has no'} history")
+        text = f"{'no key with this prefix has a' if prefix else 'this key has no'} history"
+        if compacted:
+            text += (
+                f" since the compaction at revision {compacted}; "
+                "`kvstorectl audit` lists older changes from a continuous backup"
+            )
+        print_status(text)
+
+
+def _compact_revision(client: "Admin", keys: KeyRange) -> int:
+    """Return the revision of the last compaction, or 0."""
+    try:
+        with contextlib.closing(client.history(keys, since=1)) as events:
+            next(events, None)
+    except Compacted as compacted:
+        return compacted.compact_revision
+    return 0
 
 
 def _event_kind(event: "Event") -> str:

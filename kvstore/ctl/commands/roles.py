@@ -10,6 +10,7 @@ from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
 from kvstore.ctl.commands.auth import plain_command
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoGroup, get_session
+from kvstore.ctl.output.terminal import visible_in_terminal
 
 if TYPE_CHECKING:
     from kvstore.client.admin_values import Access, Role
@@ -106,12 +107,12 @@ def _keys(words: Sequence[str], *, prefix: bool, from_key: bool) -> bytes | KeyR
 
 
 def _text(key: bytes) -> str:
-    return key.decode(errors="surrogateescape")
+    return visible_in_terminal(key.decode(errors="surrogateescape"))
 
 
 def role_lines(found: "Role") -> Iterator[str]:
     """Yield a role's read and write permissions in the `simple` format."""
-    yield f"Role {found.name}"
+    yield f"Role {visible_in_terminal(found.name)}"
     for title, access in (("KV Read:", "read"), ("KV Write:", "write")):
         yield title
         if found.name == "root" and not found.permissions:
@@ -158,4 +159,4 @@ def get(client: "Admin", name: str) -> Iterable[str]:
 
 @plain_command(role, "role list", "", "List the roles", "role list command requires no arguments")
 def list_roles(client: "Admin") -> Iterable[str]:
-    return client.role_list()
+    return map(visible_in_terminal, client.role_list())

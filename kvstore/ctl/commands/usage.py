@@ -43,6 +43,8 @@ def du(context: click.Context, prefix: str, limit: int, depth: int, separator: s
         limit=min(limit, _NUMBER_MAX),
     )
     usage = read_usage(session, request)
+    if prefix.endswith("*") and not any(map(_total, usage.rows)):
+        print_status("no key starts with this text: leave out the *, which only marks a prefix")
     if session.settings.write_out == "json":
         for row in usage.rows:
             write(json.dumps(_fields(row)))

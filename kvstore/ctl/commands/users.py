@@ -11,6 +11,7 @@ from kvstore.ctl.commands.auth import plain_command, require_arguments
 from kvstore.ctl.commands.roles import role_lines
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoGroup, get_session
+from kvstore.ctl.output.terminal import visible_in_terminal
 from kvstore.ctl.session import prompted, write
 
 if TYPE_CHECKING:
@@ -116,11 +117,12 @@ def get(context: click.Context, words: tuple[str, ...], *, detail: bool) -> None
     session = get_session(context)
     with session.admin() as client:
         account = client.user_get(words[0])
+        title = f"User: {visible_in_terminal(account.name)}"
         if not detail:
-            roles = "".join(f" {role}" for role in account.roles)
-            session.show_lines(client.response, [f"User: {account.name}", f"Roles:{roles}"])
+            roles = "".join(f" {visible_in_terminal(role)}" for role in account.roles)
+            session.show_lines(client.response, [title, f"Roles:{roles}"])
             return
-        write(f"User: {account.name}")
+        write(title)
         for role in account.roles:
             write("")
             lines = role_lines(client.role_get(role))
@@ -172,7 +174,7 @@ def delete(client: "Admin", name: str) -> Iterable[str]:
 
 @plain_command(user, "user list", "", "List the users", "user list command requires no arguments")
 def list_users(client: "Admin") -> Iterable[str]:
-    return client.user_list()
+    return map(visible_in_terminal, client.user_list())
 
 
 @plain_command(

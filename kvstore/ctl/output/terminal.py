@@ -34,6 +34,11 @@ def visible(data: bytes) -> str:
     )
 
 
+def visible_in_terminal(text: str) -> str:
+    """Escape `text` for a terminal. A pipe gets it unchanged, as from etcdctl."""
+    return visible(text.encode(errors="surrogateescape")) if sys.stdout.isatty() else text
+
+
 def unescaped(text: str) -> bytes:
     """The inverse of `visible`: return the bytes that `text` represents."""
 

@@ -167,7 +167,11 @@ class MaintenanceService:
         is_read = request.action == rpc_pb2.AlarmRequest.GET
         self._access.require(call, Need.IDENTITY if is_read else Need.ROOT)
         _check_alarm(request)
-        self._member.propose(OperationKind.ALARM, raw, partial(self._finish_alarm, call))
+        finish = partial(self._finish_alarm, call)
+        if request.action == rpc_pb2.AlarmRequest.DEACTIVATE:  # the log names who cleared it
+            self._access.propose(call, OperationKind.ALARM, raw, finish)
+        else:
+            self._member.propose(OperationKind.ALARM, raw, finish)
 
     def _finish_alarm(self, call: UnaryCall, outcome: Outcome) -> None:
         if isinstance(outcome, Reply):

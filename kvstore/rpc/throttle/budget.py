@@ -7,7 +7,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from kvstore.base.clock import Clock
-from kvstore.base.errors import RpcError, TooManyRequests
+from kvstore.base.errors import RateLimited, RpcError
 from kvstore.base.limits import KIB, MIB
 from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.steps import Failed, run_step
@@ -117,11 +117,11 @@ class Budget:
         """Account for the memory of a request that has to wait, until `drop`.
 
         Raises:
-            TooManyRequests: the user's waiting requests take too much.
+            RateLimited: the user's waiting requests take too much.
         """
         # A stream that has closed leaves its waiter behind.
         if self._held_bytes + len(self._overdue) * HELD_OVERHEAD_BYTES >= HELD_BYTES_MAX:
-            raise TooManyRequests
+            raise RateLimited
         self._held_bytes += size_bytes + HELD_OVERHEAD_BYTES
 
     def drop(self, size_bytes: int) -> None:
@@ -178,7 +178,7 @@ class Budget:
                 if waiter.is_patient:
                     self._overdue.append(waiter)
                 else:
-                    waiter.failed(TooManyRequests())
+                    waiter.failed(RateLimited())
             else:
                 break
         self._wakes_at = inf

@@ -3,7 +3,7 @@
 from functools import partial
 from typing import Final
 
-from kvstore.base.errors import RpcError, TooManyRequests
+from kvstore.base.errors import RateLimited, RpcError
 from kvstore.member import Member
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import (
@@ -144,13 +144,13 @@ class Throttle:
 
         def failed(error: RpcError) -> None:
             budget.drop(len(raw))
-            if call.is_open and isinstance(error, TooManyRequests):
+            if call.is_open and isinstance(error, RateLimited):
                 accounting.count_refused(user, call.origin)
             fail_call(call, error)
 
         try:
             budget.hold(len(raw))
-        except TooManyRequests:
+        except RateLimited:
             accounting.count_refused(user, call.origin)
             raise
         accounting.count_slowed(user, call.origin)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
-from kvstore.base.errors import RpcError, TooManyRequests
+from kvstore.base.errors import RateLimited, RpcError
 from kvstore.base.limits import MIB
 from kvstore.member.keyspace import Keyspace
 from kvstore.rpc.access import IGNORED_STREAM
@@ -137,7 +137,7 @@ class ThrottledStream:
             return
         try:
             budget.hold(len(message))
-        except TooManyRequests as refusal:
+        except RateLimited as refusal:
             self._fail(refusal)
             return
         self._accounting.count_slowed(self._user, self.origin)
@@ -211,6 +211,6 @@ class ThrottledStream:
     def _fail(self, error: RpcError) -> None:
         self.closed()
         if self._call.is_open:
-            if isinstance(error, TooManyRequests):
+            if isinstance(error, RateLimited):
                 self._accounting.count_refused(self._user, self.origin)
             self._call.finish(error.code, error.message)

@@ -102,6 +102,11 @@ def test_changes_are_selected_by_key_and_author(audit, words, expected):
     assert (revisions(rows), "no change matches" in said) == (expected, not expected)
 
 
+def test_a_prefix_without_its_flag_gets_a_hint(audit):
+    assert "--prefix" in audit("app/")[1]
+    assert "--prefix" not in audit("app/a")[1]
+
+
 def test_a_time_starts_the_replay_at_a_later_full_backup(audit):
     times = {row.get("revision"): row["time"] for row in audit()[0]}
     rows, said = audit(f"--since={times[20]}", f"--until={times[23]}")

@@ -8,12 +8,13 @@ import pytest
 
 from kvstore.apply.command import OperationKind
 from kvstore.apply.notices import NOTICED_KINDS, notice_of
+from kvstore.backup.logged_requests import LoggedRequest
 from kvstore.base.limited_log import LimitedLog, log_text
 from kvstore.rpc.load.request_log import LARGE_BYTES, RequestLog
 from kvstore.server.logs import ConsoleFormatter, JsonFormatter
 from kvstore.wire.meters import Meter, Meters
 from kvstore.wire.origin import NO_CONNECTION
-from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.pb import rate_limits_pb2, rpc_pb2
 
 RANGE, PUT, LOCK = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put", "/v3lockpb.Lock/Lock"
 
@@ -81,6 +82,24 @@ def test_a_notice_has_no_password():
     request = rpc_pb2.AuthUserAddRequest(name="ann", password="secret", hashedPassword="secret")
     notice = notice_of(7, "root", OperationKind.AUTH_USER_ADD, request.SerializeToString(), b"")
     assert notice.fields == {"user-name": "ann"}
+
+
+def test_a_limit_is_described_by_the_rates_that_it_has():
+    kind = OperationKind.AUTH_RATE_LIMIT
+    limited, removed = (
+        rate_limits_pb2.RateLimit(user="ann", bytes_per_second=rate).SerializeToString()
+        for rate in (5, 0)
+    )
+    notices = [notice_of(1, "", kind, payload, b"") for payload in (limited, removed)]
+    assert [(notice.message, notice.fields) for notice in notices] == [
+        ("set a rate limit", {"user-name": "ann", "bytes/s": 5}),
+        ("removed a rate limit", {"user-name": "ann"}),
+    ]
+    audited = [LoggedRequest("", kind, payload) for payload in (limited, removed)]
+    assert [(request.name, request.subjects()[0].detail) for request in audited] == [
+        ("limit set", "user ann, 5 bytes/s"),
+        ("limit remove", "user ann"),
+    ]
 
 
 def test_an_unknown_alarm_or_permission_does_not_stop_the_apply():
