@@ -35,7 +35,7 @@ INPUT = {
 """The standard input for commands that read it."""
 ALONE = {
     *("completion", "help", "options", "version", "snapshot restore", "snapshot status"),
-    *("snapshot convert", "backup list", "backup verify", "backup restore"),
+    *("snapshot convert", "audit", "backup list", "backup verify", "backup restore"),
     *("context add", "context ls", "context rm", "context show", "context use"),
 }
 """Commands that do not contact a server."""

@@ -202,7 +202,7 @@ def test_the_web_ui_shows_clients_as_text_and_only_to_root(cluster):
         visit.sees("<img src=x onerror=alert(1)>\\u001b[2J\\u202e", at="table")
         visit.sees("/<b>shop\\x1b[0m/", at="tr:has-text('<img')")
         before = visit.page.locator("tbody tr").count()
-        visit.page.get_by_label("Show the connections").check()
+        visit.page.get_by_label("Show all connections").check()
         assert visit.page.locator("tbody tr").count() >= before + 4
         assert visit.page.locator("table img, table b").count() == 0
         cluster.members[1].pause()
