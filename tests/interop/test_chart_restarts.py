@@ -22,13 +22,15 @@ pytestmark = [
 ]
 CHART, IMAGE = str(Path(__file__).with_name("restarts_chart")), "localhost/tools:1"
 ROUNDS = 10
+SPDY = {"KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false"}
+"""Over a WebSocket, an older kubectl discards output that comes early ("Unknown stream id")."""
 
 
 class Release:
     """The release `web`, and what the journal in each pod's claim must hold."""
 
     def __init__(self, cluster):
-        self.cluster, self.kubectl = cluster, kubectl_or_skip(cluster.kubeconfig)
+        self.cluster, self.kubectl = cluster, kubectl_or_skip(cluster.kubeconfig, environment=SPDY)
         self.journals = {"web-0": ["initialized"], "web-1": ["initialized"]}
 
     def sh(self, pod, script):
