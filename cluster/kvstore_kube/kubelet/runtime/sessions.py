@@ -32,6 +32,12 @@ def kill_command(process: asyncio.subprocess.Process) -> None:
             return  # it has just exited
 
 
+class _OutputProtocol(asyncio.StreamReaderProtocol):
+    def connection_lost(self, _error: Exception | None) -> None:
+        # A terminal ends with EIO, and a reader that is given an error drops its unread data.
+        super().connection_lost(None)
+
+
 async def _copy(
     channel: Channel, reader: asyncio.StreamReader, sink: Sink, ending: asyncio.Task[int]
 ) -> None:
@@ -41,7 +47,7 @@ async def _copy(
         await asyncio.wait([reading, ending], return_when=asyncio.FIRST_COMPLETED)
         try:
             data = await asyncio.wait_for(reading, _DRAIN_IDLE_S if ending.done() else None)
-        except (TimeoutError, OSError):  # reading a terminal fails once no process has it open
+        except TimeoutError:
             return
         if not data:
             return
@@ -83,7 +89,7 @@ class Command:
         transports: list[asyncio.BaseTransport] = []
         for channel, descriptor in ends.outputs.items():
             reader = readers[channel] = asyncio.StreamReader(limit=_CHUNK_BYTES)
-            protocol = asyncio.StreamReaderProtocol(reader)
+            protocol = _OutputProtocol(reader)
             pipe = os.fdopen(descriptor, "rb", 0)
             transports.append((await loop.connect_read_pipe(lambda p=protocol: p, pipe))[0])  # type: ignore[misc]
         writer = None
