@@ -9,7 +9,7 @@ from kvstore_kube.kubelet.runtime.sessions import Command, Ends
 
 async def test_output_that_is_unread_when_the_terminal_closes_is_not_lost():
     ours, theirs = os.openpty()
-    process = await asyncio.create_subprocess_exec("echo", "last words", stdout=theirs)
+    process = await asyncio.create_subprocess_shell("echo last words", stdout=theirs)
     os.close(theirs)
     await process.wait()
     command = await Command.over(process, Ends({Channel.STDOUT: ours}, is_terminal=True))
