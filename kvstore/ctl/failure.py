@@ -1,5 +1,7 @@
 """etcdctl's exit codes, and the exception that aborts a command."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from enum import IntEnum
 
 
@@ -32,3 +34,15 @@ def text_of_file(problem: OSError) -> str:
     return ": ".join(str(part) for part in (problem.filename, problem.strerror) if part) or str(
         problem
     )
+
+
+@contextmanager
+def needing_extension(lack: str) -> Iterator[None]:
+    """If the member lacks one of kvstore's own RPCs, say so: "this member `lack`"."""
+    try:
+        yield
+    except Stop as stop:
+        if "unknown service" not in stop.message and "unknown method" not in stop.message:
+            raise
+        text = f"this member {lack}: it is etcd, or an older release of kvstore"
+        raise Stop(Exit.ERROR, text) from stop

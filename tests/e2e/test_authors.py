@@ -2,7 +2,6 @@
 
 import base64
 import json
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
@@ -17,7 +16,7 @@ from kvstore.client.calls import Call
 from kvstore.wire.pb import revisions_pb2
 from tests.e2e.backups import wait_for_backup
 from tests.e2e.test_ctl_history import at_terminal
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
 from tests.support.commands import ctl
 
 pytestmark = pytest.mark.slow
@@ -46,9 +45,11 @@ def encoded(text):
 
 
 def wait_for_version(cluster):
-    for member in cluster.members:
-        while member.metric("kvstore_cluster_version") < AUTHORS:
-            time.sleep(0.05)
+    def has_risen():
+        versions = (member.metric("kvstore_cluster_version") for member in cluster.members)
+        return min(versions) >= AUTHORS
+
+    wait_until(has_risen, 60, "the cluster version did not rise")
 
 
 def test_all_members_name_the_address_of_each_client_also_after_a_kill():

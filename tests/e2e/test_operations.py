@@ -72,7 +72,7 @@ def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines)
         machines.run(variables + "kvstorectl put /app/colour red\n" + shell("Space quota"))
     for machine in (1, 2, 3):
         (machines.directory / f"db{machine}" / "data").rename(machines.directory / f"old{machine}")
-        restore = [one.text for one in page["Snapshots"] if one.language == "sh"][1]
+        restore = [block.text for block in page["Snapshots"] if block.language == "sh"][1]
         machines.run(machines.text(restore, machine))
     with machines.services(unit) as running:
         read = "kvstorectl get /app/colour --print-value-only"

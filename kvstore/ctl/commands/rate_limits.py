@@ -1,16 +1,15 @@
 """The `limit` commands."""
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
 from decimal import Decimal
 
 import click
 
 from kvstore.ctl import go_text
-from kvstore.ctl.failure import Exit, Stop
+from kvstore.ctl.failure import Exit, Stop, needing_extension
 from kvstore.ctl.framework import GoGroup, get_session
 
+_LACK = "has no rate limits"
 _RATE_MAX = (1 << 64) - 1
 _SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?) ?(?:([kmg])(i?))?b?", re.IGNORECASE | re.ASCII)
 
@@ -51,7 +50,7 @@ def set_(context: click.Context, name: str, requests: int | None, bytes_per_s: i
     if not requests and not bytes_per_s:
         raise Stop(Exit.BAD_ARGS, "limit set needs --requests, --bytes or both")
     session = get_session(context)
-    with _explained(), session.admin() as client:
+    with needing_extension(_LACK), session.admin() as client:
         is_enforced = client.auth_status().is_enabled
         client.rate_limit_set(name, requests_per_s=requests or 0, bytes_per_s=bytes_per_s)
     if not is_enforced:
@@ -64,7 +63,7 @@ def set_(context: click.Context, name: str, requests: int | None, bytes_per_s: i
 @click.pass_context
 def remove(context: click.Context, name: str) -> None:
     session = get_session(context)
-    with _explained(), session.admin() as client:
+    with needing_extension(_LACK), session.admin() as client:
         client.rate_limit_remove(name)
     session.show_lines(client.response, [f"{_shown(name)}: no limit"])
 
@@ -73,21 +72,10 @@ def remove(context: click.Context, name: str) -> None:
 @click.pass_context
 def list_(context: click.Context) -> None:
     session = get_session(context)
-    with _explained(), session.admin() as client:
+    with needing_extension(_LACK), session.admin() as client:
         limits = client.rate_limit_list()
     lines = [_line(rate.user, rate.requests_per_s, rate.bytes_per_s) for rate in limits]
     session.show_lines(client.response, lines)
-
-
-@contextmanager
-def _explained() -> Iterator[None]:
-    try:
-        yield
-    except Stop as stop:
-        if "unknown service" not in stop.message:
-            raise
-        text = "this member has no rate limits: it is etcd, or an older release of kvstore"
-        raise Stop(Exit.ERROR, text) from stop
 
 
 def _line(user: str, requests_per_s: int, bytes_per_s: int) -> str:

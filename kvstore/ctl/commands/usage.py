@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import click
 
-from kvstore.ctl.failure import Exit, Stop
+from kvstore.ctl.failure import needing_extension
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
 from kvstore.ctl.go_text import size
 from kvstore.ctl.output.terminal import format_table, print_status, visible
@@ -75,13 +75,8 @@ def read_usage(
     timeout_s = max(session.settings.command_timeout_s, _TIMEOUT_S)
     patient = Session(replace(session.settings, command_timeout_s=timeout_s))
     call = Call("/kvstorepb.Usage/Largest", request, usage_pb2.UsageResponse, lambda reply: reply)
-    try:
+    with needing_extension("cannot measure its keys"):
         return patient.exchange(call, *endpoints)
-    except Stop as stop:
-        if "unknown service" not in stop.message:
-            raise
-        text = "this member cannot measure its keys: it is etcd, or an older release of kvstore"
-        raise Stop(Exit.ERROR, text) from stop
 
 
 def stand_out(rows: Sequence[usage_pb2.UsageRow]) -> list[str]:

@@ -3,7 +3,7 @@
 import click
 
 from kvstore.base.go_values import format_duration
-from kvstore.ctl.failure import Exit, Stop
+from kvstore.ctl.failure import Exit, Stop, needing_extension
 from kvstore.ctl.framework import GoGroup, get_session
 from kvstore.ctl.session import Session
 from kvstore.wire.pb import versions_pb2
@@ -49,13 +49,8 @@ def read_versions(session: Session, *endpoints: str) -> versions_pb2.ClusterVers
     """
     from kvstore.client import admin_calls
 
-    try:
+    with needing_extension("has no cluster version"):
         return session.exchange(admin_calls.cluster_version(), *endpoints)
-    except Stop as stop:
-        if "unknown service" not in stop.message and "unknown method" not in stop.message:
-            raise
-        text = "this member has no cluster version: it is etcd, or an older release of kvstore"
-        raise Stop(Exit.ERROR, text) from stop
 
 
 def _leader_endpoints(session: Session) -> list[str]:
