@@ -1,8 +1,8 @@
 """A queue in which clients take turns by cost, however many items each has queued.
 
 This is deficit round robin on two levels: among clients, and among the connections of each. Cost is
-counted in turns. The requester at the front stays there until its deficit is a whole turn, which then
-shrinks by one in each round.
+counted in turns. The requester at the front stays there until its deficit is a whole turn, which
+then shrinks by one in each round.
 """
 
 from collections import OrderedDict, deque
