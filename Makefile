@@ -247,7 +247,7 @@ webapp: $(READY) ## Scale, restart, kill and wipe the embedding example under gu
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.embed.deployment $(if $(SEED),--seed $(SEED)) $(ARGS)
 
-upgrade: $(READY) ## Test a rolling upgrade from the last two releases, and the rollback
+upgrade: $(READY) ## Test a rolling upgrade from each release, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
 	@$(BIN)/python -m tests.compatibility.deployment
 	@$(BIN)/python -m tests.compatibility.programs

@@ -15,9 +15,9 @@
 `test_stored_data` and `test_public_surface` check the current code against these. The tests of the
 documentation also run the examples that it no longer has (`tests/support/readme.py`). `make
 upgrade` (`upgrade`) does a rolling upgrade of a cluster, a rolling downgrade, and a second upgrade
-that ends with the rise of the cluster version, if it can rise. It starts from the last release,
-and from the last one without a cluster version. `deployment` upgrades the cluster of the last
-release's guide, with users, TLS and a continuous backup.
+that ends with the rise of the cluster version, if it can rise. It starts from each release.
+`deployment` upgrades the cluster of the last release's guide, with users, TLS and a continuous
+backup.
 
 `programs/` has programs in the style of each release's users.
 

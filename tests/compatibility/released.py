@@ -12,7 +12,7 @@ RELEASED = "dab65a95"
 UNVERSIONED = "785a8b63"
 """The last release without a cluster version, repair, or full validation of Kubernetes objects."""
 UPGRADED_FROM = (UNVERSIONED, RELEASED)
-"""The releases whose running clusters `make upgrade` upgrades."""
+"""The releases whose Kubernetes clusters `make upgrade` opens."""
 CLUSTER_VERSIONS = {"a2ce839": 1, "785a8b63": 1, "dab65a95": 3}
 """The cluster version of the clusters that each release creates, which is its newest."""
 

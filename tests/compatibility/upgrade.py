@@ -42,7 +42,6 @@ from tests.compatibility import stored
 from tests.compatibility.operator import ROOT, Operator
 from tests.compatibility.released import (
     CLUSTER_VERSIONS,
-    UPGRADED_FROM,
     Release,
     ReleaseMissing,
     released,
@@ -68,7 +67,7 @@ def main(arguments: Sequence[str]) -> int:
     """Run the scenario; return 0 if all checks pass."""
     parser = argparse.ArgumentParser(prog="make upgrade")
     parser.add_argument("--seed", type=int, default=1, help="what clients draw their requests from")
-    parser.add_argument("commits", nargs="*", default=UPGRADED_FROM, help="the releases")
+    parser.add_argument("commits", nargs="*", default=list(CLUSTER_VERSIONS), help="the releases")
     options = parser.parse_args(arguments)
     try:
         releases = [released(commit) for commit in options.commits]
