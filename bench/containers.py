@@ -15,10 +15,10 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from tests.support import container_cluster
-from tests.support.container_cluster import Cluster, push_nginx
-from tests.support.kube_nodes import until
-from tests.support.oci_images import Registry, running_registry
+from tests.support.containers import cluster as container_cluster
+from tests.support.containers.cluster import Cluster, push_nginx
+from tests.support.containers.oci_images import Registry, running_registry
+from tests.support.kube.nodes import until
 
 GOAL_S = 15.0
 _NEEDED = ("kubectl", "runc", "skopeo", "umoci", "ip", "nft")

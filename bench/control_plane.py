@@ -23,9 +23,9 @@ from bench.kubernetes import Metrics, built, table
 from bench.servers import BENCH_KVSTORED
 from kvstore_bench.cli import RESULTS
 from kvstore_bench.machine import machine
-from tests.support.cluster_process import wait_until
-from tests.support.kube_process import KubeClient, kube_cluster
-from tests.support.real_control_plane import real_control_plane, running, write_kubeconfig
+from tests.support.clusters.process import wait_until
+from tests.support.kube.process import KubeClient, kube_cluster
+from tests.support.kube.real_control_plane import real_control_plane, running, write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
 TIMEOUT_S = 300.0

@@ -22,7 +22,7 @@ import yaml
 from bench.kubernetes import Credentials, built, ours, theirs
 from bench.startup_time import fixture_start_s
 from kvstore_bench.usage import cpu_time_s
-from tests.support.etcd_process import etcd_program
+from tests.support.clusters.etcd import etcd_program
 
 GATEWAY_API = "sigs.k8s.io/gateway-api@v1.5.1"
 DEFINITION = "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml"

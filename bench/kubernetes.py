@@ -32,10 +32,10 @@ from kvstore_bench.cli import RESULTS
 from kvstore_bench.machine import machine
 from kvstore_bench.runner import QUOTA
 from kvstore_kube.launcher import kubeconfig, pki
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.etcd_process import etcd_program
-from tests.support.kube_process import api_server
-from tests.support.real_kube_apiserver import real_api_server
+from tests.support.clusters.etcd import etcd_program
+from tests.support.clusters.process import ClusterProcess, Program
+from tests.support.kube.process import api_server
+from tests.support.kube.real_apiserver import real_api_server
 
 WORKLOAD = Path(__file__).with_suffix(".toml")
 TIMEOUT_S = 120.0

@@ -29,10 +29,10 @@ from bench.control_plane import (
 from bench.kubernetes import Credentials, Metrics, built, ours, table, theirs
 from kvstore_bench.cli import RESULTS
 from kvstore_bench.machine import machine
-from tests.support.cluster_process import wait_until
-from tests.support.etcd_process import etcd_program
-from tests.support.kube_process import KubeClient
-from tests.support.real_control_plane import real_control_plane
+from tests.support.clusters.etcd import etcd_program
+from tests.support.clusters.process import wait_until
+from tests.support.kube.process import KubeClient
+from tests.support.kube.real_control_plane import real_control_plane
 
 TIMEOUT_S = 1800.0
 IN_FLIGHT = 8

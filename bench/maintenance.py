@@ -25,9 +25,9 @@ from kvstore_bench.machine import machine
 from kvstore_bench.measurement import fill
 from kvstore_bench.runner import QUOTA
 from kvstore_bench.workload import Shape, Workload
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.etcd_process import NO_ETCD, etcd_program
-from tests.support.target import Target
+from tests.support.clients.target import Target
+from tests.support.clusters.etcd import NO_ETCD, etcd_program
+from tests.support.clusters.process import ClusterProcess, Program
 
 BEFORE_S = 10.0
 """Two checkpoint intervals; over a single one, throughput varies too much."""

@@ -29,9 +29,9 @@ from kvstore_bench.machine import machine
 from kvstore_bench.measurement import fill
 from kvstore_bench.runner import QUOTA
 from kvstore_bench.workload import Shape, Workload
-from tests.support import browser as browsers
-from tests.support.cluster_process import ClusterProcess
-from tests.support.target import Target
+from tests.support.clients.target import Target
+from tests.support.clusters.process import ClusterProcess
+from tests.support.tools import browser as browsers
 
 SETTLE_S = 8.0
 """The web UI backs off under continuous changes; after this time its request rate is steady."""

@@ -20,7 +20,7 @@ from kvstore.server.net.open_files import raise_limit
 from kvstore_bench.drivers.watchers import Watchers
 from kvstore_bench.machine import machine
 from kvstore_bench.usage import exact_cpu_time_s
-from tests.support.cluster_process import ClusterProcess, MemberProcess, wait_until
+from tests.support.clusters.process import ClusterProcess, MemberProcess, wait_until
 
 KEY = b"configuration"
 FLAGS = ("--election-timeout=10000",)

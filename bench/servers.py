@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from tests.support.cluster_process import KVSTORED
+from tests.support.clusters.process import KVSTORED
 
 BENCH_KVSTORED = replace(KVSTORED, environment={"KVSTORE_FAILPOINTS": ""})
 """The tests' server without failpoints, which add a file lookup to every fsync."""

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
-from tests.support.cluster_process import KVSTORED, Program
-from tests.support.etcd_process import etcd_program, needed_etcd
+from tests.support.clusters.etcd import etcd_program, needed_etcd
+from tests.support.clusters.process import KVSTORED, Program
 from tests.support.isolation import isolate_environment
 from tests.support.programs import TIER, need
 from tests.support.readme import ROOT

@@ -34,7 +34,7 @@ from kvstore.testing import KVSTORED, Program, wait_until
 from tests.compatibility import stored
 from tests.compatibility.contents import login
 from tests.compatibility.released import CLUSTER_VERSIONS, Release, released
-from tests.support.guide_machines import BIN, Machines, sections
+from tests.support.clusters.guide_machines import BIN, Machines, sections
 
 _MACHINES = (1, 2, 3)
 _PASSWORD = "a-password-to-look-for"

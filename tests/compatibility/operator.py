@@ -15,7 +15,7 @@ from kvstore.testing.ports import ReservedPorts
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
 from tests.compatibility.contents import login, opened
 from tests.compatibility.released import CLUSTER_VERSIONS, Release
-from tests.support.commands import ctl
+from tests.support.tools.commands import ctl
 
 ROOT = ("root", "of root")
 _TIMEOUT_S = 60.0

@@ -27,7 +27,7 @@ from kvstore_bench.workload import call_of
 from tests.compatibility import stored, test_backups
 from tests.compatibility.contents import contents, login, opened
 from tests.compatibility.released import RELEASED, Release, released
-from tests.support import cluster_process
+from tests.support.clusters import process as cluster_process
 from tests.support.readme import RELEASES, blocks
 
 PASSWORDS = {"root": "of root", "ada": "pässword", "bob": ""}

@@ -15,8 +15,8 @@ from kvstore.client import Client
 from kvstore.testing import KVSTORED, Cluster, Member, Program
 from kvstore.testing.waiting import wait_until
 from tests.compatibility.released import RELEASED, UNVERSIONED, released
-from tests.support import cluster_process
-from tests.support.cluster_process import READY_LINE, MemberProcess, Place
+from tests.support.clusters import process as cluster_process
+from tests.support.clusters.process import READY_LINE, MemberProcess, Place
 from tests.support.ports import free_ports
 
 _STEP_S = 120.0

@@ -23,12 +23,12 @@ from kvstore.backup.planning import Goal
 from kvstore.base.entropy import SystemEntropy
 from kvstore.ctl.commands import run
 from tests.e2e.backups import Place, hash_kv, wait_for_backup
-from tests.support.backup_lab import hash_of, restored
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
-from tests.support.commands import ctl
+from tests.support.clients.target import Target
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.restored import QUICK
 from tests.support.readme import RELEASES
-from tests.support.restored_clusters import QUICK
-from tests.support.target import Target
+from tests.support.simulated.backup_lab import hash_of, restored
+from tests.support.tools.commands import ctl
 
 SAMPLE = "continuous_backup.tar.xz"
 SAMPLES = [*Path(__file__).with_name("backups").iterdir(), *RELEASES.glob(f"*/{SAMPLE}")]

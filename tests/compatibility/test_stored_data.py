@@ -18,8 +18,8 @@ from tests.compatibility import stored
 from tests.compatibility.contents import Contents, Metadata, contents, login, opened
 from tests.compatibility.record import PASSWORDS
 from tests.compatibility.released import CLUSTER_VERSIONS
-from tests.support.commands import ctl
 from tests.support.readme import RELEASES
+from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
 

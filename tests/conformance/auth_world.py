@@ -3,7 +3,7 @@
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import auth_pb2, rpc_pb2
-from tests.support.any_rpc import AnyRpc, CallResult, Metadata
+from tests.support.clients.any_rpc import AnyRpc, CallResult, Metadata
 
 PASSWORD = "s3cret"
 READ, WRITE, READWRITE = (

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Sequence
 
 from tests.conformance.etcdctl_script import Step, masked
-from tests.support.ctl_zygote import CtlZygote
+from tests.support.tools.ctl_zygote import CtlZygote
 
 COMMAND_TIMEOUT_S = 20
 LEASE = re.compile(r"^lease ([0-9a-f]{8,16}) granted")

@@ -19,7 +19,7 @@ from tests.conformance.any_request.comparison import FLAGS, run_series, series, 
 from tests.conformance.any_request.differences import explained
 from tests.conformance.any_request.generator import Request
 from tests.conformance.any_request.servers import Server
-from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = pytest.mark.slow
 

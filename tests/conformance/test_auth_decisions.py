@@ -18,8 +18,8 @@ from tests.conformance.auth_world import (
     enable,
     token,
 )
-from tests.support.any_rpc import METHODS, AnyRpc, Metadata
-from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.clients.any_rpc import METHODS, AnyRpc, Metadata
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_process import Program
+from tests.support.clusters.process import Program
 from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]

@@ -10,9 +10,9 @@ import pytest
 from kvstore.client import Client, prefix
 from tests.conformance.etcdctl_script import Step, step
 from tests.conformance.etcdctl_session import run, transcript
-from tests.support.cluster_process import ClusterProcess, Program, wait_until
-from tests.support.ctl_zygote import CtlZygote
-from tests.support.etcd_process import etcd_tool
+from tests.support.clusters.etcd import etcd_tool
+from tests.support.clusters.process import ClusterProcess, Program, wait_until
+from tests.support.tools.ctl_zygote import CtlZygote
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

@@ -16,7 +16,7 @@ from kvstore_kube.kube_proxy.nftables import NfTables
 from kvstore_kube.kube_proxy.proxy import DataPlane
 from kvstore_kube.kube_proxy.relay import Relay
 from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule
-from tests.support.pod_networks import need_nftables
+from tests.support.containers.pod_networks import need_nftables
 
 _numbers = count(1)
 TIMEOUT_S = 10.0

@@ -19,9 +19,9 @@ from tests.conformance.differential.operations import OpenWatch, Operation, Unar
 from tests.conformance.differential.ranges import RangeGenerator
 from tests.conformance.differential.runner import Run
 from tests.conformance.differential.statistics import Statistics
-from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.clients.target import Target
+from tests.support.clusters.process import ClusterProcess, Program
 from tests.support.readme import ROOT
-from tests.support.target import Target
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow, pytest.mark.timeout(1800)]
 

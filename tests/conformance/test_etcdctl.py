@@ -6,8 +6,8 @@ import pytest
 
 from tests.conformance.etcdctl_script import SCRIPT
 from tests.conformance.etcdctl_session import transcript
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.etcd_process import etcd_tool
+from tests.support.clusters.etcd import etcd_tool
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

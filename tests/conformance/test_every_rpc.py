@@ -13,8 +13,8 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import auth_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
-from tests.support.any_rpc import METHODS, AnyRpc, CallResult
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clients.any_rpc import METHODS, AnyRpc, CallResult
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 

@@ -20,9 +20,9 @@ from kvstore.mvcc import meta as keyspace_meta
 from kvstore.server.restore.bolt_file import BoltFile
 from kvstore.server.restore.bolt_writer import KEY_BYTES_MAX, write_bolt_file
 from kvstore.server.restore.etcd_export import etcd_snapshot
-from tests.support.commands import ctl
-from tests.support.etcd_process import etcd_tool
-from tests.support.restored_clusters import restored_etcd
+from tests.support.clusters.etcd import etcd_tool
+from tests.support.clusters.restored import restored_etcd
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 

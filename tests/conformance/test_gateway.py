@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 from kvstore.rpc.gateway.routes import ROUTES
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]

@@ -13,8 +13,8 @@ from kvstore.mvcc.hash import HashResult
 from kvstore.mvcc.range import RangeQuery
 from kvstore.mvcc.store import Store
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import Program
-from tests.support.etcd_process import real_etcd
+from tests.support.clusters.etcd import real_etcd
+from tests.support.clusters.process import Program
 
 _LEASES = [7, 2**62]
 _KEYS = [b"a", b"a\x00", b"b", b"b/1", b"b/2", b"c\xff", b"\x00", b"k" * 480, b"k" * 2000]

@@ -14,10 +14,10 @@ from kvstore.apply.snapshot import CorruptSnapshot
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.server.restore.etcd_backup import fill_from_etcd
 from kvstore.wire.pb import auth_pb2, rpc_pb2
-from tests.support.any_rpc import AnyRpc, Metadata
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.commands import ctl
-from tests.support.etcd_process import etcd_tool, real_etcd
+from tests.support.clients.any_rpc import AnyRpc, Metadata
+from tests.support.clusters.etcd import etcd_tool, real_etcd
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

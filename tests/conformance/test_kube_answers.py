@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.kube_answers import differences, responses
-from tests.support.kube_process import kube_cluster
+from tests.support.kube.answers import differences, responses
+from tests.support.kube.process import kube_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_answers import differences
-from tests.support.kube_conversation import ISSUER, conversation, write_tokens
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube.answers import differences
+from tests.support.kube.conversation import ISSUER, conversation, write_tokens
+from tests.support.kube.real_apiserver import unverified
 
 pytestmark = pytest.mark.slow
 

@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_answers import differences
-from tests.support.kube_conversation import write_tokens
-from tests.support.kube_guards import Guards
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube.answers import differences
+from tests.support.kube.conversation import write_tokens
+from tests.support.kube.guards import Guards
+from tests.support.kube.real_apiserver import unverified
 
 RECORDING = Path(__file__).parent / "recorded" / "kube_guards_1_33.json.gz"
 

@@ -15,7 +15,7 @@ from kvstore_kube.scheduler.decision import decide
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
 from kvstore_kube.scheduler.preemption import preempt
-from tests.support.scheduling_states import NAMESPACES, SERVICE, State, drawn_state
+from tests.support.controllers.scheduling_states import NAMESPACES, SERVICE, State, drawn_state
 
 RECORDING = Path(__file__).parent / "recorded" / "kube_scheduling_1_33.json.gz"
 COUNT = 500

@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from kvstore_kube.testing import KubeCluster
-from tests.support import kube_specs
-from tests.support.kube_conversation import ADMIN, ISSUER, write_tokens
-from tests.support.kube_specs import OF_EACH_SERVER, Replay
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube import specs as kube_specs
+from tests.support.kube.conversation import ADMIN, ISSUER, write_tokens
+from tests.support.kube.real_apiserver import unverified
+from tests.support.kube.specs import OF_EACH_SERVER, Replay
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 

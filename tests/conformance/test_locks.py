@@ -8,8 +8,8 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2, v3election_pb2, v3lock_pb2
-from tests.support.any_rpc import AnyRpc, CallResult
-from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.clients.any_rpc import AnyRpc, CallResult
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

@@ -9,7 +9,7 @@ from typing import NamedTuple, Self
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 
 from kvstore_kube.kube_proxy.network_policy.ruleset import Ruleset, cleanup, closed, update
-from tests.support.network_policies import NODES, random_cluster
-from tests.support.pod_networks import need_nftables
+from tests.support.containers.network_policies import NODES, random_cluster
+from tests.support.containers.pod_networks import need_nftables
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
 APPLY_EACH = 'for script; do printf %s "$script" | nft -f - || exit; done; nft list ruleset'

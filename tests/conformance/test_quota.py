@@ -10,8 +10,8 @@ from google.protobuf.message import Message
 
 from kvstore.client import Client, Put
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.target import Outcome, Target
+from tests.support.clients.target import Outcome, Target
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

@@ -12,9 +12,9 @@ import pytest
 
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.auth_world import PASSWORD, build, enable
-from tests.support.any_rpc import AnyRpc
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.ctl_zygote import CtlZygote
+from tests.support.clients.any_rpc import AnyRpc
+from tests.support.clusters.process import ClusterProcess, Program
+from tests.support.tools.ctl_zygote import CtlZygote
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 pytestmark = pytest.mark.slow
 

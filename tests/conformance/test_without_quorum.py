@@ -9,8 +9,8 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import ClusterProcess, Program, wait_until
-from tests.support.target import Target
+from tests.support.clients.target import Target
+from tests.support.clusters.process import ClusterProcess, Program, wait_until
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

@@ -24,11 +24,11 @@ from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.mvcc import Store
 from kvstore.wire.pb import rpc_pb2
-from tests.support.backup_lab import hash_of
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess, wait_until
-from tests.support.commands import ctl
-from tests.support.target import Target
-from tests.support.writing_load import Outcomes, WritingLoad, check_members_agree
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import Outcomes, WritingLoad, check_members_agree
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess, wait_until
+from tests.support.simulated.backup_lab import hash_of
+from tests.support.tools.commands import ctl
 
 LOST_S_MAX = 5.0
 HEAP_BYTES_MAX = 600 * MIB

@@ -25,9 +25,9 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.client import Client, RpcError
 from kvstore.mvcc.store import Store
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess, wait_until
-from tests.support.target import Target
-from tests.support.writing_load import WritingLoad, check_members_agree
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import WritingLoad, check_members_agree
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess, wait_until
 
 _FILE_DAMAGES = ("flip", "cut", "zero", "remove")
 _DAMAGES = (*_FILE_DAMAGES, *_FILE_DAMAGES, "flip while running", "empty disk", "old image")

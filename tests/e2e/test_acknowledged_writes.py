@@ -9,7 +9,7 @@ import pytest
 
 from kvstore.server.restore.backup import summary
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 
 ROUNDS = 1000 if os.environ.get("KVSTORE_FULL") else 20
 

@@ -11,9 +11,9 @@ import pytest
 
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.auth_world import PASSWORD, auth, build, enable, token
-from tests.support.any_rpc import AnyRpc, Metadata
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.commands import ctl
+from tests.support.clients.any_rpc import AnyRpc, Metadata
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
 

@@ -16,8 +16,8 @@ from kvstore.client.calls import Call
 from kvstore.wire.pb import revisions_pb2
 from tests.e2e.backups import wait_for_backup
 from tests.e2e.test_ctl_history import at_terminal
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.commands import ctl
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
+from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
 

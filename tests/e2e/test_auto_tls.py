@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place
+from tests.support.clusters.process import KVSTORED, READY_LINE, MemberProcess, Place
 from tests.support.ports import free_ports
 
 pytestmark = pytest.mark.slow

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client, Compacted, prefix
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess
-from tests.support.commands import ctl
-from tests.support.etcd_process import etcd_tool
-from tests.support.target import Target
-from tests.support.writing_load import WritingLoad
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import WritingLoad
+from tests.support.clusters.etcd import etcd_tool
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

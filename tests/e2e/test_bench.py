@@ -23,9 +23,9 @@ from kvstore_bench.shapes import run as shapes
 from kvstore_bench.shapes.catalog import SHAPES
 from kvstore_bench.shapes.dataset import Dataset
 from kvstore_bench.workload import To, load_workloads
-from tests.support.cluster_process import KVSTORED as BREAKABLE
-from tests.support.cluster_process import ClusterProcess
-from tests.support.reports import report_in
+from tests.support.clusters.process import KVSTORED as BREAKABLE
+from tests.support.clusters.process import ClusterProcess
+from tests.support.tools.bench_reports import report_in
 
 pytestmark = pytest.mark.slow
 

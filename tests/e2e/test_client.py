@@ -35,8 +35,8 @@ from kvstore.client import (
     from_key,
     prefix,
 )
-from tests.support.cluster_process import ClusterProcess
-from tests.support.etcd_process import real_etcd
+from tests.support.clusters.etcd import real_etcd
+from tests.support.clusters.process import ClusterProcess
 
 pytestmark = [
     pytest.mark.slow,

@@ -50,8 +50,8 @@ from kvstore.client import (
     prefix,
 )
 from kvstore.client.contexts import Contexts
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program, wait_until
-from tests.support.tls_files import TlsFiles
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program, wait_until
+from tests.support.tls.files import TlsFiles
 
 pytestmark = [pytest.mark.slow]
 

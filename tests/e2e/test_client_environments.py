@@ -9,9 +9,9 @@ import pytest
 
 from kvstore.client import AsyncClient, Client, ConnectionFailed, Timing, Tls
 from tests.e2e.test_tls import Member
-from tests.support.cluster_process import READY_LINE
+from tests.support.clusters.process import READY_LINE
 from tests.support.own_network import run_in_own_network
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = pytest.mark.slow
 

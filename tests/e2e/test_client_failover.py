@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 
 from kvstore.client import AsyncClient, Client, Event, OutcomeUnknown, Timing, Unavailable, prefix
-from tests.support.cluster_process import ClusterProcess
-from tests.support.etcd_process import real_etcd
+from tests.support.clusters.etcd import real_etcd
+from tests.support.clusters.process import ClusterProcess
 
 pytestmark = [
     pytest.mark.slow,

@@ -16,8 +16,8 @@ import pytest
 
 from kvstore.client import AsyncClient, Client, Put, Timing, prefix
 from kvstore.testing import KVSTORED, Cluster, Member, Program, etcd, wait_until
-from tests.support.commands import ctl
-from tests.support.etcd_process import etcd_tool
+from tests.support.clusters.etcd import etcd_tool
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 PATIENT = Timing(timeout_s=120, keepalive_time_s=600)

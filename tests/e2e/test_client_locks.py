@@ -22,8 +22,8 @@ from kvstore.client import (
     WaitTimeout,
     prefix,
 )
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.etcd_process import etcd_tool, real_etcd
+from tests.support.clusters.etcd import etcd_tool, real_etcd
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
 from tests.support.readme import ROOT, blocks
 
 pytestmark = [pytest.mark.slow]

@@ -25,7 +25,7 @@ from kvstore.client import (
     prefix,
 )
 from tests.conftest import FULL
-from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.clusters.process import ClusterProcess, Program
 from tests.support.readme import ROOT, blocks
 
 pytestmark = pytest.mark.slow
@@ -229,7 +229,7 @@ def test_a_cache_of_100_000_keys_stays_within_twice_their_size_plus_50_mib(
 ) -> None:
     with ClusterProcess(candidate) as cluster:
         arguments = (cluster.endpoints[0], "100000", str(value_bytes))
-        printed = python("-m", "tests.support.cache_memory", *arguments)
+        printed = python("-m", "tests.support.clients.cache_memory", *arguments)
     size, before, loaded, relisted = map(int, printed.split())
     print(f"MiB: {size / MIB=:.0f} {before / MIB=:.0f} {loaded / MIB=:.0f} {relisted / MIB=:.0f}")
     assert relisted - before <= 2 * size + 50 * MIB

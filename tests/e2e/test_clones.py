@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import (
+from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
     ClusterProcess,
@@ -15,7 +15,7 @@ from tests.support.cluster_process import (
     wait_until,
 )
 from tests.support.ports import free_ports
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = [pytest.mark.slow]
 

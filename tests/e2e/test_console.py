@@ -12,10 +12,10 @@ import pytest
 from kvstore.client import EVERYTHING, Client, Put, prefix
 from tests.conftest import FULL
 from tests.e2e.test_authors import wait_for_version
-from tests.support import browser as browsers
-from tests.support.browser import Visit
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
-from tests.support.console import visit_by_kvstore_ui
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
+from tests.support.tools import browser as browsers
+from tests.support.tools.browser import Visit
+from tests.support.tools.console import visit_by_kvstore_ui
 
 pytestmark = [
     pytest.mark.slow,

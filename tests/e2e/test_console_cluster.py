@@ -16,10 +16,10 @@ from kvstore.base.ids import ClusterId
 from kvstore.raft.consensus import Membership
 from kvstore.transport.discovery import ClusterDescription
 from kvstore.transport.session import DESCRIBE_REQUEST, DESCRIPTION_KIND, control_frame
-from tests.support import browser as browsers
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess, wait_until
-from tests.support.console import shown_by_kvstore_ui
-from tests.support.tls_files import TlsFiles
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess, wait_until
+from tests.support.tls.files import TlsFiles
+from tests.support.tools import browser as browsers
+from tests.support.tools.console import shown_by_kvstore_ui
 
 pytestmark = pytest.mark.slow
 

@@ -13,9 +13,9 @@ import pytest
 from kvstore.cli.shell import Shell
 from kvstore.client import Client
 from kvstore.ctl.commands import run
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.commands import ctl
-from tests.support.terminal import Terminal
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.tools.commands import ctl
+from tests.support.tools.terminal import Terminal
 
 pytestmark = [pytest.mark.slow]
 

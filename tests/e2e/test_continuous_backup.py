@@ -16,10 +16,10 @@ from tests.e2e.backups import (
     metric,
     wait_for_backup,
 )
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.commands import ctl
-from tests.support.restored_clusters import QUICK
-from tests.support.target import Target
+from tests.support.clients.target import Target
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
+from tests.support.clusters.restored import QUICK
+from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
 

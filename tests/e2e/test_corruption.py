@@ -6,7 +6,7 @@ import time
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess, wait_until
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess, wait_until
 
 pytestmark = pytest.mark.slow
 

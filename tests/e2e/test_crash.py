@@ -5,14 +5,14 @@ import time
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import (
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import WritingLoad, check_members_agree
+from tests.support.clusters.process import (
     START_TIMEOUT_S,
     ClusterProcess,
     MemberProcess,
     Program,
 )
-from tests.support.target import Target
-from tests.support.writing_load import WritingLoad, check_members_agree
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from tests.support.cluster_process import ClusterProcess
-from tests.support.etcd_process import etcd_tool, real_etcd
+from tests.support.clusters.etcd import etcd_tool, real_etcd
+from tests.support.clusters.process import ClusterProcess
 from tests.support.readme import ROOT
 
 OURS = (sys.executable, "-m", "kvstore.cli.control")

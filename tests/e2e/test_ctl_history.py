@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.commands import ctl
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 from tests.support.readme import ROOT
-from tests.support.terminal import Terminal
+from tests.support.tools.commands import ctl
+from tests.support.tools.terminal import Terminal
 
 pytestmark = [pytest.mark.slow]
 

@@ -13,7 +13,7 @@ import pytest
 from kvstore.base.errors import NoLeader, ProposalTimedOut
 from kvstore.client import Client, prefix
 from kvstore.ctl.commands import run
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 
 pytestmark = [pytest.mark.slow]
 

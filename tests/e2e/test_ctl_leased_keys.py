@@ -8,7 +8,7 @@ from kvstore.cli.shell import Shell
 from kvstore.client import Client, prefix
 from kvstore.ctl.commands import run
 from kvstore.ctl.commands.mirrors import Mirror
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 
 pytestmark = pytest.mark.slow
 

@@ -19,9 +19,9 @@ import pytest
 from kvstore.client import Client, Put
 from kvstore.ctl.commands import root
 from kvstore.server.tls.certificates import authority, signed
-from tests.support.click_commands import commands
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.ctl_zygote import CtlZygote
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.tools.click_commands import commands
+from tests.support.tools.ctl_zygote import CtlZygote
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ from collections import deque
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.target import Pending, Target
+from tests.support.clients.target import Pending, Target
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import (
+from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
     ClusterProcess,

@@ -14,10 +14,10 @@ from random import Random
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import ClusterProcess, Program, wait_until
-from tests.support.loop_disk import LoopDisk, missing_for
-from tests.support.target import Outcome, Target
-from tests.support.writing_load import WritingLoad, check_members_agree
+from tests.support.clients.target import Outcome, Target
+from tests.support.clients.writing_load import WritingLoad, check_members_agree
+from tests.support.clusters.loop_disk import LoopDisk, missing_for
+from tests.support.clusters.process import ClusterProcess, Program, wait_until
 
 pytestmark = [
     pytest.mark.slow,

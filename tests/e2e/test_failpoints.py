@@ -7,8 +7,8 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import ClusterProcess, MemberProcess, Program, wait_until
-from tests.support.target import Pending, Stream, Target
+from tests.support.clients.target import Pending, Stream, Target
+from tests.support.clusters.process import ClusterProcess, MemberProcess, Program, wait_until
 
 pytestmark = [pytest.mark.slow]
 

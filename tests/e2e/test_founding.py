@@ -10,9 +10,9 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place, wait_until
+from tests.support.clusters.process import KVSTORED, READY_LINE, MemberProcess, Place, wait_until
 from tests.support.ports import free_ports
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = [pytest.mark.slow]
 

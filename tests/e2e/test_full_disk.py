@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
-from tests.support.target import Outcome, Target
+from tests.support.clients.target import Outcome, Target
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow]
 

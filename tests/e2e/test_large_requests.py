@@ -4,7 +4,7 @@ import grpc
 import pytest
 
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 
 
 @pytest.mark.slow

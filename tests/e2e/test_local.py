@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_process import wait_until
+from tests.support.clusters.process import wait_until
 from tests.support.ports import free_base_port
 
 BIN = Path(sys.executable).parent

@@ -16,7 +16,7 @@ from kvstore.local.topology import Topology
 from tests.support.ports import free_base_port
 
 ROOT = Path(__file__).resolve().parents[2]
-FAKE_MEMBER = (sys.executable, str(ROOT / "tests" / "support" / "fake_member.py"))
+FAKE_MEMBER = (sys.executable, str(ROOT / "tests" / "e2e" / "fake_member.py"))
 UP = """
 import sys
 from pathlib import Path

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.cluster_process import READY_LINE, ClusterProcess, MemberProcess, Program
+from tests.support.clusters.process import READY_LINE, ClusterProcess, MemberProcess, Program
 
 pytestmark = [pytest.mark.slow]
 

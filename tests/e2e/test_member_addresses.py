@@ -4,10 +4,10 @@ import pytest
 
 from kvstore.wire.pb import rpc_pb2
 from tests.e2e.test_membership import STEP_S, add, ids, put, until_healthy
-from tests.support.cluster_process import ClusterProcess, Program, wait_until
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import WritingLoad, check_members_agree
+from tests.support.clusters.process import ClusterProcess, Program, wait_until
 from tests.support.ports import free_ports
-from tests.support.target import Target
-from tests.support.writing_load import WritingLoad, check_members_agree
 
 pytestmark = [pytest.mark.slow]
 

@@ -9,14 +9,14 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import (
+from tests.support.clients.target import Outcome, Target
+from tests.support.clusters.process import (
     KVSTORED,
     ClusterProcess,
     MemberProcess,
     Program,
     wait_until,
 )
-from tests.support.target import Outcome, Target
 
 pytestmark = [pytest.mark.slow]
 

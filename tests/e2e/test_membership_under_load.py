@@ -9,9 +9,9 @@ import time
 import pytest
 
 from tests.e2e.test_membership import add, ids, remove
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.target import Target
-from tests.support.writing_load import WritingLoad, check_members_agree
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import WritingLoad, check_members_agree
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow]
 

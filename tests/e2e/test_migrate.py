@@ -10,9 +10,9 @@ from click.testing import CliRunner
 from kvstore.base.errors import AuthRevisionOld, Corrupt, Standby
 from kvstore.cli.migrate import migrate
 from kvstore.client import EVERYTHING, Client, Delete, Put, Txn, from_key, prefix
-from tests.support.etcd_process import real_etcd
-from tests.support.migrating import confirm, line_with, migrating, save, take_over, with_users
-from tests.support.restored_clusters import QUICK, restored_kvstore
+from tests.support.clusters.etcd import real_etcd
+from tests.support.clusters.restored import QUICK, restored_kvstore
+from tests.support.tools.migrating import confirm, line_with, migrating, save, take_over, with_users
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 

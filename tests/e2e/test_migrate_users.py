@@ -10,9 +10,9 @@ import pytest
 from kvstore.client import AsyncClient, Client, prefix
 from kvstore.migration.destination import Destination, MigrationFailed
 from kvstore.migration.users import UserCopier
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.migrating import save, take_over, with_users
-from tests.support.restored_clusters import QUICK, restored_kvstore
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.clusters.restored import QUICK, restored_kvstore
+from tests.support.tools.migrating import save, take_over, with_users
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client, prefix
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
-from tests.support.etcd_process import search_path
+from tests.support.clusters.etcd import search_path
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 from tests.support.readme import ROOT, blocks
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]

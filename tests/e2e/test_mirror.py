@@ -12,7 +12,7 @@ from kvstore.client import Client, Delete, Put
 from kvstore.client import prefix as prefix_of
 from kvstore.ctl.commands.mirrors import Mirror
 from kvstore.ctl.failure import Stop
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.own_network import run_in_own_network
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = [pytest.mark.slow]
 

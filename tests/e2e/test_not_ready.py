@@ -11,9 +11,9 @@ from kvstore.base.errors import Code, OutcomeUnknown
 from kvstore.client import AsyncClient, Client, Timing
 from kvstore.testing import Cluster
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import wait_until
-from tests.support.commands import ctl
-from tests.support.not_ready import first_member_restarted_without_peers
+from tests.support.clusters.not_ready import first_member_restarted_without_peers
+from tests.support.clusters.process import wait_until
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.guide_machines import BIN, Machines, sections
+from tests.support.clusters.guide_machines import BIN, Machines, sections
 
 SERVICE_UID = 61_234
 """An unprivileged user and group, which stand for the guide's `kvstore` account."""

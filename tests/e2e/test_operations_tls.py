@@ -21,9 +21,9 @@ from kvstore.base.trust import client_context
 from kvstore.cli.doctor_peers import accepts
 from kvstore.client import Client, OutcomeUnknown, Tls, prefix
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import wait_until
-from tests.support.guide_machines import BIN, Machines, sections
-from tests.support.tls_files import released_directory
+from tests.support.clusters.guide_machines import BIN, Machines, sections
+from tests.support.clusters.process import wait_until
+from tests.support.tls.files import released_directory
 
 pytestmark = [
     pytest.mark.slow,

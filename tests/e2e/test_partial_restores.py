@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import KVSTORED, READY_LINE, ClusterProcess, MemberProcess
-from tests.support.commands import ctl
-from tests.support.tls_files import TlsFiles
+from tests.support.clusters.process import KVSTORED, READY_LINE, ClusterProcess, MemberProcess
+from tests.support.tls.files import TlsFiles
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

@@ -6,8 +6,8 @@ import time
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.target import StreamEnded, StreamSilent, Target
+from tests.support.clients.target import StreamEnded, StreamSilent, Target
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow]
 

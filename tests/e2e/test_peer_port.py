@@ -9,7 +9,7 @@ import pytest
 
 from kvstore.transport.discovery import CannotDescribe, describe_cluster
 from tests.e2e.test_membership import STEP_S, ids
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program, wait_until
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -13,11 +13,11 @@ from kvstore.base.errors import TooManyRequests
 from kvstore.client import EVERYTHING, Client, ClusterVersionTooLow, RateLimit, Timing, Tls
 from kvstore.ctl.commands import run
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
-from tests.support.any_rpc import AnyRpc
-from tests.support.cluster_process import KVSTORED, READY_LINE, ClusterProcess, wait_until
-from tests.support.commands import ctl
-from tests.support.restored_clusters import QUICK, restored_kvstore
-from tests.support.tls_files import TlsFiles
+from tests.support.clients.any_rpc import AnyRpc
+from tests.support.clusters.process import KVSTORED, READY_LINE, ClusterProcess, wait_until
+from tests.support.clusters.restored import QUICK, restored_kvstore
+from tests.support.tls.files import TlsFiles
+from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
 

@@ -17,16 +17,16 @@ from kvstore.cli.doctor import doctor
 from kvstore.client import Client, LearnerNotReady, PermissionDenied, Timing, Tls, Unhealthy
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.testing import Cluster
-from tests.support.cluster_process import (
+from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
     ClusterProcess,
     MemberProcess,
     wait_until,
 )
-from tests.support.commands import ctl
-from tests.support.restored_clusters import restored_kvstore
-from tests.support.tls_files import TlsFiles
+from tests.support.clusters.restored import restored_kvstore
+from tests.support.tls.files import TlsFiles
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

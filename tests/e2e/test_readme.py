@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.etcd_process import search_path
+from tests.support.clusters.etcd import search_path
 from tests.support.ports import free_base_port
 from tests.support.readme import ROOT, Block, blocks, editions
 

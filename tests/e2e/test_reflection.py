@@ -16,8 +16,8 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
 
 import kvstore.wire.pb.reflection_v1alpha_pb2  # noqa: F401  # the same names, in the same process
 from kvstore.testing import Cluster
-from tests.support.any_rpc import METHODS
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clients.any_rpc import METHODS
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 
 pytestmark = pytest.mark.slow
 

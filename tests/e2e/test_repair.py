@@ -14,14 +14,14 @@ from click.testing import CliRunner
 from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.cli.doctor import doctor
 from kvstore.client import Client, prefix
-from tests.support.cluster_process import (
+from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
     ClusterProcess,
     MemberProcess,
     wait_until,
 )
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = [pytest.mark.slow]
 

@@ -19,9 +19,9 @@ import pytest
 
 from kvstore.client import AsyncClient, Client, Timing, prefix
 from kvstore.wire.pb import rpc_pb2
-from tests.support.any_rpc import AnyRpc
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program, wait_until
-from tests.support.etcd_process import etcd_program
+from tests.support.clients.any_rpc import AnyRpc
+from tests.support.clusters.etcd import etcd_program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -18,8 +18,8 @@ from kvstore.client import Client, RpcError
 from kvstore.ctl.past import revision_at
 from kvstore.ctl.session import Session
 from kvstore.ctl.settings import settings_from
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess
-from tests.support.commands import ctl
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

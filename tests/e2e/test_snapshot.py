@@ -5,9 +5,9 @@ import time
 import pytest
 
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from tests.support.cluster_process import ClusterProcess, MemberProcess, Program, wait_until
-from tests.support.target import Stream, Target
-from tests.support.writing_load import WritingLoad, check_members_agree
+from tests.support.clients.target import Stream, Target
+from tests.support.clients.writing_load import WritingLoad, check_members_agree
+from tests.support.clusters.process import ClusterProcess, MemberProcess, Program, wait_until
 
 pytestmark = [pytest.mark.slow]
 

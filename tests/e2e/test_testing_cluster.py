@@ -24,8 +24,8 @@ from kvstore.testing import (
 )
 from kvstore.testing.member_clock import libfaketime
 from kvstore.testing.plugin import _healed
-from tests.support.commands import ctl
 from tests.support.programs import missing
+from tests.support.tools.commands import ctl
 
 pytestmark = [pytest.mark.slow]
 

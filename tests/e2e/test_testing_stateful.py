@@ -13,9 +13,9 @@ from kvstore.client import Tls
 from kvstore.testing import Cluster
 from kvstore.testing.stateful import SETTINGS, ConsistencyTest, NothingJudged, run_consistency_test
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place
+from tests.support.clusters.process import KVSTORED, READY_LINE, MemberProcess, Place
 from tests.support.ports import free_ports
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = [pytest.mark.slow]
 

@@ -25,8 +25,8 @@ from kvstore.testing.stateful import (
     Target,
     run_consistency_test,
 )
-from tests.support.busy_workers import ACTIONS, BusyWorkers
-from tests.support.faulty_store import faulty_store
+from tests.support.clients.busy_workers import ACTIONS, BusyWorkers
+from tests.support.clients.faulty_store import faulty_store
 
 pytestmark = [pytest.mark.slow]
 

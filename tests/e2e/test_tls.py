@@ -19,11 +19,11 @@ from kvstore.local.removal import query_membership
 from kvstore.local.topology import Topology
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.auth_world import build, enable, token
-from tests.support.any_rpc import AnyRpc
-from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place, Program
-from tests.support.kube_process import KubeClient, api_server
+from tests.support.clients.any_rpc import AnyRpc
+from tests.support.clusters.process import KVSTORED, READY_LINE, MemberProcess, Place, Program
+from tests.support.kube.process import KubeClient, api_server
 from tests.support.ports import free_base_port, free_ports
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = pytest.mark.slow
 

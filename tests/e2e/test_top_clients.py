@@ -10,11 +10,11 @@ import sys
 import pytest
 
 from kvstore.client import AuthenticationFailed, Client, PermissionDenied, RpcError, Tls, prefix
-from tests.support import browser as browsers
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.commands import ctl
-from tests.support.terminal import Terminal
-from tests.support.tls_files import GOOD_HOST, TlsFiles
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
+from tests.support.tls.files import GOOD_HOST, TlsFiles
+from tests.support.tools import browser as browsers
+from tests.support.tools.commands import ctl
+from tests.support.tools.terminal import Terminal
 
 pytestmark = pytest.mark.slow
 

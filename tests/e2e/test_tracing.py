@@ -10,7 +10,7 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_serv
 
 from kvstore.client import Client
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ import pytest
 
 from kvstore.base.errors import SpaceExceeded
 from kvstore.client import Client
-from tests.support import browser as browsers
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.tools import browser as browsers
 
 pytestmark = pytest.mark.slow
 

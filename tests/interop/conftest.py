@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support.cluster_process import Program
-from tests.support.etcd_process import etcd_tool
+from tests.support.clusters.etcd import etcd_tool
+from tests.support.clusters.process import Program
 
 _ROWS = pytest.StashKey[list[str]]()
 

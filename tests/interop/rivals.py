@@ -16,8 +16,8 @@ from google.protobuf.message import Message
 
 from kvstore.client import Client
 from kvstore.wire.pb import v3election_pb2, v3lock_pb2
-from tests.support.any_rpc import AnyRpc
-from tests.support.etcd_process import etcd_tool
+from tests.support.clients.any_rpc import AnyRpc
+from tests.support.clusters.etcd import etcd_tool
 
 GO_PROGRAM = os.environ.get("KVSTORE_GO_CONCURRENCY", "")
 PATIENCE_S = 60

@@ -14,9 +14,9 @@ from kvstore_kube.apiserver.registry.rules import shape_of
 from kvstore_kube.apiserver.request.bodies import parse
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.resource import Kind
-from tests.support.kube_recording import Proxy, connection_to, serving
-from tests.support.kube_specs import Replay, Specs, Step, value_of
-from tests.support.real_kube_apiserver import TOKEN
+from tests.support.kube.real_apiserver import TOKEN
+from tests.support.kube.recording import Proxy, connection_to, serving
+from tests.support.kube.specs import Replay, Specs, Step, value_of
 
 NAMES = Path(__file__).with_name("kube_specs.txt")
 SECONDS_MAX = 20.0

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
-from tests.support.kube_nodes import NAMESPACE, local, nodes_cluster, until
-from tests.support.kubectl import Kubectl, kubectl_or_skip
-from tests.support.oci_images import archive, base
+from tests.support.containers.oci_images import archive, base
+from tests.support.kube.kubectl import Kubectl, kubectl_or_skip
+from tests.support.kube.nodes import NAMESPACE, local, nodes_cluster, until
 
 pytestmark = [
     pytest.mark.skipif(

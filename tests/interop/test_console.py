@@ -5,9 +5,9 @@ import os
 import pytest
 
 from tests.interop.conftest import RealEtcd
-from tests.support import browser as browsers
-from tests.support.cluster_process import ClusterProcess
-from tests.support.console import visit_by_kvstore_ui
+from tests.support.clusters.process import ClusterProcess
+from tests.support.tools import browser as browsers
+from tests.support.tools.console import visit_by_kvstore_ui
 
 pytestmark = [
     pytest.mark.etcd,

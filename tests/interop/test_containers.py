@@ -15,9 +15,9 @@ from kubernetes.client import CoreV1Api
 from kubernetes.config import new_client_from_config
 
 from kvstore_kube.launcher.companion import port_of
-from tests.support.container_cluster import Cluster, output, push_nginx
-from tests.support.kube_nodes import close_client, processes, until
-from tests.support.oci_images import Registry, archive, base, program, running_registry
+from tests.support.containers.cluster import Cluster, output, push_nginx
+from tests.support.containers.oci_images import Registry, archive, base, program, running_registry
+from tests.support.kube.nodes import close_client, processes, until
 
 pytestmark = [
     pytest.mark.skipif(not os.environ.get("KVSTORE_OWN_NETWORK"), reason="run by containers.sh"),

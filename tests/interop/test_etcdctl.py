@@ -9,7 +9,7 @@ from tests.conformance.etcdctl_session import transcript
 from tests.interop.conftest import RealEtcd, Table
 from tests.interop.format_script import FORMAT_SCRIPT
 from tests.interop.masks import differing, masked_transcript
-from tests.support.cluster_process import ClusterProcess, Program
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

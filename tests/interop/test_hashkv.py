@@ -9,8 +9,8 @@ import pytest
 
 from kvstore.wire.pb import rpc_pb2
 from tests.interop.conftest import RealEtcd, Table
-from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.target import Target
+from tests.support.clients.target import Target
+from tests.support.clusters.process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

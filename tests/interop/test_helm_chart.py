@@ -18,11 +18,11 @@ import pytest
 from kvstore.check import Verdict, check
 from kvstore.client import Client, OutcomeUnknown, Timing, Tls, Unavailable
 from kvstore.testing import RecordingClient, SharedRecorder
-from tests.support.kube_nodes import NAMESPACE, NodesCluster, is_ready, nodes_cluster, until
-from tests.support.kube_process import KubeClient
-from tests.support.kubectl import Kubectl, kubectl_or_skip
+from tests.support.containers.store_image import store_image
+from tests.support.kube.kubectl import Kubectl, kubectl_or_skip
+from tests.support.kube.nodes import NAMESPACE, NodesCluster, is_ready, nodes_cluster, until
+from tests.support.kube.process import KubeClient
 from tests.support.readme import ROOT
-from tests.support.store_image import store_image
 
 pytestmark = [
     pytest.mark.skipif(

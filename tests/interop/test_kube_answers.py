@@ -14,11 +14,11 @@ from tests.conformance.test_kube_answers import RECORDING
 from tests.conformance.test_kube_conversation import RECORDING as CONVERSATION
 from tests.conformance.test_kube_guards import RECORDING as GUARDS
 from tests.conformance.test_kube_roles import RECORDING as ROLES
-from tests.support.etcd_process import real_etcd
-from tests.support.kube_answers import default_roles, responses
-from tests.support.kube_conversation import conversation, write_tokens
-from tests.support.kube_guards import Guards
-from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
+from tests.support.clusters.etcd import real_etcd
+from tests.support.kube.answers import default_roles, responses
+from tests.support.kube.conversation import conversation, write_tokens
+from tests.support.kube.guards import Guards
+from tests.support.kube.real_apiserver import TOKEN, real_api_server, unverified
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 

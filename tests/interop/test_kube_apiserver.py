@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.kube.real_apiserver import TOKEN, real_api_server
 from tests.support.ports import free_base_port
-from tests.support.real_kube_apiserver import TOKEN, real_api_server
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 COUNT = 1000

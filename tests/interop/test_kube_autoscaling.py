@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kube_nodes import nodes_cluster, until
-from tests.support.kubectl import kubectl_or_skip
+from tests.support.kube.kubectl import kubectl_or_skip
+from tests.support.kube.nodes import nodes_cluster, until
 from tests.support.readme import ROOT, blocks
 
 pytestmark = [

@@ -12,8 +12,8 @@ import pytest
 
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_process import KubeClient
-from tests.support.real_control_plane import running
+from tests.support.kube.process import KubeClient
+from tests.support.kube.real_control_plane import running
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 WAIT_S = 120.0

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.kube_process import api_server
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.kube.process import api_server
 
 PROGRAM = os.environ.get("KVSTORE_KUBE_INFORMER", "")
 

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kube_scenario import (
+from tests.support.containers.pod_networks import need_pod_networks
+from tests.support.kube.mixed_cluster import around_a_real_api_server, with_real_controllers
+from tests.support.kube.scenario import (
     a_claim_keeps_what_a_pod_wrote,
     a_rolling_update_under_load_fails_no_request_though_components_die,
     pods_run_are_reached_by_their_service_and_replaced,
 )
-from tests.support.mixed_cluster import around_a_real_api_server, with_real_controllers
-from tests.support.pod_networks import need_pod_networks
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES")
 pytestmark = [

@@ -15,9 +15,9 @@ from kvstore_kube.apiserver.request.negotiation import JSON, PROTOBUF
 from kvstore_kube.kube_api.protobuf import MAGIC
 from tests.e2e.kube.test_protections import *  # noqa: F403  # the tests, which get the `api` below
 from tests.e2e.kube.test_protections import admin, protected_server, stand_in
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.kube_encryption import PROVIDERS, RECORDED, write_config
-from tests.support.real_kube_apiserver import real_api_server
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
+from tests.support.kube.encryption import PROVIDERS, RECORDED, write_config
+from tests.support.kube.real_apiserver import real_api_server
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 PROGRAM = Path(BINARIES, "kube-apiserver")

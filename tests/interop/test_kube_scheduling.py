@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.test_kube_scheduling import COUNT, RECORDING
-from tests.support.real_kube_scheduler import real_scheduler
-from tests.support.scheduling_states import drawn_state
+from tests.support.controllers.scheduling_states import drawn_state
+from tests.support.kube.real_scheduler import real_scheduler
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.interop.spec_recorder import record
-from tests.support import kube_specs
-from tests.support.etcd_process import real_etcd
-from tests.support.kube_specs import OF_EACH_SERVER, Replay
-from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
+from tests.support.clusters.etcd import real_etcd
+from tests.support.kube import specs as kube_specs
+from tests.support.kube.real_apiserver import TOKEN, real_api_server, unverified
+from tests.support.kube.specs import OF_EACH_SERVER, Replay
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 

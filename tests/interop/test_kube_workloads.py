@@ -6,8 +6,8 @@ import pytest
 
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.testing import KubeCluster
-from tests.support.cluster_process import wait_until
-from tests.support.kube_process import KubeClient
+from tests.support.clusters.process import wait_until
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.skipif(
     not os.environ.get("KVSTORE_INTEROP"), reason="run by tests/interop/scripts/kube_workloads.sh"

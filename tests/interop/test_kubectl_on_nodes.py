@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kube_nodes import (
+from tests.support.kube.kubectl import Kubectl, kubectl_program
+from tests.support.kube.nodes import (
     NAMESPACE,
     NodesCluster,
     deployment,
@@ -17,7 +18,6 @@ from tests.support.kube_nodes import (
     replication_controller,
     until,
 )
-from tests.support.kubectl import Kubectl, kubectl_program
 
 PROGRAM = kubectl_program()
 pytestmark = [

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import kube_recording
-from tests.support.etcd_process import real_etcd
-from tests.support.kubectl_story import NAMES, STORIES, recording_of, run_story
-from tests.support.real_kube_apiserver import real_api_server
+from tests.support.clusters.etcd import real_etcd
+from tests.support.kube import recording as kube_recording
+from tests.support.kube.kubectl_story import NAMES, STORIES, recording_of, run_story
+from tests.support.kube.real_apiserver import real_api_server
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 

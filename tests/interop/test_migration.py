@@ -17,14 +17,14 @@ from kvstore.client import EVERYTHING, Client, Put, RpcError, prefix
 from kvstore.client.endpoints import Timing
 from tests.conformance.test_export import status_of
 from tests.conformance.test_import import protect, responses_of, token, write_history
-from tests.support.any_rpc import AnyRpc
-from tests.support.cluster_process import ClusterProcess, Program, wait_until
-from tests.support.commands import ctl
-from tests.support.etcd_process import real_etcd
-from tests.support.migrating import Forwarder, confirm, line_with, migrating, save
-from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
-from tests.support.restored_clusters import QUICK, restored_etcd, restored_kvstore
-from tests.support.tls_files import TlsFiles
+from tests.support.clients.any_rpc import AnyRpc
+from tests.support.clusters.etcd import real_etcd
+from tests.support.clusters.process import ClusterProcess, Program, wait_until
+from tests.support.clusters.restored import QUICK, restored_etcd, restored_kvstore
+from tests.support.kube.real_apiserver import TOKEN, real_api_server, unverified
+from tests.support.tls.files import TlsFiles
+from tests.support.tools.commands import ctl
+from tests.support.tools.migrating import Forwarder, confirm, line_with, migrating, save
 
 pytestmark = pytest.mark.skipif(
     "KVSTORE_KUBERNETES" not in os.environ, reason="run by tests/interop/scripts/migration.sh"

@@ -8,7 +8,7 @@ import pytest
 
 from kvstore.testing import Cluster
 from tests.interop.conftest import RealEtcd
-from tests.support.not_ready import first_member_restarted_without_peers
+from tests.support.clusters.not_ready import first_member_restarted_without_peers
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 

@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.kube_api.yaml_text import load_yaml
-from tests.support.kube_nodes import local, processes, until
-from tests.support.kube_process import KubeClient, Response
+from tests.support.kube.nodes import local, processes, until
+from tests.support.kube.process import KubeClient, Response
 from tests.support.ports import free_base_port
 from tests.support.readme import ROOT
 

@@ -24,12 +24,12 @@ from tests.e2e.backups import (
     metric,
     wait_for_backup,
 )
-from tests.support.backup_targets import check_target
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.commands import ctl
+from tests.support.clients.target import Target
+from tests.support.clients.writing_load import WritingLoad
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
 from tests.support.ports import free_ports
-from tests.support.target import Target
-from tests.support.writing_load import WritingLoad
+from tests.support.storage.backup_targets import check_target
+from tests.support.tools.commands import ctl
 
 WEED = os.environ.get("KVSTORE_WEED", "")
 pytestmark = [

@@ -34,11 +34,11 @@ from kvstore.lease.standby import MARKER
 from kvstore.migration.destination import Destination, MigrationFailed
 from kvstore.migration.migration import Migration, Options
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import READY_LINE, ClusterProcess, wait_until
-from tests.support.commands import ctl
-from tests.support.etcd_process import etcd_tool, real_etcd
-from tests.support.migrating import Forwarder, confirm, line_with, migrating, save
-from tests.support.restored_clusters import QUICK, restored_etcd, restored_kvstore
+from tests.support.clusters.etcd import etcd_tool, real_etcd
+from tests.support.clusters.process import READY_LINE, ClusterProcess, wait_until
+from tests.support.clusters.restored import QUICK, restored_etcd, restored_kvstore
+from tests.support.tools.commands import ctl
+from tests.support.tools.migrating import Forwarder, confirm, line_with, migrating, save
 
 pytestmark = pytest.mark.skipif(
     "KVSTORE_KUBERNETES" not in os.environ, reason="run by tests/interop/scripts/migration.sh"

@@ -14,7 +14,7 @@ from kvstore.testing import KVSTORED, Cluster, etcd, wait_until
 from kvstore.testing.ports import ReservedPorts
 from tests.e2e.test_tls import Member
 from tests.support.readme import ROOT, blocks
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 TORCH = os.environ.get("KVSTORE_TORCH")
 """The `bin` directory of an environment that has PyTorch and kvstore."""

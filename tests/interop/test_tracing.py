@@ -12,9 +12,9 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 from tests.support.ports import free_ports
-from tests.support.terminal import Terminal
+from tests.support.tools.terminal import Terminal
 
 pytestmark = pytest.mark.skipif(
     not os.environ.get("KVSTORE_OTEL_TUI"), reason="run by tests/interop/scripts/tracing.sh"

@@ -5,7 +5,7 @@ from hypothesis import settings
 
 from kvstore.testing import KVSTORED, Cluster, etcd
 from kvstore.testing.stateful import SETTINGS, run_consistency_test
-from tests.support.busy_workers import ACTIONS, BusyWorkersUnderFaults
+from tests.support.clients.busy_workers import ACTIONS, BusyWorkersUnderFaults
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow, pytest.mark.timeout(900)]
 

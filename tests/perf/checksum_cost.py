@@ -18,8 +18,8 @@ from google.protobuf.message import Message
 from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.version import form
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess
-from tests.support.target import Target
+from tests.support.clients.target import Target
+from tests.support.clusters.process import KVSTORED, ClusterProcess, MemberProcess
 
 _PAIRS = 20
 

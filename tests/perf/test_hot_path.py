@@ -21,7 +21,7 @@ import pytest
 from kvstore.wire.http2 import connection, fast
 from kvstore.wire.http2.stream import Stream
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import HotPath
+from tests.support.rpc.hot_path import HotPath
 
 BATCH = 64
 ROUNDS = 6

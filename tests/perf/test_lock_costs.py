@@ -8,7 +8,7 @@ import pytest
 
 from kvstore.client import AsyncClient, AsyncLock
 from tests.conftest import FULL
-from tests.support.virtual_store import VirtualStore, simulate
+from tests.support.simulated.virtual_store import VirtualStore, simulate
 
 pytestmark = [pytest.mark.slow]
 MANY = 1000 if FULL else 150

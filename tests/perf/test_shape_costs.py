@@ -18,8 +18,8 @@ from kvstore.rpc.list_reply import KEPT_BYTES_MAX, SHORT_BYTES_MAX
 from kvstore_bench.shapes.catalog import SHAPES, Kind
 from kvstore_bench.shapes.dataset import DIRECTORY_KEYS, GROUP_KEYS, Dataset, Prefix
 from kvstore_bench.shapes.session import LARGE_VALUE, Session, digest
-from tests.support.kernel import built_kernel
-from tests.support.page_meter import PageMeter
+from tests.perf.page_meter import PageMeter
+from tests.support.rpc.kernel import built_kernel
 
 pytestmark = pytest.mark.slow
 

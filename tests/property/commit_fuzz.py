@@ -14,7 +14,7 @@ from kvstore.backend.replaced_pages import verify_replaced
 from kvstore.backend.schema import KEYS, REVISIONS
 from kvstore.base.limits import GIB
 from kvstore.kernel import Cause, Native
-from tests.support import kernel
+from tests.support.rpc import kernel
 
 _KEYS = 600
 _COMMITS = 16

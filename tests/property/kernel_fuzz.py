@@ -42,8 +42,8 @@ from kvstore.mvcc.revision import encode_revision
 from kvstore.mvcc.scan import select
 from kvstore.mvcc.selection import ALL_KEYS, CREATE, LEASE, MOD, NOW, VERSION, Output, Selection
 from tests.property.commit_fuzz import follow_commits
-from tests.support import kernel
-from tests.support.keyspace import EVERYTHING
+from tests.support.rpc import kernel
+from tests.support.storage.keyspace import EVERYTHING
 from tools import build_kernel
 
 _TREES = (REVISIONS, KEYS, Tree.LONG_KEYS)

@@ -24,7 +24,7 @@ from kvstore.lease.standby import MARKER, set_standby
 from kvstore.mvcc import authors
 from kvstore.mvcc.author_search import AuthorSearch
 from kvstore.wire.pb import rpc_pb2
-from tests.support.backup_lab import hash_of
+from tests.support.simulated.backup_lab import hash_of
 
 KEYS = [b"a", b"ab", b"b", b"c", b"d" * 600, *(b"rare %d" % number for number in range(20))]
 USERS = ["ann", "lease expired", "\x1b[2J<b>", "é" * 200]

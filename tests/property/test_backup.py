@@ -13,7 +13,7 @@ from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION
 from kvstore.base.limits import GIB, Limits
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.backup_lab import BackupLab, problems, restored
+from tests.support.simulated.backup_lab import BackupLab, problems, restored
 
 pytestmark = pytest.mark.slow
 

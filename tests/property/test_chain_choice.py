@@ -18,7 +18,7 @@ from kvstore.backup.resuming import Survey, origin_of
 from kvstore.backup.source import Source
 from kvstore.base.etcd_ids import restored_cluster_id
 from kvstore.base.ids import ClusterId
-from tests.support.backup_lab import MemoryTarget
+from tests.support.simulated.backup_lab import MemoryTarget
 
 pytestmark = pytest.mark.slow
 

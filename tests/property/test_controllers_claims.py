@@ -11,9 +11,9 @@ from kvstore_kube.controllers.workloads.stateful_set import StatefulSetControlle
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject
-from tests.support.kube_chaos import chaos, pod_template, settle
-from tests.support.kube_collector import FollowingCollector
-from tests.support.kube_world import World
+from tests.support.controllers.chaos import chaos, pod_template, settle
+from tests.support.controllers.collector import FollowingCollector
+from tests.support.controllers.world import World
 
 FOLLOWED = (STATEFUL_SETS, PODS, PERSISTENT_VOLUME_CLAIMS)
 STRANGER = "default/data-db-9"

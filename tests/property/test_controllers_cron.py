@@ -32,8 +32,8 @@ from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.times import timestamp
-from tests.support.kube_objects import pod
-from tests.support.kube_world import World
+from tests.support.controllers.objects import pod
+from tests.support.controllers.world import World
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 12, deadline=None)
 

@@ -23,9 +23,9 @@ from kvstore_kube.informer.resources import (
 )
 from kvstore_kube.kube_api.accessors import is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, string_at
-from tests.support.kube_chaos import chaos, pod_template, settle
-from tests.support.kube_objects import node
-from tests.support.kube_world import World
+from tests.support.controllers.chaos import chaos, pod_template, settle
+from tests.support.controllers.objects import node
+from tests.support.controllers.world import World
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 12, deadline=None)
 

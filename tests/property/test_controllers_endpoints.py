@@ -13,7 +13,7 @@ from kvstore_kube.controllers.network.endpoint_slices import EndpointSliceContro
 from kvstore_kube.controllers.network.endpoints import EndpointsController
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, ENDPOINTS, PODS, SERVICES
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.world import World, set_pod_status
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 15, deadline=None)
 SERVICE: JsonObject = {

@@ -16,8 +16,8 @@ from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.accessors import condition, is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from tests.property.test_controllers_jobs import job, make_world, the_job
-from tests.support.kube_chaos import chaos
-from tests.support.kube_world import World
+from tests.support.controllers.chaos import chaos
+from tests.support.controllers.world import World
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 12, deadline=None)
 Ends = Callable[[int], int]

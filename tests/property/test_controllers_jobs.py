@@ -16,8 +16,8 @@ from kvstore_kube.informer.resources import JOBS, PODS
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.accessors import has_condition, is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
-from tests.support.kube_chaos import chaos
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.chaos import chaos
+from tests.support.controllers.world import World, set_pod_status
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 12, deadline=None)
 

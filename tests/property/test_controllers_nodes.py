@@ -15,9 +15,9 @@ from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.accessors import condition, is_deleting
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.times import timestamp
-from tests.support.kube_chaos import active_pods, pod_template
-from tests.support.kube_objects import node
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.chaos import active_pods, pod_template
+from tests.support.controllers.objects import node
+from tests.support.controllers.world import World, set_pod_status
 
 SCENARIOS = settings(max_examples=100 if os.environ.get("KVSTORE_FULL") else 8, deadline=None)
 UNREACHABLE = "node.kubernetes.io/unreachable"

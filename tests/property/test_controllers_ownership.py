@@ -25,8 +25,8 @@ from kvstore_kube.informer.resources import (
 from kvstore_kube.kube_api.accessors import uid_of
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_collector import FollowingCollector
-from tests.support.kube_world import World
+from tests.support.controllers.collector import FollowingCollector
+from tests.support.controllers.world import World
 
 FULL = bool(os.environ.get("KVSTORE_FULL"))
 SCENARIOS = settings(max_examples=300 if FULL else 20, deadline=None)

@@ -18,8 +18,8 @@ from kvstore_kube.informer.resources import DEPLOYMENTS, PODS, REPLICA_SETS
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.accessors import is_deleting, uid_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, member, object_at, string_at
-from tests.support.kube_chaos import active_pods, chaos, pod_template, settle
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.chaos import active_pods, chaos, pod_template, settle
+from tests.support.controllers.world import World, set_pod_status
 
 SCENARIOS = settings(max_examples=500 if os.environ.get("KVSTORE_FULL") else 15, deadline=None)
 

@@ -27,8 +27,8 @@ from kvstore_kube.informer.resources import (
     STORAGE_CLASSES,
 )
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
-from tests.support.kube_objects import pod
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.objects import pod
+from tests.support.controllers.world import World, set_pod_status
 
 EXAMPLES = 300 if os.environ.get("KVSTORE_FULL") else 40
 

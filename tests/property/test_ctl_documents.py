@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from kvstore.ctl.documents.conversion import read, written
 from kvstore.ctl.documents.entries import InvalidDocument, Options, old_bytes
-from tests.support.old_exports import old_export
+from tests.property.old_exports import old_export
 
 ENCODED = st.binary(max_size=8).map(lambda data: b"base64:" + base64.b64encode(data))
 TRICKY = st.lists(

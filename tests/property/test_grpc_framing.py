@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from kvstore.wire.grpc.framing import BadMessage, MessageReader
 from kvstore.wire.grpc.metadata import BadMetadata, metadata_of, percent_encoded, timeout_s
-from tests.support.http2_pair import message
+from tests.support.rpc.http2_pair import message
 
 MESSAGES = st.lists(st.tuples(st.binary(max_size=50), st.booleans()), max_size=6)
 

@@ -24,7 +24,7 @@ from kvstore.wire.http2.frames import (
     settings_frame,
     window_update_frame,
 )
-from tests.support.http2_pair import (
+from tests.support.rpc.http2_pair import (
     EchoService,
     grpc_headers,
     http_headers,

@@ -4,7 +4,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, invariant, rule
 
-from tests.support.http2_pair import Http2Pair, Response, grpc_headers, message
+from tests.support.rpc.http2_pair import Http2Pair, Response, grpc_headers, message
 
 _SLOW_WINDOW, _SLOW_BYTES_MAX = 1, 200
 """With a one-byte window each byte takes a round trip, so few are sent."""

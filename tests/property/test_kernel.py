@@ -19,8 +19,8 @@ from kvstore.mvcc.layout import TOMBSTONE
 from kvstore.mvcc.long_values import head_bytes_max
 from kvstore.mvcc.range import RangeQuery, SortOrder, joined_range
 from tests.property import kernel_fuzz
-from tests.support import kernel
-from tests.support.keyspace import EVERYTHING
+from tests.support.rpc import kernel
+from tests.support.storage.keyspace import EVERYTHING
 
 pytestmark = pytest.mark.slow  # the first test compiles the kernel
 
@@ -55,7 +55,7 @@ def test_both_checksums_equal_the_librarys_around_every_boundary():
 
 def test_a_sigbus_outside_the_kernel_still_ends_the_process():
     program = (
-        "import signal, resource, tests.support.kernel as kernel\n"
+        "import signal, resource, tests.support.rpc.kernel as kernel\n"
         "kernel.built_kernel(); resource.setrlimit(resource.RLIMIT_CORE, (0, 0))\n"
         "signal.raise_signal(signal.SIGBUS)"
     )

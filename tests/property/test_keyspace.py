@@ -33,7 +33,7 @@ from kvstore.mvcc.range import RangeQuery, RangeResult, run_range
 from kvstore.mvcc.read_view import ReadView
 from kvstore.mvcc.store import Store
 from kvstore.simulation.oracle import with_previous
-from tests.support.keyspace_model import KeyspaceModel
+from tests.property.keyspace_model import KeyspaceModel
 
 _LONG = b"k" * 480
 _STEMS = [

@@ -13,7 +13,7 @@ from kvstore_kube.kube_api.decoding import decoded
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import Form, Schema, definition
-from tests.support.schema_values import values
+from tests.property.schema_values import values
 
 
 @st.composite

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from kvstore_kube.apiserver.authorization.rbac import Action
 from kvstore_kube.apiserver.request.user import User
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 NAMES = "abcde"
 NAME = st.sampled_from(NAMES)

@@ -10,7 +10,7 @@ import pytest
 from kvstore_kube.kube_proxy.network_policy.peers import current_pods, dns_pod
 from kvstore_kube.kube_proxy.network_policy.ruleset import closed, compiled
 from tests.conftest import FULL
-from tests.support.network_policies import (
+from tests.support.containers.network_policies import (
     NODES,
     OUTSIDE,
     POD_ADDRESSES,

@@ -34,7 +34,7 @@ from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import GIB, KIB, Limits
 from kvstore.simulation.fakes.disk import SECTOR, SimDisk
 from kvstore.wal import WalIdentity, WriteAheadLog
-from tests.support.data_files import trusted_by_former_versions
+from tests.support.storage.data_files import trusted_by_former_versions
 
 PAGE = 4096
 IMAGES = int(os.environ.get("KVSTORE_POWER_CUTS", "24"))

@@ -24,11 +24,11 @@ from kvstore.base.limits import Limits
 from kvstore.mvcc import RangeQuery, decode_key_value
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
+from tests.property.power_cut_keyspaces import PowerCutKeyspaces, small_data_files
 from tests.simulation.members.calls import CallResult
-from tests.support.keyspace import EVERYTHING
-from tests.support.power_cut_keyspaces import PowerCutKeyspaces, small_data_files
 from tests.support.readme import ROOT
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
+from tests.support.storage.keyspace import EVERYTHING
 
 CUTS_PER_WORLD = 12
 KINDS = (("a member alone", 1, True), ("one of three", 3, False), ("all three at once", 3, True))

@@ -36,8 +36,8 @@ from kvstore.wire.pb.rpc_pb2 import (
     TxnRequest,
 )
 from tests.conftest import FULL
-from tests.support.hot_path import HotPath
-from tests.support.metered_member import RECORDS_PER_SLICE, MeteredMember
+from tests.support.rpc.hot_path import HotPath
+from tests.support.rpc.metered_member import RECORDS_PER_SLICE, MeteredMember
 
 DISK_MIB = 200
 LIMITS = Limits(wal_first_segment_bytes=4 * MIB, wal_segment_bytes=4 * MIB, reserve_bytes=8 * MIB)

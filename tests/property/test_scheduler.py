@@ -13,9 +13,9 @@ from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.scheduler.decision import decide
 from kvstore_kube.scheduler.pod_info import CPU, PodInfo, amounts
 from kvstore_kube.scheduler.scheduler import Scheduler
-from tests.support.kube_fake_api import FakeApi, SettableClock
-from tests.support.kube_objects import node, pod
-from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
+from tests.support.controllers.fake_api import FakeApi, SettableClock
+from tests.support.controllers.objects import node, pod
+from tests.support.controllers.world import CountingEntropy, LateInformers, SilentRecorder
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 20, deadline=None)
 

@@ -11,7 +11,7 @@ from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.scheduler.cache import Cache
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
-from tests.support.kube_objects import node, pod
+from tests.support.controllers.objects import node, pod
 
 SCENARIOS = settings(max_examples=500 if os.environ.get("KVSTORE_FULL") else 60, deadline=None)
 

@@ -8,7 +8,7 @@ from kvstore.backend.schema import REVISIONS
 from kvstore.mvcc.key_value import decode_key_value
 from kvstore.mvcc.layout import HISTORY_BYTES
 from kvstore.mvcc.usage import NAME_BYTES_MAX, Kind, Largest, Rows, Usage
-from tests.support.keyspace import Keyspace
+from tests.support.storage.keyspace import Keyspace
 
 PIECES = st.sampled_from([b"/", b"a", b"a/", b"b/", b":", b"\xff", b"x" * 255])
 KEYS = st.lists(PIECES, min_size=1, max_size=5).map(b"".join)

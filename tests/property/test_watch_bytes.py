@@ -11,7 +11,7 @@ from kvstore.watch import encoding
 from kvstore.watch.encoding import fragments
 from kvstore.watch.range_index import RangeIndex
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from tests.support.watch_world import header
+from tests.support.rpc.watch_world import header
 
 int64 = st.integers(-(1 << 63), (1 << 63) - 1)
 keys = st.binary(min_size=1, max_size=3)

@@ -17,8 +17,8 @@ from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.watch import WatchHub, WatchSpec, WatchStream
-from tests.support.watch_validators import StreamClient, check_all, wanted
-from tests.support.watch_world import ListHistory, ManualEntropy, SlowSink, Write, header
+from tests.support.rpc.watch_validators import StreamClient, check_all, wanted
+from tests.support.rpc.watch_world import ListHistory, ManualEntropy, SlowSink, Write, header
 
 KEYS = [b"a", b"ab", b"b", b"ba", b"c"]
 writes = st.lists(

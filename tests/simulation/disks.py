@@ -14,7 +14,7 @@ from kvstore.wal.jobs import SyncJob
 from kvstore.wal.segment import WalIdentity
 from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
 from tests.simulation.checkers import Checkers
-from tests.support.memory_log import Image, MemoryLog
+from tests.support.storage.memory_log import Image, MemoryLog
 
 _DIRECTORY = Path("/member/wal")
 _SEGMENT_BYTES = 32 * 1024

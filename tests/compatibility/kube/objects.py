@@ -13,7 +13,7 @@ import yaml
 
 from kvstore.testing import wait_until
 from kvstore_kube.kube_api.objects import JsonObject, member
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 NAMESPACE = "shop"
 Objects = Mapping[str, JsonObject]

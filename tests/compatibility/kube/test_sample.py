@@ -12,8 +12,8 @@ from kvstore_kube.controllers.workloads.rollout import same_template
 from kvstore_kube.kube_api import release
 from tests.compatibility.kube import objects
 from tests.compatibility.kube.upgrade import SAMPLE
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.kube_process import KubeClient, api_server
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.kube.process import KubeClient, api_server
 from tests.support.readme import RELEASES
 
 pytestmark = pytest.mark.slow

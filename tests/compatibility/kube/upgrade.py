@@ -27,7 +27,7 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, member
 from tests.compatibility.kube import objects
 from tests.compatibility.kube.objects import NAMESPACE, STORED, Objects, Stored
 from tests.compatibility.released import RELEASED, UPGRADED_FROM, Release, released
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 from tests.support.ports import free_base_port
 from tests.support.readme import RELEASES
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from kvstore.testing import wait_until
 from tests.compatibility.kube.upgrade import running
 from tests.compatibility.released import released
-from tests.support.kube_nodes import processes
+from tests.support.kube.nodes import processes
 from tests.support.readme import ROOT
 
 _API = "/api/v1/namespaces/default"

@@ -12,7 +12,7 @@ from tests.conformance.any_request.generator import Request, draw
 from tests.conformance.any_request.servers import Result, Server
 from tests.conformance.any_request.values import FieldSampler
 from tests.conformance.any_request.world import advance, clean_up, empty, prepare, revision
-from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 SERIES = 200
 """How many requests are sent before the store is reset."""

@@ -12,7 +12,7 @@ from google.protobuf.message_factory import GetMessageClass
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.conformance.any_request.generator import Request
 from tests.conformance.any_request.servers import Result
-from tests.support.any_rpc import METHODS
+from tests.support.clients.any_rpc import METHODS
 
 _OF_ONE_SERVER: Final = frozenset(
     (

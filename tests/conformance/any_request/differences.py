@@ -11,7 +11,7 @@ from google.protobuf.message_factory import GetMessageClass
 from kvstore.base.errors import Compacted, InvalidMessage, InvalidRequest, PermissionDenied
 from kvstore.base.key_range import KeyRange
 from tests.conformance.any_request.generator import Request
-from tests.support.any_rpc import METHODS
+from tests.support.clients.any_rpc import METHODS
 
 Decision = tuple[str, str]
 

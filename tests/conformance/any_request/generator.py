@@ -6,7 +6,7 @@ from typing import Final
 from kvstore.rpc.gateway.routes import ROUTES
 from tests.conformance.any_request.forms import json_form, wire_form
 from tests.conformance.any_request.values import FieldSampler, fields
-from tests.support.any_rpc import METHODS
+from tests.support.clients.any_rpc import METHODS
 
 CALLERS: Final = ("", "root", "root", "reader", "nobody", "a token of nobody")
 """The callers: anonymous, existing users, and an unknown one."""

@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError, Message
 from kvstore.base.errors import Code
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.any_request.generator import Request
-from tests.support.any_rpc import METHODS
+from tests.support.clients.any_rpc import METHODS
 
 _OPTIONS: Final = (
     ("grpc.use_local_subchannel_pool", 1),

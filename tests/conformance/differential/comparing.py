@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.conformance.differential.differences import Allowed
 from tests.conformance.differential.operations import Unary
-from tests.support.target import Outcome
+from tests.support.clients.target import Outcome
 
 TTL_TOLERANCE_S = 20
 """The tolerance in seconds for a remaining TTL, since the two grants are not simultaneous."""

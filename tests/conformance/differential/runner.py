@@ -26,7 +26,7 @@ from tests.conformance.differential.operations import (
 from tests.conformance.differential.ranges import RangeGenerator
 from tests.conformance.differential.statistics import Statistics
 from tests.conformance.differential.watching import History, Side, StreamPair
-from tests.support.target import Outcome, Target
+from tests.support.clients.target import Outcome, Target
 
 CONSENSUS = frozenset({"Put", "DeleteRange", "Txn", "Compact", "LeaseGrant", "LeaseRevoke"})
 """These go through the log. Others may be served from local state, so they need a barrier first."""

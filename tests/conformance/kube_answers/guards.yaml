@@ -1,4 +1,4 @@
-# Authorization and admission cases: `tests/support/kube_guards.py` expands them into requests.
+# Authorization and admission cases: `tests/support/kube/guards.py` expands them into requests.
 
 # Each is a ClusterRole, held by a user of its name.
 holders:

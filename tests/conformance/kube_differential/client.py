@@ -11,7 +11,7 @@ import time
 from typing import Any
 
 from tests.conformance.kube_differential.steps import INSTALLED_GROUP, Outcome, Step, edited
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube.real_apiserver import unverified
 
 BLOCKED = -1
 """The code of a step that was not sent, because the server had refused to store its object."""

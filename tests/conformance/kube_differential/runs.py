@@ -16,9 +16,9 @@ from tests.conformance.kube_differential.mutations import Mutator
 from tests.conformance.kube_differential.resources import served
 from tests.conformance.kube_differential.steps import ADMIN, FEW, SETUP, Section, Step
 from tests.conformance.kube_differential.writes import Writes
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.etcd_process import real_etcd
-from tests.support.real_kube_apiserver import real_api_server
+from tests.support.clusters.etcd import real_etcd
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.kube.real_apiserver import real_api_server
 
 _UNWRITTEN = {"Binding", "ComponentStatus"}
 """A Binding is sent to its pod's subresource, and a ComponentStatus cannot be written."""

@@ -34,9 +34,9 @@ from tests.e2e.embed.processes import (
     supervisors_of,
     wait_until_nothing_runs,
 )
-from tests.support.commands import ctl
 from tests.support.ports import free_ports
-from tests.support.tls_files import MEMBER, TlsFiles
+from tests.support.tls.files import MEMBER, TlsFiles
+from tests.support.tools.commands import ctl
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ import pytest
 from kvstore.embed import Node
 from kvstore.testing.waiting import wait_until
 from tests.e2e.embed.processes import application, wait_until_nothing_runs
-from tests.support.etcd_process import etcd_tool
+from tests.support.clusters.etcd import etcd_tool
 from tests.support.ports import free_ports
 from tests.support.readme import ROOT, blocks
 

@@ -34,10 +34,10 @@ from tests.e2e.embed.processes import (
     opening,
     wait_until_nothing_runs,
 )
-from tests.support.commands import ctl
-from tests.support.console import shown_by_kvstore_ui
-from tests.support.etcd_process import etcd_tool
+from tests.support.clusters.etcd import etcd_tool
 from tests.support.ports import free_ports
+from tests.support.tools.commands import ctl
+from tests.support.tools.console import shown_by_kvstore_ui
 
 pytestmark = pytest.mark.slow
 

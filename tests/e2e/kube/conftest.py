@@ -7,8 +7,8 @@ from itertools import count
 import pytest
 
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_conversation import write_tokens
-from tests.support.kube_process import KubeClient, kube_cluster
+from tests.support.kube.conversation import write_tokens
+from tests.support.kube.process import KubeClient, kube_cluster
 
 _numbers = count(1)
 

@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.kube_process import KubeClient, Response
-from tests.support.kube_webhook import Respond, webhook
+from tests.support.kube.process import KubeClient, Response
+from tests.support.kube.webhook import Respond, webhook
 
 
 def create_and_see(kube: KubeClient, path: str, body: dict[str, Any]) -> None:

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from tests.e2e.kube.test_admission import HOOKS, configuration, create_and_see, refusal
-from tests.support.kube_process import KubeClient
-from tests.support.kube_webhook import webhook
+from tests.support.kube.process import KubeClient
+from tests.support.kube.webhook import webhook
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from kubernetes import client
 
 from kvstore.testing.waiting import wait_until
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 NAME = "few-replicas.example.com"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"

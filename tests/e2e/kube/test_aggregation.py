@@ -15,10 +15,10 @@ import pytest
 from kvstore.server.tls.certificates import authority, signed
 from kvstore_kube.launcher import pki
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_conversation import ADMIN, write_tokens
-from tests.support.kube_nodes import until
-from tests.support.kube_process import KubeClient
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube.conversation import ADMIN, write_tokens
+from tests.support.kube.nodes import until
+from tests.support.kube.process import KubeClient
+from tests.support.kube.real_apiserver import unverified
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from cryptography.x509 import load_pem_x509_certificate
 
 from kvstore.base.trust import client_context
 from kvstore_kube.launcher import envtest_programs, pki
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 from tests.support.ports import free_base_port
 
 pytestmark = pytest.mark.slow

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,8 @@ from kvstore.base.trust import client_context
 from kvstore_kube.cli.kube import kube as command
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.testing import ControlFailed, KubeCluster
-from tests.support.cluster_process import wait_until
-from tests.support.kube_process import KubeClient
+from tests.support.clusters.process import wait_until
+from tests.support.kube.process import KubeClient
 
 TIMEOUT_S = 120
 RBAC = "/apis/rbac.authorization.k8s.io/v1"

@@ -12,8 +12,8 @@ from kvstore.testing.waiting import wait_until
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.schema import definition as schema_named
-from tests.support.kube_process import KubeClient
-from tests.support.kube_webhook import webhook
+from tests.support.kube.process import KubeClient
+from tests.support.kube.webhook import webhook
 
 GROUP = "conversion.example.com"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"

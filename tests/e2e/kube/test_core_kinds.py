@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 SECRET = [{"name": "s", "secret": {"secretName": "s"}}]
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}

@@ -8,8 +8,8 @@ import pytest
 
 from kvstore.testing import wait_until
 from tests.e2e.kube.test_admission import HOOKS, configuration, patching
-from tests.support.kube_process import KubeClient
-from tests.support.kube_webhook import webhook
+from tests.support.kube.process import KubeClient
+from tests.support.kube.webhook import webhook
 
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 TEXT, WHOLE = {"type": "string"}, {"type": "integer"}

@@ -6,9 +6,9 @@ from click.testing import CliRunner
 from kvstore.client import Client, prefix
 from kvstore_kube.apiserver.storage.encryption import Encryption
 from kvstore_kube.cli.kube import kube as command
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
-from tests.support.kube_encryption import secret_of, write_config
-from tests.support.kube_process import ApiServerDidNotStart, KubeClient, api_server
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
+from tests.support.kube.encryption import secret_of, write_config
+from tests.support.kube.process import ApiServerDidNotStart, KubeClient, api_server
 
 pytestmark = pytest.mark.slow
 

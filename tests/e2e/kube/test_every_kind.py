@@ -13,7 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from kvstore_kube.kube_api.catalogue import served
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.slow
 LABELS = {"app": "web"}

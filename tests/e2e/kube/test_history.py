@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from kvstore.client import Client
 from kvstore_kube.cli.kube import kube as command
-from tests.support.cluster_process import (
+from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
     ClusterProcess,
@@ -17,9 +17,9 @@ from tests.support.cluster_process import (
     Place,
     wait_until,
 )
-from tests.support.kube_process import KubeClient, api_server
+from tests.support.kube.process import KubeClient, api_server
 from tests.support.ports import free_ports
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from kubernetes.config import new_client_from_config, new_client_from_config_dic
 
 from kvstore_kube.launcher.pki import Authority
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_nodes import until
+from tests.support.kube.nodes import until
 
 pytestmark = pytest.mark.slow
 

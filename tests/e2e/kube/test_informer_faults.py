@@ -14,15 +14,15 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client, Compacted, RpcError, prefix
-from tests.support.cluster_process import (
+from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
     ClusterProcess,
     MemberProcess,
     wait_until,
 )
-from tests.support.kube_informer import LOST, Informer, Snapshot, version_of
-from tests.support.kube_process import KubeClient, api_server
+from tests.support.kube.informer import LOST, Informer, Snapshot, version_of
+from tests.support.kube.process import KubeClient, api_server
 from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

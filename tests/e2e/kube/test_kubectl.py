@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.kubectl import kubectl_program
-from tests.support.kubectl_story import NAMES, STORIES, VERSION, run_story, steps
+from tests.support.kube.kubectl import kubectl_program
+from tests.support.kube.kubectl_story import NAMES, STORIES, VERSION, run_story, steps
 from tests.support.programs import missing
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

@@ -4,9 +4,9 @@ from contextlib import closing
 
 import pytest
 
-from tests.support import kube_recording
-from tests.support.kube_recording import Replay
-from tests.support.kubectl_story import NAMES, prepare, recording_of
+from tests.support.kube import recording as kube_recording
+from tests.support.kube.kubectl_story import NAMES, prepare, recording_of
+from tests.support.kube.recording import Replay
 
 pytestmark = pytest.mark.slow
 

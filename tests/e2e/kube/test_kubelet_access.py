@@ -12,9 +12,9 @@ from kvstore_kube.kubelet.server.access import CACHED_S
 from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
 from kvstore_kube.launcher import pki
 from tests.e2e.kube.test_protections import admin, stand_in
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.kube.real_apiserver import TOKEN, real_api_server, unverified
 from tests.support.ports import free_ports
-from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
 from tests.unit.kubelet.test_kubelet import Machine
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.kubectl import kubectl_program
+from tests.support.kube.kubectl import kubectl_program
 from tests.support.ports import free_base_port
 from tests.support.readme import ROOT, blocks, editions
 

@@ -11,9 +11,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_conversation import ADMIN, write_tokens
-from tests.support.kube_nodes import until
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube.conversation import ADMIN, write_tokens
+from tests.support.kube.nodes import until
+from tests.support.kube.real_apiserver import unverified
 
 pytestmark = pytest.mark.slow
 

@@ -14,8 +14,8 @@ from kubernetes.client.exceptions import ApiException
 from kubernetes.config import new_client_from_config
 from urllib3.exceptions import HTTPError
 
-from tests.support.kube_nodes import close_client, local, processes, until
-from tests.support.kubectl import Kubectl, kubectl_or_skip
+from tests.support.kube.kubectl import Kubectl, kubectl_or_skip
+from tests.support.kube.nodes import close_client, local, processes, until
 from tests.support.ports import free_base_port
 
 pytestmark = [

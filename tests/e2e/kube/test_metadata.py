@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.slow
 

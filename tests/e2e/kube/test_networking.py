@@ -7,8 +7,8 @@ import signal
 import pytest
 from kubernetes import client
 
-from tests.support.kube_nodes import NAMESPACE, is_serving, local, nodes_cluster, processes, until
-from tests.support.pod_networks import need_pod_networks
+from tests.support.containers.pod_networks import need_pod_networks
+from tests.support.kube.nodes import NAMESPACE, is_serving, local, nodes_cluster, processes, until
 
 SERVER = """
 import socket, sys, threading

@@ -13,8 +13,8 @@ from ipaddress import IPv4Address
 import pytest
 
 from kvstore.local.members import STATE_FILE
-from tests.support.kube_nodes import NAMESPACE, local, nodes_cluster, processes, until
-from tests.support.pod_networks import need_pod_networks
+from tests.support.containers.pod_networks import need_pod_networks
+from tests.support.kube.nodes import NAMESPACE, local, nodes_cluster, processes, until
 
 SERVE = """
 import os, signal, socket

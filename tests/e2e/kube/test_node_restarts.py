@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from kvstore.local.members import STATE_FILE
-from tests.support.kube_nodes import NAMESPACE, local, nodes_cluster, processes, until
+from tests.support.kube.nodes import NAMESPACE, local, nodes_cluster, processes, until
 
 PAUSE = {"containers": [{"name": "c", "image": "pause"}]}
 

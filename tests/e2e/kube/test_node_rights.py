@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from kvstore_kube.launcher import pki
 from kvstore_kube.testing import KubeCluster
-from tests.support.kube_nodes import until
-from tests.support.kube_process import KubeClient, Response, api_server
-from tests.support.real_kube_apiserver import unverified
+from tests.support.kube.nodes import until
+from tests.support.kube.process import KubeClient, Response, api_server
+from tests.support.kube.real_apiserver import unverified
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from kubernetes import client
 
-from tests.support.kube_nodes import (
+from tests.support.kube.nodes import (
     NAMESPACE,
     NodesCluster,
     close_client,
@@ -25,13 +25,13 @@ from tests.support.kube_nodes import (
     service,
     until,
 )
-from tests.support.kube_scenario import (
+from tests.support.kube.scenario import (
     a_claim_keeps_what_a_pod_wrote,
     a_rolling_update_under_load_fails_no_request_though_components_die,
     pods_run_are_reached_by_their_service_and_replaced,
     processes_of,
 )
-from tests.support.kube_trace import (
+from tests.support.kube.trace import (
     the_documented_controller_counts_pods,
     the_documented_trace_matches,
 )

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster_process import wait_until
-from tests.support.kube_process import KubeClient
+from tests.support.clusters.process import wait_until
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.slow
 

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kubelet.sandbox.pod_networks import addresses_in
-from tests.support.kube_nodes import NAMESPACE, is_serving, nodes_cluster, responses, until
-from tests.support.pod_networks import need_pod_networks
+from tests.support.containers.pod_networks import need_pod_networks
+from tests.support.kube.nodes import NAMESPACE, is_serving, nodes_cluster, responses, until
 
 WHO = (
     "import http.server, socket;"

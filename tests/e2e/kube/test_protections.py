@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.kube_process import KubeClient, api_server
-from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.kube.process import KubeClient, api_server
+from tests.support.kube.real_apiserver import TOKEN, real_api_server, unverified
 
 pytestmark = pytest.mark.slow
 

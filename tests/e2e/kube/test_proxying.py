@@ -15,8 +15,8 @@ import pytest
 from aiohttp import web
 
 from kvstore.base.trust import trust
-from tests.support.kube_process import KubeClient, kube_cluster
-from tests.support.tls_files import TlsFiles
+from tests.support.kube.process import KubeClient, kube_cluster
+from tests.support.tls.files import TlsFiles
 
 pytestmark = pytest.mark.slow
 

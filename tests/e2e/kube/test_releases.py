@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support.kube_process import kube_cluster
+from tests.support.kube.process import kube_cluster
 
 FLAGS = (
     "--emulated-version=1.34",

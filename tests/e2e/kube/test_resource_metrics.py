@@ -8,8 +8,8 @@ from itertools import count, repeat
 
 import pytest
 
-from tests.support.kube_nodes import until
-from tests.support.kube_process import KubeClient, kube_cluster
+from tests.support.kube.nodes import until
+from tests.support.kube.process import KubeClient, kube_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 
 def service(name: str, kind: str, *ports: Any, **spec: Any) -> dict[str, Any]:

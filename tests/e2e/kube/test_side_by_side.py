@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client
-from tests.support.cluster_process import KVSTORED, ClusterProcess
-from tests.support.kube_process import KubeClient, api_server
+from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.kube.process import KubeClient, api_server
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject
-from tests.support.kube_examples import examples, resource_of
-from tests.support.kube_process import KubeClient
+from tests.support.kube.examples import examples, resource_of
+from tests.support.kube.process import KubeClient
 
 pytestmark = pytest.mark.slow
 MERGE = {"Content-Type": "application/merge-patch+json"}

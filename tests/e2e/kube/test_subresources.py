@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.kube_process import KubeClient, Response
+from tests.support.kube.process import KubeClient, Response
 
 pytestmark = pytest.mark.slow
 

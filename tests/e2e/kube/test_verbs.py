@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.kube_process import KubeClient, Response
+from tests.support.kube.process import KubeClient, Response
 
 pytestmark = pytest.mark.slow
 

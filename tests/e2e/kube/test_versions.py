@@ -1,6 +1,6 @@
 """Objects that are served in two group versions."""
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 
 def test_an_event_is_read_written_listed_and_watched_under_both_groups(

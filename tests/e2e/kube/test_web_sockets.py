@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 from aiohttp import WSMsgType
 
-from tests.support.kube_process import KubeClient
+from tests.support.kube.process import KubeClient
 
 LOG = "grüße\nand no end of line".encode()
 

@@ -42,7 +42,7 @@ fi
 
 cd "$root"
 ready=$(mktemp)
-"$python" -m tests.support.echo_server >"$ready" &
+"$python" -m tests.support.rpc.echo_server >"$ready" &
 server=$!
 trap 'kill "$server" 2>/dev/null || true; rm -f "$ready"' EXIT INT TERM
 tries=0

@@ -39,7 +39,7 @@ from tests.simulation.members.upgrades import Upgrades
 from tests.simulation.members.verification import verify
 from tests.simulation.members.watchers import WatchClient
 from tests.simulation.outcome import Outcome, run
-from tests.support.watch_world import ListHistory
+from tests.support.rpc.watch_world import ListHistory
 
 _CONVERGENCE_S = 120.0
 _CALMING_S = 5.0

@@ -9,8 +9,8 @@ from kvstore.watch import WatchSpec
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
 from tests.simulation.members.clients import Recorder
-from tests.support.watch_validators import VALIDATORS, Seen, StreamClient, WatchRecord
-from tests.support.watch_world import ListHistory
+from tests.support.rpc.watch_validators import VALIDATORS, Seen, StreamClient, WatchRecord
+from tests.support.rpc.watch_world import ListHistory
 
 _RANGES = ((b"k/", prefix_end(b"k/")), (b"k/0", b""), (b"k/1", b"k/4"), (b"\x00", b"\x00"))
 

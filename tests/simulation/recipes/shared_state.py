@@ -25,7 +25,7 @@ from kvstore.client import (
 from kvstore.client.recipes.work_gaps import Gaps
 from kvstore.simulation import Fault, World
 from tests.simulation.recipes.workload import TTL, Workload
-from tests.support.earlier_producer import draw_as_before
+from tests.support.clients.earlier_producer import draw_as_before
 
 KEYS = [b"d/a", b"d/b", b"d/c"]
 

@@ -12,8 +12,8 @@ from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
 from tests.simulation.members.calls import CallResult, Status, UnaryRequest
-from tests.support.keyspace import EVERYTHING
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
+from tests.support.storage.keyspace import EVERYTHING
 
 SMALL = Limits(
     wal_segment_bytes=16 * 1024,

@@ -4,7 +4,7 @@ import pytest
 
 from kvstore_kube.apiserver.admission.chain import plugins
 from kvstore_kube.cli.kube_apiserver_names import ALWAYS_ON, NEVER_ON, PLUGINS
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 
 def names(*disabled: str) -> list[str]:

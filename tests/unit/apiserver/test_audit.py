@@ -12,7 +12,7 @@ from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.apiserver.filters.audit_file import AuditFile, Rotation
 from kvstore_kube.apiserver.filters.audit_policy import Policy, parse
 from kvstore_kube.apiserver.request.user import User
-from tests.support.kube_fake_api import SettableClock
+from tests.support.controllers.fake_api import SettableClock
 
 BOB = User("bob", ("devs",))
 LOG = Action(verb="get", resource="pods", subresource="log", namespace="a", name="p")

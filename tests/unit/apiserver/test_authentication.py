@@ -14,8 +14,8 @@ from kvstore_kube.kube_api.catalogue import BUILT_IN
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.launcher.pki import signing_key
-from tests.support.kube_fake_api import SettableClock
-from tests.support.kube_rights import ROOT, Rights
+from tests.support.controllers.fake_api import SettableClock
+from tests.support.kube.rights import ROOT, Rights
 
 ISSUER = "https://cluster.example.com"
 KEYS = {

@@ -5,7 +5,7 @@ import pytest
 from kvstore_kube.apiserver.authorization.rbac import Action, Rule, action_of, escalation
 from kvstore_kube.apiserver.request.info import read
 from kvstore_kube.apiserver.request.user import User
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 BOB = User("bob", ("devs", "system:authenticated"))
 

@@ -7,7 +7,7 @@ import pytest
 
 from kvstore_kube.apiserver.crd_controller import CustomResources
 from kvstore_kube.kube_api.crd import custom_resources, established
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 PREFIX = "apiextensions.k8s.io/customresourcedefinitions"
 

@@ -12,7 +12,7 @@ from kvstore_kube.apiserver.request.info import read
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import Modified, Stored
 from kvstore_kube.informer.resources import NODES
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 PODS = "/api/v1/namespaces/a/pods"
 

@@ -11,8 +11,8 @@ from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import Modified
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.kube_api.objects import JsonObject
-from tests.support.kube_objects import pod
-from tests.support.kube_rights import Rights
+from tests.support.controllers.objects import pod
+from tests.support.kube.rights import Rights
 
 KEY = "pods/default/p"
 

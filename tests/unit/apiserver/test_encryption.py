@@ -8,7 +8,7 @@ import pytest
 from kvstore_kube.apiserver.config_files import InvalidFile
 from kvstore_kube.apiserver.storage.encryption import Encryption, Undecryptable
 from kvstore_kube.kube_api.catalogue import BUILT_IN
-from tests.support.kube_encryption import PROVIDERS, RECORDED, secret_of, write_config
+from tests.support.kube.encryption import PROVIDERS, RECORDED, secret_of, write_config
 
 SECRET = "/registry/secrets/default/s"
 VALUE = b'{"apiVersion":"v1","kind":"Secret","metadata":{}}'

@@ -6,7 +6,7 @@ from kvstore_kube.apiserver.registry import field_managers
 from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.kube_api.crd import custom_resources
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 from tests.unit.kube_api.test_custom_resources import crd
 
 FIELDS = {"example.com/v1": "size", "example.com/v2": "count"}

@@ -6,7 +6,7 @@ from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
 from kvstore_kube.apiserver.request.info import read
 from kvstore_kube.apiserver.request.user import AUTHENTICATED, User
 from kvstore_kube.kube_api.errors import ApiError
-from tests.support.kube_rights import ROOT, Rights
+from tests.support.kube.rights import ROOT, Rights
 
 
 async def test_a_full_level_borrows_but_leaves_the_other_levels_their_seats() -> None:

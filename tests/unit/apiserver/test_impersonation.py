@@ -9,7 +9,7 @@ from kvstore_kube.apiserver.authorization.rbac import Action
 from kvstore_kube.apiserver.request.user import AUTHENTICATED, User
 from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.errors import ApiError
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 AGENT = User(
     "system:serviceaccount:ns:agent", extra={"authentication.kubernetes.io/node-name": ("n1",)}

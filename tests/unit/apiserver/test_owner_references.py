@@ -13,7 +13,7 @@ from kvstore_kube.cli.apiserver import apiserver
 from kvstore_kube.cli.kube_apiserver_names import OPTIONAL
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.kube_api.errors import ApiError
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 OWNER = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d", "uid": "1"}
 BLOCKED = OWNER | {"blockOwnerDeletion": True}

@@ -8,8 +8,8 @@ from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies import strategy_of
 from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.field_errors import aggregate
-from tests.support.kube_examples import example, resource_of
-from tests.support.kube_rights import Rights
+from tests.support.kube.examples import example, resource_of
+from tests.support.kube.rights import Rights
 
 DRIVER = "system:serviceaccount:default:driver"
 

@@ -21,8 +21,8 @@ from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.field_errors import aggregate
 from kvstore_kube.kube_api.times import timestamp
-from tests.support.kube_rights import Rights
-from tests.support.manual_clock import ManualClock
+from tests.support.kube.rights import Rights
+from tests.support.simulated.manual_clock import ManualClock
 
 NOW, HOUR = 1_800_000_000, 3600
 KEY, NAME = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=a")

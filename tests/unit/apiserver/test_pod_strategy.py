@@ -2,7 +2,7 @@
 
 from kvstore_kube.apiserver.registry.strategies.pods import compare_label_keys
 from kvstore_kube.kube_api.objects import JsonObject
-from tests.support.kube_objects import pod
+from tests.support.controllers.objects import pod
 
 
 def term(**more: object) -> JsonObject:

@@ -10,7 +10,7 @@ from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject
-from tests.support.kube_rights import Rights
+from tests.support.kube.rights import Rights
 
 EVE = User("eve", ("devs", "system:authenticated"))
 ROLES = {

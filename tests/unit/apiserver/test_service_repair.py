@@ -16,7 +16,7 @@ from kvstore_kube.apiserver.storage.store import Store
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.kube_api.catalogue import BY_PLURAL, served
 from kvstore_kube.kube_api.objects import JsonObject, with_member
-from tests.support.virtual_store import VirtualStore, simulate
+from tests.support.simulated.virtual_store import VirtualStore, simulate
 
 SERVICES = BY_PLURAL["", "v1", "services"]
 USED, LEAKED = ("10.96.0.1", 30001), ("10.96.0.2", 30002)

@@ -19,7 +19,7 @@ from kvstore_kube.cli import history, object_history
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.schema import schema_of
-from tests.support.kube_encryption import PROVIDERS, write_config
+from tests.support.kube.encryption import PROVIDERS, write_config
 from tests.support.readme import ROOT
 
 RECORDING = ROOT / "tests/conformance/recorded/kube_apiserver_1_33.txt.gz"

@@ -28,8 +28,8 @@ from kvstore.rpc.fast import requests
 from kvstore.simulation.oracle import with_previous
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from kvstore.wire.protobuf import message_field
-from tests.support.entries import batch_of
-from tests.support.slices import finished
+from tests.support.storage.entries import batch_of
+from tests.support.storage.slices import finished
 from tests.unit.apply.transactions import (
     DELETES,
     GRANTED,

@@ -23,7 +23,7 @@ from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import GIB, MIB
 from kvstore.wire.pb import rpc_pb2
-from tests.support.entries import batch_of
+from tests.support.storage.entries import batch_of
 
 KEYS = [b"%06d" % number for number in range(4000)]
 LEASES = (5, 6)

@@ -9,7 +9,7 @@ from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step
 from kvstore.rpc import kv_checks
 from kvstore.rpc.fast import requests
 from kvstore.wire.pb import rpc_pb2
-from tests.support.slices import finished
+from tests.support.storage.slices import finished
 from tests.unit.apply.transactions import (
     _OPERANDS,
     OPS_MAX,

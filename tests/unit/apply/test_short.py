@@ -10,7 +10,7 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.ids import MemberId
 from kvstore.lease.lease_keys import attach
 from kvstore.wire.pb import rpc_pb2
-from tests.support.entries import batch_of
+from tests.support.storage.entries import batch_of
 
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 DELETE = rpc_pb2.DeleteRangeRequest(key=b"k")

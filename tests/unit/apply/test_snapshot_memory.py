@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.support import snapshot_memory
-from tests.support.snapshot_memory import KEYS, VALUE_BYTES
+from tests.support.storage import snapshot_memory
+from tests.support.storage.snapshot_memory import KEYS, VALUE_BYTES
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from kvstore.base.errors import (
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.mvcc import decode_key_value
 from kvstore.wire.pb import raft_pb2, rpc_pb2
-from tests.support.entries import batch_of
+from tests.support.storage.entries import batch_of
 
 BATCH = BatchId(MemberId(7), 1, 1)
 

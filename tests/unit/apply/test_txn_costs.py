@@ -15,10 +15,10 @@ from kvstore.wire.pb.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
-from tests.support.counting_backend import Work, counting
-from tests.support.entries import batch_of
-from tests.support.keyspace import Keyspace
-from tests.support.slices import finished
+from tests.support.storage.counting_backend import Work, counting
+from tests.support.storage.entries import batch_of
+from tests.support.storage.keyspace import Keyspace
+from tests.support.storage.slices import finished
 
 VALUE = bytes(10_000)
 PUT = RequestOp(request_put=PutRequest(key=b"k00", prev_kv=True))

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from kvstore.base.errors import RpcError
 from kvstore.rpc import kv_checks
 from kvstore.wire.pb import rpc_pb2
-from tests.support.slices import finished
+from tests.support.storage.slices import finished
 
 _COMPARE = rpc_pb2.Compare
 _OPERANDS = ("version", "create_revision", "mod_revision", "value", "lease")

@@ -11,7 +11,7 @@ from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.limits import GIB, MIB
-from tests.support.limited_disk import LimitedDisk
+from tests.support.storage.limited_disk import LimitedDisk
 
 KEYS = [b"%06d" % number for number in range(10_000)]
 VALUE = bytes(400)

@@ -17,7 +17,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base import failpoint
 from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, MemberFailed, StorageFull
 from kvstore.base.limits import GIB
-from tests.support.data_files import trusted_by_former_versions
+from tests.support.storage.data_files import trusted_by_former_versions
 
 
 def put(backend: LmdbBackend, value: bytes) -> None:

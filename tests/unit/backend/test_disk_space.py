@@ -13,7 +13,7 @@ from kvstore.backend.disk_space import (
 )
 from kvstore.backend.prefetch import prefetch, usable_memory_bytes
 from kvstore.base.limits import GIB, MIB
-from tests.support.page_cache import cached_pages, needs_page_cache
+from tests.support.storage.page_cache import cached_pages, needs_page_cache
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
 

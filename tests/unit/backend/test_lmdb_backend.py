@@ -19,7 +19,7 @@ from kvstore.base.errors import CorruptKeyspace, StorageFull
 from kvstore.base.limits import GIB, Limits
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.testing.waiting import wait_until
-from tests.support.page_cache import cached_pages, needs_page_cache
+from tests.support.storage.page_cache import cached_pages, needs_page_cache
 
 MIB = 1 << 20
 

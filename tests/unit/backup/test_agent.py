@@ -16,7 +16,7 @@ from kvstore.backup.verification import problems_of
 from kvstore.base.errors import KeyspaceDamaged
 from kvstore.base.limits import Limits
 from kvstore.wire.pb import rpc_pb2
-from tests.support.backup_lab import POLICY, BackupLab, problems, restored
+from tests.support.simulated.backup_lab import POLICY, BackupLab, problems, restored
 
 pytestmark = pytest.mark.slow
 

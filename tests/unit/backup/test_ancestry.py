@@ -15,7 +15,7 @@ from kvstore.backup.planning import Goal, listings, plan_restore
 from kvstore.backup.source import SOURCE_FILE, Source, stored_source
 from kvstore.base.limits import Limits
 from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy
-from tests.support.backup_lab import POLICY, BackupLab, problems, restored
+from tests.support.simulated.backup_lab import POLICY, BackupLab, problems, restored
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from kvstore.backup.planning import Goal, listings
 from kvstore.ctl.commands import run
 from kvstore.wire.pb import rpc_pb2
 from tests.property.test_authors import author_of, put
-from tests.support.backup_lab import KEY, POLICY, BackupLab, restored
+from tests.support.simulated.backup_lab import KEY, POLICY, BackupLab, restored
 
 pytestmark = pytest.mark.slow
 

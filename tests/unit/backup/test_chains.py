@@ -7,7 +7,7 @@ from kvstore.backup.errors import BadPiece
 from kvstore.backup.names import Chain, Changes, Full, Point
 from kvstore.backup.planning import Goal, plan_restore
 from kvstore.backup.retention import Sweep, sweep
-from tests.support.backup_lab import MemoryTarget
+from tests.support.simulated.backup_lab import MemoryTarget
 
 HOUR_MS = 3_600_000
 MEMBER, REPLACED = "0000000a", "0000000b"

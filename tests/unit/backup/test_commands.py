@@ -25,7 +25,7 @@ from kvstore.ctl.commands import run
 from kvstore.mvcc import Store
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.wire.pb import rpc_pb2
-from tests.support.backup_lab import KEY, POLICY, BackupLab, hash_of
+from tests.support.simulated.backup_lab import KEY, POLICY, BackupLab, hash_of
 
 pytestmark = pytest.mark.slow
 

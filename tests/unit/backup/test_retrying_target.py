@@ -6,7 +6,7 @@ import pytest
 
 from kvstore.backup.errors import TargetFailed, TargetUnavailable
 from kvstore.backup.retrying_target import RetryingTarget
-from tests.support.backup_lab import MemoryTarget
+from tests.support.simulated.backup_lab import MemoryTarget
 
 
 class Outage(MemoryTarget, Event):

@@ -12,8 +12,8 @@ from kvstore.backup.directory_target import DirectoryTarget
 from kvstore.backup.errors import TargetFailed
 from kvstore.base.limits import GIB
 from kvstore.server.config.settings import ConfigurationRefused, load
-from tests.support.backup_lab import MemoryTarget
-from tests.support.backup_targets import check_target
+from tests.support.simulated.backup_lab import MemoryTarget
+from tests.support.storage.backup_targets import check_target
 
 
 def test_the_fake_is_a_target() -> None:

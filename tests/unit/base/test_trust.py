@@ -7,8 +7,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from kvstore.base.trust import client_context, trust
 from kvstore.server.tls.certificates import KeyPair, authority, signed
-from tests.support.handshake import handshake
-from tests.support.tls_files import vouched_for
+from tests.support.tls.files import vouched_for
+from tests.support.tls.handshake import handshake
 
 NOW = datetime.datetime.now(datetime.UTC)
 

@@ -7,8 +7,8 @@ import pytest
 
 from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.base.write_back import piece_bytes, sync_in_steps, write_back
-from tests.support.manual_clock import ManualClock
-from tests.support.page_cache import cached_pages, needs_page_cache
+from tests.support.simulated.manual_clock import ManualClock
+from tests.support.storage.page_cache import cached_pages, needs_page_cache
 
 
 @needs_page_cache

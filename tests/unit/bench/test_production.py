@@ -21,7 +21,7 @@ from kvstore_bench.production.cluster import KVSTORE, Sample, measurement_of
 from kvstore_bench.production.profiler import Profiler
 from kvstore_bench.production.rows import ROWS, missed_goals, table
 from kvstore_bench.results import OURS, REFERENCE, Cell, Results, load_results
-from tests.support.reports import report_in
+from tests.support.tools.bench_reports import report_in
 
 
 def sample(*, cpu_s: float = 0, mib: float = 1, requests: int = 1, is_last: bool = False) -> Sample:

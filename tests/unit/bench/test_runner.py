@@ -13,7 +13,7 @@ from kvstore_bench.measurement import Measurement, Server
 from kvstore_bench.results import OURS, REFERENCE, Results, load_results
 from kvstore_bench.runner import DEFAULT, Profile, Progress, measure_in_rounds
 from kvstore_bench.workload import Workload, load_workloads
-from tests.support.reports import report_in
+from tests.support.tools.bench_reports import report_in
 
 
 def measurement(rate: float, p99_ms: float) -> Measurement:

@@ -24,8 +24,8 @@ from kvstore.ctl.session import Session
 from kvstore.ctl.settings import settings_from
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.wire.pb import rpc_pb2
-from tests.support.certificate_chains import CA, SERVER_ONLY, issue
-from tests.support.tls_files import released_directory
+from tests.support.tls.certificate_chains import CA, SERVER_ONLY, issue
+from tests.support.tls.files import released_directory
 
 FAST, SLOW = [0.001] * 200, [0.001] * 190 + [0.05] * 10
 GOOD = MemberReport(endpoint="a:1", raft_index=9, used_bytes=1, quota_bytes=10)

@@ -9,7 +9,7 @@ import pytest
 from kvstore.cli.shell import _user_of
 from kvstore.cli.shell_keys import CommandLine, in_folder
 from kvstore.ctl.settings import settings_from
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,8 @@ from kvstore.cli.tls import tls
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.server.config.settings import load
 from kvstore.server.tls.contexts import ContextReloader, TlsRules, is_allowed
-from tests.support.handshake import open_connection
-from tests.support.tls_files import released_directory
+from tests.support.tls.files import released_directory
+from tests.support.tls.handshake import open_connection
 
 
 @pytest.mark.parametrize(("flags", "names"), [([], ["alice"]), (["--no-common-name"], [])])

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from kvstore.cli.umbrella import main
-from tests.support.click_commands import commands
+from tests.support.tools.click_commands import commands
 
 NOWHERE = "/proc/nowhere/file"
 """A path that not even root can create."""

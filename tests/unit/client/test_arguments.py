@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from kvstore.client import AsyncClient, Client, InvalidSettings, Timing, Tls, Version
-from tests.support.virtual_store import VirtualStore, simulate
+from tests.support.simulated.virtual_store import VirtualStore, simulate
 
 NOWHERE = "unix:/nonexistent"
 

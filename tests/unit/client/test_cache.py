@@ -15,13 +15,13 @@ from kvstore.client import (
     WaitTimeout,
 )
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import (
+from tests.support.simulated.virtual_store import (
     Fate,
     VirtualStore,
     simulate,
     sweep,
 )
+from tests.unit.client.cancellation import cancel_at
 
 
 async def write(store: VirtualStore, changes: dict[bytes, bytes | None]) -> int:

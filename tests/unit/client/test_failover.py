@@ -16,7 +16,7 @@ from kvstore.client import (
     Unavailable,
 )
 from kvstore.client.endpoints import Endpoint, Rotation
-from tests.support.virtual_store import Fate, VirtualStore, simulate
+from tests.support.simulated.virtual_store import Fate, VirtualStore, simulate
 
 
 @asynccontextmanager

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kvstore.client import KeyNotFound, Put
-from tests.support.virtual_store import simulate
+from tests.support.simulated.virtual_store import simulate
 from tests.unit.client.test_locks import simulated
 
 

@@ -26,8 +26,8 @@ from kvstore.client import (
     from_key,
     prefix,
 )
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import VirtualStore, simulate, sweep
+from tests.support.simulated.virtual_store import VirtualStore, simulate, sweep
+from tests.unit.client.cancellation import cancel_at
 
 
 def keys(kvs: Any) -> list[bytes]:

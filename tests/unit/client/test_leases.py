@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from kvstore.client import LeaseNotFound, LeaseOf, OutcomeUnknown, Put, RequestRefused
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import Fate, VirtualStore, simulate, sweep
+from tests.support.simulated.virtual_store import Fate, VirtualStore, simulate, sweep
+from tests.unit.client.cancellation import cancel_at
 
 
 @pytest.mark.parametrize("ttl_s", [2, 10, 100])

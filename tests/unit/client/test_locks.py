@@ -23,8 +23,8 @@ from kvstore.client import (
     WaitCanceled,
     WaitTimeout,
 )
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import Fate, VirtualStore, simulate, sweep
+from tests.support.simulated.virtual_store import Fate, VirtualStore, simulate, sweep
+from tests.unit.client.cancellation import cancel_at
 
 SOON_S = 0.5
 """Many round trips, and far less than the interval between two renewals."""

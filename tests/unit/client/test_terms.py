@@ -6,7 +6,7 @@ from contextlib import aclosing
 import pytest
 
 from kvstore.client import ClientClosed, PermissionDenied
-from tests.support.virtual_store import simulate
+from tests.support.simulated.virtual_store import simulate
 from tests.unit.client.test_locks import SOON_S, is_empty, outcome, simulated, started
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from kvstore.client import Tls
 from kvstore.client.tls_context import CurrentTls
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 
 @pytest.fixture

@@ -20,13 +20,13 @@ from kvstore.client import (
 )
 from kvstore.simulation import Fault, World
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import (
+from tests.support.simulated.virtual_store import (
     Fate,
     VirtualStore,
     simulate,
     sweep,
 )
+from tests.unit.client.cancellation import cancel_at
 
 KEYS = [b"d/a", b"d/b", b"d/c"]
 

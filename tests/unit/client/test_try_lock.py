@@ -6,7 +6,7 @@ import pytest
 
 from kvstore.client import RecipeConflict, WaitTimeout, prefix
 from kvstore.client.recipes import async_wait_queue
-from tests.support.virtual_store import Fate, simulate, sweep
+from tests.support.simulated.virtual_store import Fate, simulate, sweep
 from tests.unit.client.test_locks import simulated, started
 
 

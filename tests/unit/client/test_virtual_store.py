@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from kvstore.client import OutcomeUnknown, prefix
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import Fate, VirtualStore, simulate, sweep
+from tests.support.simulated.virtual_store import Fate, VirtualStore, simulate, sweep
+from tests.unit.client.cancellation import cancel_at
 
 
 @pytest.mark.parametrize(

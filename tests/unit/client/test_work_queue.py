@@ -18,13 +18,13 @@ from kvstore.client import (
 )
 from kvstore.client.recipes import work_items
 from kvstore.wire.pb import rpc_pb2
-from tests.support.cancellation import cancel_at
-from tests.support.virtual_store import (
+from tests.support.simulated.virtual_store import (
     Fate,
     VirtualStore,
     simulate,
     sweep,
 )
+from tests.unit.client.cancellation import cancel_at
 
 
 async def drain(queue: AsyncWorkQueue) -> list[bytes]:

@@ -7,8 +7,8 @@ import pytest
 from kvstore.client import Put, prefix
 from kvstore.client.recipes import work_items
 from kvstore.client.recipes.work_gaps import Gaps
-from tests.support.earlier_producer import draw_as_before
-from tests.support.virtual_store import simulate
+from tests.support.clients.earlier_producer import draw_as_before
+from tests.support.simulated.virtual_store import simulate
 from tests.unit.client.test_locks import simulated
 from tests.unit.client.test_work_queue import drain, fill
 

@@ -16,7 +16,7 @@ from kvstore_kube.kube_api import errors
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.times import timestamp
-from tests.support.kube_world import World
+from tests.support.controllers.world import World
 
 HALF = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}
 CPU = {"type": "Resource", "resource": HALF}

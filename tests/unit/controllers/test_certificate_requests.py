@@ -24,7 +24,7 @@ from kvstore_kube.informer.resources import CERTIFICATE_REQUESTS
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.launcher.pki import Authority
-from tests.support.kube_world import World
+from tests.support.controllers.world import World
 
 CA = Authority.make().pair
 CLIENT = "kubernetes.io/kube-apiserver-client"

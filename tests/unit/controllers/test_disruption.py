@@ -13,7 +13,7 @@ from kvstore_kube.informer.resources import (
 )
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.world import World, set_pod_status
 
 
 @pytest.mark.parametrize(

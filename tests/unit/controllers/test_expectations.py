@@ -5,8 +5,8 @@ import pytest
 from kvstore_kube.controllers.network.endpoint_slices import EndpointSliceController
 from kvstore_kube.controllers.workloads.replica_set import ReplicaSetController
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, PODS, REPLICA_SETS, SERVICES
-from tests.support.kube_chaos import pod_template
-from tests.support.kube_world import World
+from tests.support.controllers.chaos import pod_template
+from tests.support.controllers.world import World
 
 METADATA = {"namespace": "default", "name": "web"}
 TEMPLATE = {"selector": {"matchLabels": {"app": "web"}}, "template": pod_template("web", "i", "1")}

@@ -5,7 +5,7 @@ from typing import Any
 from kvstore_kube.controllers.batch import job_plan, job_status
 from kvstore_kube.kube_api import validation
 from kvstore_kube.kube_api.objects import JsonObject
-from tests.support.kube_examples import example, resource_of
+from tests.support.kube.examples import example, resource_of
 
 STARTED = {"status.startTime": "2026-01-01T00:00:00Z"}
 LATER = 1_800_000_000.0

@@ -8,7 +8,7 @@ import pytest
 from kvstore_kube.controllers.network.load_balancers import LoadBalancerController
 from kvstore_kube.informer.resources import SERVICES
 from kvstore_kube.kube_api.objects import list_at, with_member
-from tests.support.kube_world import World
+from tests.support.controllers.world import World
 
 INGRESS = ("status", "loadBalancer", "ingress")
 

@@ -19,7 +19,7 @@ from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import CLUSTER_TRUST_BUNDLES, POD_CERTIFICATE_REQUESTS
-from tests.support.kube_fake_api import FakeApi, SettableClock
+from tests.support.controllers.fake_api import FakeApi, SettableClock
 
 
 def environment_of(api: FakeApi) -> Environment:

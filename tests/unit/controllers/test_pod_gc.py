@@ -2,8 +2,8 @@
 
 from kvstore_kube.controllers.garbage_collection.pod_gc import PodGcController
 from kvstore_kube.informer.resources import PODS
-from tests.support.kube_objects import pod
-from tests.support.kube_world import World, set_pod_status
+from tests.support.controllers.objects import pod
+from tests.support.controllers.world import World, set_pod_status
 
 
 def test_the_oldest_terminated_pods_above_the_threshold_are_deleted() -> None:

@@ -8,8 +8,8 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import DEPLOYMENTS, RESOURCE_QUOTAS
 from kvstore_kube.kube_api.objects import string_at
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_fake_api import FakeApi, SettableClock
-from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
+from tests.support.controllers.fake_api import FakeApi, SettableClock
+from tests.support.controllers.world import CountingEntropy, LateInformers, SilentRecorder
 
 
 async def test_deleting_an_object_of_any_resource_releases_quota_immediately() -> None:

@@ -12,7 +12,7 @@ from kvstore_kube.informer.api import ref_to
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, VOLUME_ATTRIBUTES_CLASSES
-from tests.support.kube_fake_api import FakeApi, SettableClock
+from tests.support.controllers.fake_api import FakeApi, SettableClock
 
 
 async def test_only_an_unused_class_is_released() -> None:

@@ -15,9 +15,9 @@ import pytest
 
 from kvstore.cli.umbrella import main
 from kvstore.ctl.commands import root
-from tests.support.click_commands import commands as walk
 from tests.support.programs import missing
 from tests.support.readme import ROOT, blocks
+from tests.support.tools.click_commands import commands as walk
 
 PAGES = {
     str(path.relative_to(ROOT)): path for path in [ROOT / "README.md", *ROOT.glob("docs/**/*.md")]

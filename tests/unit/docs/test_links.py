@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.mutants.run import mutants
-from tests.support.known_tests import known_tests
 from tests.support.readme import ROOT
+from tests.unit.docs.known_tests import known_tests
 
 DOCUMENTS = sorted(
     path

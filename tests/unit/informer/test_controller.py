@@ -2,7 +2,7 @@
 
 from kvstore_kube.informer.api import Unreachable
 from kvstore_kube.informer.controller import Controller
-from tests.support.kube_fake_api import SettableClock
+from tests.support.controllers.fake_api import SettableClock
 
 
 class Failing(Controller):

@@ -16,7 +16,7 @@ from kvstore_kube.informer.leader_election import (
 from kvstore_kube.informer.resources import LEASES
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_fake_api import FakeApi, SettableClock
+from tests.support.controllers.fake_api import FakeApi, SettableClock
 
 TIMES = ElectionTimes(lease_s=15, renew_within_s=10, retry_s=2)
 

@@ -10,8 +10,8 @@ from kvstore_kube.informer.store import Change, Store
 from kvstore_kube.kube_api import errors
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_fake_api import FakeApi, SettableClock
-from tests.support.kube_world import CountingEntropy
+from tests.support.controllers.fake_api import FakeApi, SettableClock
+from tests.support.controllers.world import CountingEntropy
 
 
 def pod(name: str, version: int) -> JsonObject:

@@ -7,7 +7,7 @@ import pytest
 
 from kvstore_kube.kube_api import release, validation
 from kvstore_kube.kube_api.catalogue import served
-from tests.support.kube_examples import EXAMPLES, errors_of, example, examples, resource_of
+from tests.support.kube.examples import EXAMPLES, errors_of, example, examples, resource_of
 
 TEMPLATE = "spec.template.spec"
 SUSPENDED = {"status.conditions": [{"type": "Suspended", "status": "True"}]}

@@ -7,7 +7,7 @@ import pytest
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_proxy.relay import LoadBalancer
 from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule, rules, without_loopback
-from tests.support.kube_world import CountingEntropy
+from tests.support.controllers.world import CountingEntropy
 
 
 def service(**spec: Any) -> JsonObject:

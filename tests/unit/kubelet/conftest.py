@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from kvstore_kube.kubelet import kubelet
-from tests.support.kubelet_machine import Machine, Way
+from tests.unit.kubelet.kubelet_machine import Machine, Way
 
 
 @pytest.fixture(params=Way)

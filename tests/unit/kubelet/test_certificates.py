@@ -23,7 +23,7 @@ from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.kubelet.sandbox.pod_certificates import PodCertificates
 from kvstore_kube.kubelet.sandbox.trust_bundles import TrustBundles
 from kvstore_kube.kubelet.sandbox.volumes import FailedMount
-from tests.support.kube_fake_api import FakeApi, SettableClock
+from tests.support.controllers.fake_api import FakeApi, SettableClock
 
 POD = {"metadata": {"namespace": "n", "name": "p", "uid": "u"}, "spec": {"serviceAccountName": "s"}}
 

@@ -19,8 +19,8 @@ from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.idle_node import EXIT_CODE, IdlePreparation
 from kvstore_kube.kubelet.pods import run_supervisor
 from kvstore_kube.kubelet.runtime.interface import ContainerId
-from tests.support.kube_objects import pod
-from tests.support.kubelet_machine import HookedRuntime, Machine, Way, placed
+from tests.support.controllers.objects import pod
+from tests.unit.kubelet.kubelet_machine import HookedRuntime, Machine, Way, placed
 
 ITERATIONS = 100
 same_sandbox = pytest.mark.parametrize("way", [Way.UNDISTURBED, Way.KUBELET_RESTART])

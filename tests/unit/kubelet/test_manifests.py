@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore_kube.kubelet.pods.manifests import BadManifest, mirror_of, plan_mirrors, static_pod
-from tests.support.kube_objects import node
+from tests.support.controllers.objects import node
 
 TEXT = b"""
 apiVersion: v1

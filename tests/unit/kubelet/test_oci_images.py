@@ -25,9 +25,7 @@ from kvstore_kube.kubelet.oci.reference import parse
 from kvstore_kube.kubelet.oci.store import UNUSED_S_MAX, UNUSED_S_MIN, ImageStore, StoredImage
 from kvstore_kube.kubelet.oci.users import with_user
 from kvstore_kube.kubelet.runtime.interface import CannotStart
-from tests.support.kube_fake_api import FakeApi, SettableClock
-from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
-from tests.support.oci_images import (
+from tests.support.containers.oci_images import (
     PASSWORD,
     USER,
     Registry,
@@ -36,6 +34,8 @@ from tests.support.oci_images import (
     need,
     running_registry,
 )
+from tests.support.controllers.fake_api import FakeApi, SettableClock
+from tests.support.controllers.world import CountingEntropy, LateInformers, SilentRecorder
 
 pytestmark = pytest.mark.slow
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from kvstore_kube.kubelet.sandbox import pod_networks
+from tests.support.containers.pod_networks import need_pod_networks
 from tests.support.own_network import run_in_own_network
-from tests.support.pod_networks import need_pod_networks
 
 SCRIPT = """
 import asyncio, os, socket

@@ -12,7 +12,7 @@ from kvstore_kube.informer.resources import PODS
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.pods import pod_worker
 from kvstore_kube.kubelet.runtime.interface import ContainerId, Run
-from tests.support.kubelet_machine import HookedRuntime, Machine, placed
+from tests.unit.kubelet.kubelet_machine import HookedRuntime, Machine, placed
 
 pytestmark = pytest.mark.slow
 ONE_CPU = {"requests": {"cpu": "1"}}

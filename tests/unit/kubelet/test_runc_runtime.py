@@ -25,8 +25,8 @@ from kvstore_kube.kubelet.runtime.runc_runtime import RuncRuntime, why_unavailab
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts
 from kvstore_kube.kubelet.sandbox.isolated_config import isolated_config
 from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
-from tests.support.kube_nodes import processes
-from tests.support.oci_images import archive, base
+from tests.support.containers.oci_images import archive, base
+from tests.support.kube.nodes import processes
 from tests.support.programs import need
 from tests.unit.kubelet.test_process_runtime import Output, _until, whole
 

@@ -7,7 +7,7 @@ import pytest
 from kvstore_kube.informer.api import Ref
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
-from tests.support.kubelet_machine import Way, placed
+from tests.unit.kubelet.kubelet_machine import Way, placed
 
 INIT = {"name": "init", "image": "busybox"}
 SIDECAR = {"name": "side", "image": "busybox", "restartPolicy": "Always"}

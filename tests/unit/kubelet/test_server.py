@@ -6,8 +6,8 @@ import aiohttp
 import pytest
 
 from kvstore_kube.kubelet.server.server import KubeletServer
-from tests.support.kubelet_machine import Machine
 from tests.support.ports import free_ports
+from tests.unit.kubelet.kubelet_machine import Machine
 
 ROUTES = ("pods", "metrics", "metrics/resource", "containerLogs/n/p/c", "portForward/n/p")
 SESSIONS = ("exec/n/p/c", "attach/n/p/c")

@@ -12,8 +12,8 @@ from kvstore_kube.kube_api import release
 from kvstore_kube.kube_api.pod_resources import CONTAINER_LISTS
 from kvstore_kube.kube_api.schema import Form, definition
 from kvstore_kube.kubelet.sandbox.unsupported_fields import GAPS, Where, warnings
-from tests.support.kubelet_machine import Machine, placed
 from tests.support.readme import ROOT
+from tests.unit.kubelet.kubelet_machine import Machine, placed
 
 MANUAL = ROOT / "docs/guides/containers.md"
 REFUSED_VOLUMES = [

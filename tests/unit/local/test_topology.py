@@ -12,7 +12,7 @@ from kvstore.local.up import _make_certificates
 from kvstore.local.view import page_line
 from kvstore.server.config.settings import load
 from kvstore.server.tls.certificates import Names
-from tests.support.tls_files import released_directory
+from tests.support.tls.files import released_directory
 
 TOPOLOGY = Topology(directory=Path("/d"), base_port=2379, size=3)
 

@@ -20,9 +20,9 @@ from kvstore.member.loop.admission import Admission, EntryReservations
 from kvstore.member.loop.proposals import DoneEach
 from kvstore.wal import WriteAheadLog
 from kvstore.wire.pb import rpc_pb2
-from tests.support.entries import batch_of
-from tests.support.limited_disk import LimitedDisk
-from tests.support.manual_clock import ManualClock
+from tests.support.simulated.manual_clock import ManualClock
+from tests.support.storage.entries import batch_of
+from tests.support.storage.limited_disk import LimitedDisk
 
 RESERVE = 8 * MIB
 KEYS = 30_000

@@ -7,7 +7,7 @@ from kvstore.base.limits import KIB, Limits
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 STEP_BYTES = 2 * KIB
 LIMITS = Limits(wal_segment_bytes=256 * KIB, apply_step_bytes=STEP_BYTES)

@@ -5,7 +5,7 @@ import pytest
 from kvstore.member.config import AutoCompactionConfig
 from kvstore.member.maintenance.auto_compaction import AutoCompaction
 from kvstore.simulation.machine import Machine
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 
 def lab_with(config: AutoCompactionConfig) -> tuple[MemberLab, Machine]:

@@ -13,7 +13,7 @@ from kvstore.wire.origin import NO_CONNECTION
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 SLICED = Limits(wal_segment_bytes=64 * 1024, slice_s=0.0)
 """Steps take no virtual time, so only a zero-length slice makes a long delete yield."""

@@ -20,7 +20,7 @@ from kvstore.mvcc import meta as keyspace_meta
 from kvstore.raft.consensus import Membership
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 ONE, TWO, THREE = map(MemberId, (1, 2, 3))
 PERIODIC = CorruptionConfig(interval_s=5.0)

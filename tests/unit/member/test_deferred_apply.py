@@ -5,7 +5,7 @@ from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 BETWEEN_TICKS_S = 0.004
 """Long enough for a follower to learn the commit index, and much shorter than a tick."""

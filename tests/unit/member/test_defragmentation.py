@@ -7,7 +7,7 @@ from kvstore.member.maintenance.defragmentation import is_fragmented
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 PATH = "Maintenance/Defragment"
 

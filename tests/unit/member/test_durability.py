@@ -11,7 +11,7 @@ from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 HELD_S = 3.0
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"new")

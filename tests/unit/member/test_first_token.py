@@ -5,7 +5,7 @@ from google.protobuf.message import Message
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, UnaryRequest, Wire
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 ROUNDS = 10
 SETUP: tuple[tuple[str, Message], ...] = (

@@ -13,7 +13,7 @@ from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
 
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 

@@ -6,7 +6,7 @@ from kvstore.simulation.fakes.host import SimBackend
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 
 def test_a_member_without_space_to_apply_waits_without_spinning() -> None:

@@ -4,7 +4,7 @@ from kvstore.base.limits import Limits
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 INTERVAL_S = 5.0
 RETAINED = 10

@@ -18,7 +18,7 @@ from kvstore.simulation.fakes.host import PowerCut
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ from kvstore.server.restore.backup import summary
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status, StreamRequest, Wire
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 PACKAGE = Path(kvstore.__file__).parent
 ROUNDS = 20

@@ -19,7 +19,7 @@ from kvstore.simulation.fakes.host import PowerCut
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.simulation.machine import CLUSTER
 from kvstore.wire.pb import rpc_pb2
-from tests.support.repair_lab import RepairLab
+from tests.support.simulated.repair_lab import RepairLab
 
 SHORT_LOG = Limits(
     wal_segment_bytes=16 * 1024,

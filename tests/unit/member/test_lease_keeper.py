@@ -4,7 +4,7 @@ from kvstore.base.ids import LeaseId
 from kvstore.base.limits import Limits
 from kvstore.simulation.fakes.simulator import DriftingClock
 from kvstore.wire.pb import rpc_pb2
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
 
 LEASE = 7
 TTL_S = 3

@@ -15,8 +15,8 @@ from kvstore.simulation.fakes.host import SimBackend, SimLinks
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
-from tests.support.manual_clock import ManualClock
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.manual_clock import ManualClock
+from tests.support.simulated.member_lab import MemberLab
 
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 DELETE = rpc_pb2.DeleteRangeRequest(key=b"k")

@@ -15,7 +15,7 @@ from kvstore.raft.consensus import Membership
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import replicas_pb2, rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 from tests.unit.member.test_corruption import PERIODIC, flip_a_stored_byte, raised
 from tests.unit.member.test_reconfiguration import add, promote, remove, voters
 

@@ -9,7 +9,7 @@ from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
 
 
 def lab_of(members: int) -> MemberLab:

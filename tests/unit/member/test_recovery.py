@@ -16,8 +16,8 @@ from kvstore.simulation.machine import _WAL, Machine
 from kvstore.wire.http import HttpRequest
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.addresses import address_of
-from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
-from tests.support.sim_member_lab import MemberLab
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.simulated.member_lab import MemberLab
 from tests.unit.rpc.test_gateway import FakeRespond
 
 REFUSED = (Code.UNAVAILABLE, MemberRecovering.message)

@@ -29,7 +29,7 @@ from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.addresses import address_of
 from tests.simulation.members.hosts import Host
 from tests.simulation.members.repairs import run_duplicate
-from tests.support.repair_lab import RepairLab
+from tests.support.simulated.repair_lab import RepairLab
 
 NEW = MemberId(77)
 

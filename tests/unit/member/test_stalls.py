@@ -11,7 +11,7 @@ from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
 
 HANGS_S = 60.0
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"stuck")

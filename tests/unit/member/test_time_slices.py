@@ -8,7 +8,7 @@ from kvstore.simulation.fakes.host import SimLinks
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 KEYS = 3000
 PER_TXN = 100

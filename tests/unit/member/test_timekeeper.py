@@ -7,7 +7,7 @@ import pytest
 from kvstore.base.limits import Limits
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 SETTLE_S = 1.2
 """Without faults, a write's time is recorded and applied everywhere after this long."""

@@ -1,7 +1,7 @@
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
 
 
 def put_during_transfer(lab: MemberLab, at: Machine, to: Machine) -> list[CallResult]:

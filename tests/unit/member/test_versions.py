@@ -13,7 +13,7 @@ from kvstore.member.config import VersionConfig
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2, versions_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 Response = versions_pb2.ClusterVersionResponse
 QUICK_TRIMS = Limits(

@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore.backend.memory_backend import MemoryBackend
-from tests.support.keyspace import Keyspace
+from tests.support.storage.keyspace import Keyspace
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from kvstore.mvcc.event import Changes
 from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.write_txn import KeyspaceWriter
 from kvstore.simulation.oracle import with_previous
-from tests.support.keyspace import Keyspace
+from tests.support.storage.keyspace import Keyspace
 
 KEYS = st.sampled_from([b"a", b"b", b"c", b"d" * 127, b"e" * 128, b"f" * 479])
 VALUES = st.one_of(st.binary(min_size=1, max_size=200), st.just(b"x" * 16_383))

@@ -14,7 +14,7 @@ from kvstore.base.limits import GIB
 from kvstore.mvcc import meta
 from kvstore.mvcc.revision import encode_revision
 from kvstore.mvcc.store import Store
-from tests.support.keyspace import Keyspace
+from tests.support.storage.keyspace import Keyspace
 
 
 def stored(keyspace: Keyspace, tree: Tree) -> int:

@@ -2,8 +2,8 @@ from kvstore.backend.backend import SLICE
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.mvcc import Store
 from kvstore.mvcc.layout import SLICE_BYTES
-from tests.support.counting_backend import Work, counting
-from tests.support.keyspace import Keyspace
+from tests.support.storage.counting_backend import Work, counting
+from tests.support.storage.keyspace import Keyspace
 
 
 def test_a_hash_is_computed_in_slices_and_is_the_same(keyspace: Keyspace) -> None:

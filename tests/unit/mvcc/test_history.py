@@ -2,8 +2,8 @@ import pytest
 
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.mvcc import changes
-from tests.support.counting_backend import Work, counting
-from tests.support.keyspace import EVERYTHING, Keyspace
+from tests.support.storage.counting_backend import Work, counting
+from tests.support.storage.keyspace import EVERYTHING, Keyspace
 
 
 def test_changes_stop_before_the_revision_that_would_exceed_the_size_limit(

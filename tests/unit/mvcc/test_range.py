@@ -8,7 +8,7 @@ from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange
 from kvstore.mvcc.key_value import decode_key_value
 from kvstore.mvcc.range import RangeQuery, SortOrder, SortTarget
-from tests.support.keyspace import EVERYTHING, Keyspace
+from tests.support.storage.keyspace import EVERYTHING, Keyspace
 
 
 @pytest.fixture

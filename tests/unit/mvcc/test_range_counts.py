@@ -9,7 +9,7 @@ from kvstore.mvcc.fast.range_counts import COUNTS_MAX, RangeCounts
 from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.range import RangeQuery, RangeResult
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.keyspace import EVERYTHING, Keyspace
+from tests.support.storage.keyspace import EVERYTHING, Keyspace
 
 KEYS = 20 * SLICE
 LIMIT = SLICE

@@ -10,7 +10,7 @@ from kvstore.mvcc.fast import read_cache
 from kvstore.mvcc.fast.read_cache import ReadCache
 from kvstore.mvcc.long_values import live_key_values
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.keyspace import Keyspace
+from tests.support.storage.keyspace import Keyspace
 
 KEYS = [b"a", b"b", b"c", b"long" * 200]
 WAYS = st.sampled_from(["put", "batch", "delete"])

@@ -10,8 +10,8 @@ from kvstore.mvcc.event import Event
 from kvstore.mvcc.key_value import KeyValue
 from kvstore.mvcc.range import RangeQuery
 from kvstore.mvcc.store import Store
-from tests.support.counting_backend import Work, counting
-from tests.support.keyspace import EVERYTHING, Keyspace
+from tests.support.storage.counting_backend import Work, counting
+from tests.support.storage.keyspace import EVERYTHING, Keyspace
 
 
 def test_a_fresh_store_is_at_revision_1_and_was_never_compacted(keyspace: Keyspace) -> None:

@@ -3,7 +3,7 @@
 from kvstore.base.ids import LogIndex
 from kvstore.raft import messages as wire
 from kvstore.raft.consensus import EntryKind
-from tests.support.raft_lab import Lab
+from tests.unit.raft.raft_lab import Lab
 
 
 def committed_by_two() -> Lab:

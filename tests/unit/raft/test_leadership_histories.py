@@ -15,7 +15,7 @@ from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Entry, Membership, Role
 from kvstore.raft.journal import Applied
-from tests.support.raft_lab import Lab, cut, led
+from tests.unit.raft.raft_lab import Lab, cut, led
 
 ONE, TWO, THREE, FOUR, FIVE = (MemberId(number) for number in range(1, 6))
 

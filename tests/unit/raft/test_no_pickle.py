@@ -11,7 +11,7 @@ import kvstore
 from kvstore.base.ids import MemberId
 from kvstore.raft.consensus import Membership
 from kvstore.raft.pysyncobj_library import library
-from tests.support.raft_lab import Lab
+from tests.unit.raft.raft_lab import Lab
 
 _SOURCE = Path(kvstore.__file__).parent
 _MODULES = {"pickle", "_pickle", "cPickle", "dill", "marshal", "shelve"}

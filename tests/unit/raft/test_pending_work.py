@@ -1,6 +1,6 @@
 """Which events leave work for `Raft.advance`: most acknowledgements change nothing."""
 
-from tests.support.raft_lab import Lab, led
+from tests.unit.raft.raft_lab import Lab, led
 
 
 def taken(lab: Lab, sender: int) -> list[bool]:

@@ -8,7 +8,7 @@ from kvstore.base.errors import (
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Membership
-from tests.support.raft_lab import Lab, cut, led
+from tests.unit.raft.raft_lab import Lab, cut, led
 
 ONE, TWO, THREE, FOUR, FIVE = (MemberId(number) for number in range(1, 6))
 

@@ -7,7 +7,7 @@ from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Entry, EntryKind
-from tests.support.raft_lab import Lab, led
+from tests.unit.raft.raft_lab import Lab, led
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
 

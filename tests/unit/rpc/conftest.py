@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.hot_path import HotPath
+from tests.support.rpc.hot_path import HotPath
 
 
 @pytest.fixture

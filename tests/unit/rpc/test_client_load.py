@@ -16,7 +16,7 @@ from kvstore.rpc.step_queue import StepQueue
 from kvstore.wire.meters import ACTIVE_MAX, Meter, Meters, start_of
 from kvstore.wire.origin import NO_CONNECTION, Client, Origin
 from kvstore.wire.pb import rpc_pb2
-from tests.support.manual_clock import ManualClock
+from tests.support.simulated.manual_clock import ManualClock
 
 RANGE, PUT, TXN = (f"/etcdserverpb.KV/{name}" for name in ("Range", "Put", "Txn"))
 ANN = Client("ann", "192.0.2.1")

@@ -22,8 +22,8 @@ from kvstore.wire.http2.frames import (
     settings_frame,
 )
 from kvstore.wire.pb import rpc_pb2
-from tests.support.http2_pair import EchoService, grpc_headers, message, server_connection
-from tests.support.sim_member_lab import MemberLab
+from tests.support.rpc.http2_pair import EchoService, grpc_headers, message, server_connection
+from tests.support.simulated.member_lab import MemberLab
 from tests.unit.member.test_recovery import added_member
 from tests.unit.rpc.test_readiness import PUT, STALE_READ, restarted_without_peers
 

@@ -13,7 +13,7 @@ from kvstore.base.errors import TooManyOperations
 from kvstore.base.ids import MemberId
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import fields, message_field
-from tests.support.hot_path import ME, OTHERS, HotPath
+from tests.support.rpc.hot_path import ME, OTHERS, HotPath
 
 TXN = "/etcdserverpb.KV/Txn"
 Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]

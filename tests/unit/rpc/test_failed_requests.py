@@ -17,9 +17,9 @@ from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.rpc.services import auth, kv, range_stream
 from kvstore.server.net.listener import Connection
 from kvstore.wire.pb import rpc_pb2
-from tests.support.fake_calls import FakeStreamCall
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.hot_path import CallResponse, ClientSocket, HotPath
+from tests.support.rpc.fake_calls import FakeStreamCall
+from tests.support.rpc.hot_path import CallResponse, ClientSocket, HotPath
 
 KV = "/etcdserverpb.KV/"
 HASH_KV, HASH = "/etcdserverpb.Maintenance/HashKV", "/etcdserverpb.Maintenance/Hash"

@@ -15,8 +15,8 @@ from kvstore.member.fair_worker import FairWorker
 from kvstore.rpc import large_writes, reader_slots
 from kvstore.wire.origin import Origin
 from kvstore.wire.pb import rpc_pb2
-from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
-from tests.support.metered_member import MeteredMember
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.rpc.metered_member import MeteredMember
 
 FLOODER, POLITE = Origin("10.0.0.1", 1), Origin("10.0.0.1", 2)
 LARGE = rpc_pb2.RangeRequest(key=b"large/", range_end=b"large0")

@@ -7,7 +7,7 @@ from google.protobuf.message import Message
 
 from kvstore.base.errors import SpaceExceeded
 from kvstore.wire.pb import auth_pb2, rpc_pb2
-from tests.support.hot_path import HotPath
+from tests.support.rpc.hot_path import HotPath
 
 Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]
 

@@ -14,7 +14,7 @@ from kvstore.wire.grpc.tallies import Tallies, Tally
 from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse
 from kvstore.wire.meters import Meters
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from tests.support.manual_scheduler import ManualScheduler
+from tests.unit.rpc.manual_scheduler import ManualScheduler
 
 RANGE = "/etcdserverpb.KV/Range"
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"

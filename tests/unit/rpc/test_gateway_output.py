@@ -12,7 +12,7 @@ from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
 from kvstore.rpc.gateway.routes import ROUTES
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from kvstore.wire.pb.pool import is_repeated
-from tests.support.manual_scheduler import ManualScheduler
+from tests.unit.rpc.manual_scheduler import ManualScheduler
 
 HEADER = rpc_pb2.ResponseHeader(revision=7, member_id=2**64 - 1)
 

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from kvstore.base.errors import MemberFailed
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import CallResponse, HotPath
+from tests.support.rpc.hot_path import CallResponse, HotPath
 
 PUT, RANGE, TXN = (f"/etcdserverpb.KV/{name}" for name in ("Put", "Range", "Txn"))
 Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]

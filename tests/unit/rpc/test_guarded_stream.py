@@ -3,7 +3,7 @@ import pytest
 from kvstore.base.errors import Code, NoLeader
 from kvstore.rpc.call import StreamCall, StreamHandler
 from kvstore.rpc.pipeline import GuardedStream
-from tests.support.fake_calls import FakeStreamCall
+from tests.support.rpc.fake_calls import FakeStreamCall
 
 
 class Handler:

@@ -3,7 +3,7 @@
 from kvstore.rpc.call import UnaryMethod
 from kvstore.rpc.services import health
 from kvstore.wire.pb import health_pb2
-from tests.support.fake_calls import FakeUnaryCall
+from tests.support.rpc.fake_calls import FakeUnaryCall
 
 
 def send(name: str, request: bytes = b"") -> FakeUnaryCall:

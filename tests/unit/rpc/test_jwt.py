@@ -9,7 +9,7 @@ from kvstore.base.errors import AuthRevisionOld, InvalidAuthToken
 from kvstore.rpc.tokens import JwtProvider
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 from tests.unit.rpc.test_logins import SETUP
 
 KEY = b"k" * 32

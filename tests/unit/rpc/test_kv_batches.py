@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import HotPath
+from tests.support.rpc.hot_path import HotPath
 
 PUT, RANGE, DELETE = (f"/etcdserverpb.KV/{name}" for name in ("Put", "Range", "DeleteRange"))
 Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]

@@ -26,7 +26,7 @@ from kvstore.wire.pb.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
-from tests.support.slices import finished
+from tests.support.storage.slices import finished
 
 OPS_MAX = 4
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import HotPath
+from tests.support.rpc.hot_path import HotPath
 
 KV = "/etcdserverpb.KV/"
 VALUES, VALUE_BYTES = 17, 1_000_000

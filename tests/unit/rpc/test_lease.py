@@ -18,8 +18,8 @@ from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.services.lease import LeaseService, LeaseStatus
 from kvstore.rpc.streams import FailStream
 from kvstore.wire.pb import rpc_pb2
-from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
-from tests.support.watch_world import ManualEntropy, header
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.rpc.watch_world import ManualEntropy, header
 
 MALFORMED = b"\xff"
 

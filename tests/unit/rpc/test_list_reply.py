@@ -15,7 +15,7 @@ from kvstore.rpc import list_reply
 from kvstore.rpc.services import kv
 from kvstore.wire.http2.frames import rst_stream_frame, window_update_frame
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import HotPath
+from tests.support.rpc.hot_path import HotPath
 
 PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 KEYS, VALUE = 1500, b"v" * 900

@@ -12,7 +12,7 @@ from kvstore.auth.passwords import VerifiedPasswords, hashed, matches
 from kvstore.base.errors import AuthenticationFailed
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from tests.simulation.members.calls import Status
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 SETUP: tuple[tuple[str, Message, type[Message]], ...] = (
     (

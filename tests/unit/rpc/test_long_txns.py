@@ -22,7 +22,7 @@ from kvstore.wire.pb.rpc_pb2 import (
     TxnRequest,
     TxnResponse,
 )
-from tests.support.metered_member import RECORDS_PER_SLICE, MeteredMember
+from tests.support.rpc.metered_member import RECORDS_PER_SLICE, MeteredMember
 
 KV = "/etcdserverpb.KV/"
 KEYS = 6000

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 
 from kvstore.wire.grpc.calls import StreamRoute
 from kvstore.wire.pb import rpc_pb2, v3election_pb2
-from tests.support.fake_calls import FakeStreamCall
-from tests.support.hot_path import HotPath
+from tests.support.rpc.fake_calls import FakeStreamCall
+from tests.support.rpc.hot_path import HotPath
 
 
 def test_an_observer_that_is_behind_gets_every_value_once_it_reads_again(

@@ -4,7 +4,7 @@ from kvstore.base.errors import Code, KeyNotProvided
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.streams import StreamRegistry
-from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
 
 
 class FakeMember:

@@ -5,7 +5,7 @@ import pytest
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.limits import KIB, MIB, Limits
 from kvstore.rpc.quota import Quota
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ from kvstore.base.errors import Code
 from kvstore.base.limits import Limits
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 PATH = "/etcdserverpb.KV/RangeStream"
 KEYS = 40

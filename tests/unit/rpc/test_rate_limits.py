@@ -20,7 +20,7 @@ from kvstore.client import (
 )
 from kvstore.rpc.throttle import budget
 from kvstore.wire.pb import rpc_pb2
-from tests.support.virtual_store import simulate
+from tests.support.simulated.virtual_store import simulate
 
 pytestmark = pytest.mark.slow
 

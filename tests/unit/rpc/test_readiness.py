@@ -8,8 +8,8 @@ from kvstore.base.limits import Limits
 from kvstore.rpc.call import StreamMethod, UnaryMethod
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
-from tests.support.sim_member_lab import ELECTION_S, MemberLab
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.simulated.member_lab import ELECTION_S, MemberLab
 
 GO_CLIENT = {"client-api-version": "3.7.0"}
 RETRY_ELSEWHERE = (Code.UNAVAILABLE, "there is no connection available")

@@ -11,8 +11,8 @@ from kvstore.rpc.call import StreamMethod
 from kvstore.rpc.services.reflection import UNSENT_BYTES_MAX, ReflectionService
 from kvstore.wire.pb import raft_pb2, v3lock_pb2
 from kvstore.wire.pb.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
-from tests.support.fake_calls import FakeStreamCall
 from tests.support.readme import ROOT
+from tests.support.rpc.fake_calls import FakeStreamCall
 
 LOCK = v3lock_pb2.DESCRIPTOR.services_by_name["Lock"].full_name
 

@@ -13,8 +13,8 @@ from kvstore.mvcc import handoff
 from kvstore.rpc import list_reply
 from kvstore.wire.http2.frames import rst_stream_frame
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import HotPath
-from tests.support.kernel import built_kernel, use
+from tests.support.rpc.hot_path import HotPath
+from tests.support.rpc.kernel import built_kernel, use
 
 pytestmark = pytest.mark.slow
 

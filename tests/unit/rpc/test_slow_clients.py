@@ -8,7 +8,7 @@ from kvstore.base.limits import Limits
 from kvstore.rpc.slow_clients import ClientStalled
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
 
 TIMEOUT_S = 1.0
 

@@ -9,8 +9,8 @@ from kvstore.lease.standby import MARKER, MARKER_TTL_S, NO_SESSION, SESSION, SES
 from kvstore.rpc.call import StreamMethod, UnaryMethod
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
-from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
-from tests.support.sim_member_lab import MemberLab
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.simulated.member_lab import MemberLab
 
 OK = (0, "")
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")

@@ -12,8 +12,8 @@ from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.streams import FailStream
 from kvstore.watch import WatchHub
 from kvstore.wire.pb import rpc_pb2
-from tests.support.fake_calls import FakeStreamCall
-from tests.support.watch_world import ListHistory, ManualEntropy, catch_up_fully, header
+from tests.support.rpc.fake_calls import FakeStreamCall
+from tests.support.rpc.watch_world import ListHistory, ManualEntropy, catch_up_fully, header
 
 
 class FakeRegistry:

@@ -9,7 +9,7 @@ from kvstore_kube.kube_api.selectors import equality_selector
 from kvstore_kube.scheduler.decision import Decision, decide
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
-from tests.support.kube_objects import node, pod
+from tests.support.controllers.objects import node, pod
 
 ZONE = "topology.kubernetes.io/zone"
 

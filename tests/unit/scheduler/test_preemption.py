@@ -7,7 +7,7 @@ from kvstore_kube.scheduler.decision import decide
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
 from kvstore_kube.scheduler.preemption import Preemption, may_preempt, preempt
-from tests.support.kube_objects import node, pod
+from tests.support.controllers.objects import node, pod
 
 
 def preempted(

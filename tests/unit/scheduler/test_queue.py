@@ -2,7 +2,7 @@
 
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.scheduler.queue import SchedulingQueue
-from tests.support.kube_objects import pod
+from tests.support.controllers.objects import pod
 
 
 def name(taken: JsonObject | None) -> str | None:

@@ -12,9 +12,9 @@ from kvstore_kube.kube_api.selectors import LabelSelector, Operator, Requirement
 from kvstore_kube.scheduler.node_info import NodeInfo
 from kvstore_kube.scheduler.pod_info import PodInfo
 from kvstore_kube.scheduler.scheduler import Scheduler
-from tests.support.kube_fake_api import FakeApi, SettableClock
-from tests.support.kube_objects import node, pod
-from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
+from tests.support.controllers.fake_api import FakeApi, SettableClock
+from tests.support.controllers.objects import node, pod
+from tests.support.controllers.world import CountingEntropy, LateInformers, SilentRecorder
 
 WAITING = 50
 

@@ -9,7 +9,7 @@ from kvstore_kube.scheduler.decision import decide
 from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo
 from kvstore_kube.scheduler.volumes import volumes_of
-from tests.support.kube_objects import node, pod
+from tests.support.controllers.objects import node, pod
 
 CLASSES: dict[str, JsonObject] = {
     "at-once": {"volumeBindingMode": "Immediate"},

@@ -10,7 +10,7 @@ from kvstore.server.net.listener import Listener
 from kvstore.server.net.sockets import listening_sockets
 from kvstore.wire.http import HttpRequest, HttpResponse
 from kvstore.wire.meters import Meters
-from tests.support.manual_clock import ManualClock
+from tests.support.simulated.manual_clock import ManualClock
 
 STREAM_HEAD = b"\x83\x86\x04\x0e/t.Echo/Stream\x0f\x10\x10application/grpc"
 """The header block of a call of /t.Echo/Stream."""

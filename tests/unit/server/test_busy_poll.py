@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.server.busy_poll import ROUNDS_IN_A_ROW, BusyPoller, has_processor_to_spare
-from tests.support.manual_clock import ManualClock
+from tests.support.simulated.manual_clock import ManualClock
 
 DURATION_S = 0.0005
 POLL_S = 0.00001

@@ -11,7 +11,7 @@ from kvstore.ctl.failure import Stop
 from kvstore.ctl.settings import settings_from
 from kvstore.server.config.discovery import DiscoveryRefused, DiscoverySettings
 from kvstore.server.discovery.initial_cluster import discover
-from tests.support.name_server import name_server
+from tests.unit.server.name_server import name_server
 
 RECORDS = {
     "_etcd-server._tcp.kv.test.": ["0 1 2380 b.kv.test.", "0 9 2380 a.kv.test."],

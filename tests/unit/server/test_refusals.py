@@ -18,8 +18,8 @@ from kvstore.server.identity import cluster_to_join
 from kvstore.server.refusals import FOREIGN_AFTER_S, Refusals
 from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Refusal
-from tests.support.repair_lab import RepairLab
-from tests.support.sim_member_lab import MemberLab
+from tests.support.simulated.member_lab import MemberLab
+from tests.support.simulated.repair_lab import RepairLab
 
 pytestmark = pytest.mark.slow
 

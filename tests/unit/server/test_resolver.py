@@ -9,8 +9,8 @@ import pytest
 from kvstore.server.net.resolver import UrlComparer, addresses_of, names_in_dns, run_in_thread
 from kvstore.server.tls.contexts import TlsFiles
 from kvstore.server.tls_setup import peer_rejection_reason
-from tests.support.manual_clock import ManualClock
-from tests.support.name_server import name_server
+from tests.support.simulated.manual_clock import ManualClock
+from tests.unit.server.name_server import name_server
 
 HOSTS = {"node0": ("10.0.0.1", "fd00::1"), "node1": ("10.0.0.2",)}
 

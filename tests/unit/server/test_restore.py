@@ -13,7 +13,7 @@ from kvstore.base.version import STORAGE_VERSION
 from kvstore.client import Client
 from kvstore.server.data_directory import unusable_because
 from kvstore.server.restore.backup import Plan, RestoreRefused, restore, summary
-from tests.support.cluster_process import KVSTORED, ClusterProcess
+from tests.support.clusters.process import KVSTORED, ClusterProcess
 
 pytestmark = pytest.mark.slow
 

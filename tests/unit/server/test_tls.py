@@ -18,8 +18,8 @@ from kvstore.server.tls.contexts import (
 )
 from kvstore.server.tls.revocations import revoked_serials
 from kvstore.server.tls_setup import peer_rejection_reason
-from tests.support.handshake import handshake
-from tests.support.tls_files import TlsFiles as CertificateFiles
+from tests.support.tls.files import TlsFiles as CertificateFiles
+from tests.support.tls.handshake import handshake
 
 CERTIFICATE = {
     "subject": ((("organizationName", "o"),), (("commonName", "alice"),)),

@@ -17,7 +17,7 @@ from kvstore.server.tls import openssl
 from kvstore.server.tls.contexts import ContextReloader, TlsFiles, TlsRules, client_context
 from kvstore.server.tls.verification import revocation_of
 from kvstore.server.tls_setup import make_tls
-from tests.support.certificate_chains import (
+from tests.support.tls.certificate_chains import (
     ANY_USAGE,
     CA,
     CLIENT_ONLY,
@@ -27,7 +27,7 @@ from tests.support.certificate_chains import (
     Issued,
     issue,
 )
-from tests.support.handshake import handshake, open_connection
+from tests.support.tls.handshake import handshake, open_connection
 
 ROOT = issue("root", None, CA, serial=1)
 MIDDLE = issue("middle", ROOT, CA, serial=2)

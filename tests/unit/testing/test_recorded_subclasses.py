@@ -8,7 +8,7 @@ import pytest
 from kvstore.check import Outcome, Verdict, check
 from kvstore.client import AsyncClient, Client, ClientClosedWarning, LeaseNotFound, OutcomeUnknown
 from kvstore.testing import AsyncRecordingClient, RecordingClient, SharedRecorder
-from tests.support.virtual_store import VirtualStore, simulate
+from tests.support.simulated.virtual_store import VirtualStore, simulate
 
 
 class Caching(AsyncClient):

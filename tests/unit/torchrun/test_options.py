@@ -10,7 +10,7 @@ import pytest
 from kvstore.client import InvalidSettings
 from kvstore.torchrun.options import parse
 from tests.support.readme import ROOT
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 
 def test_the_defaults() -> None:

@@ -28,7 +28,7 @@ from kvstore.transport.session import Channel, HelloReceived, PeerIdentity, Refu
 from kvstore.transport.sockets import PeerTls, dial
 from kvstore.transport.transport import PeerTransport
 from tests.support.ports import free_base_port
-from tests.support.tls_files import TlsFiles as CertificateFiles
+from tests.support.tls.files import TlsFiles as CertificateFiles
 
 ONE, TWO = MemberId(1), MemberId(2)
 

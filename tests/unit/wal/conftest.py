@@ -1,6 +1,6 @@
 import pytest
 
-from tests.support.log_bench import Bench
+from tests.unit.wal.log_bench import Bench
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 
 from kvstore.base.limits import MIB
 from kvstore.wal.disk import RealDisk
-from tests.support.page_cache import cached_pages, needs_page_cache
+from tests.support.storage.page_cache import cached_pages, needs_page_cache
 
 
 def test_a_partial_durable_write_is_completed_and_synced(

@@ -11,7 +11,7 @@ from kvstore.base.limits import Limits
 from kvstore.wal import WalBase
 from kvstore.wal.directory import FAILURE_NAME
 from kvstore.wal.segment import HEADER_BYTES
-from tests.support.log_bench import DIRECTORY, Bench, append, indexes, run_maintenance
+from tests.unit.wal.log_bench import DIRECTORY, Bench, append, indexes, run_maintenance
 
 
 def test_a_released_segment_is_zeroed_and_becomes_the_next_one(bench: Bench) -> None:

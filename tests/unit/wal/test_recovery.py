@@ -6,7 +6,7 @@ from kvstore.base.errors import CorruptWal, WrongDataDirectory
 from kvstore.base.limits import GIB, Limits
 from kvstore.wal.recovery import Recovery, recover
 from kvstore.wal.segment import HEADER_BYTES
-from tests.support.log_bench import DIRECTORY, IDENTITY, Bench, append
+from tests.unit.wal.log_bench import DIRECTORY, IDENTITY, Bench, append
 
 
 def read_back(bench: Bench, piece_bytes: int) -> Recovery | str | None:

@@ -14,7 +14,7 @@ from kvstore.wal.directory import FAILURE_NAME
 from kvstore.wal.disk import Disk
 from kvstore.wal.record import RecordType, Seal, encode
 from kvstore.wal.segment import FORMAT_VERSION, HEADER_BYTES
-from tests.support.log_bench import (
+from tests.unit.wal.log_bench import (
     DIRECTORY,
     IDENTITY,
     Bench,

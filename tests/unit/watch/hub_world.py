@@ -5,7 +5,7 @@ from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.watch import WatchHub, WatchSpec, WatchStream
 from kvstore.wire.pb import rpc_pb2
-from tests.support.watch_world import (
+from tests.support.rpc.watch_world import (
     ListHistory,
     ManualEntropy,
     SlowSink,

@@ -5,7 +5,7 @@ from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.watch import WatchSpec
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from tests.support.watch_world import (
+from tests.support.rpc.watch_world import (
     SlowSink,
     Write,
     catch_up_fully,

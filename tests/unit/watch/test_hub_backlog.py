@@ -6,7 +6,7 @@ from kvstore.base.fair_queue import Requester
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.watch import WatchSpec
-from tests.support.watch_world import (
+from tests.support.rpc.watch_world import (
     SlowSink,
     Write,
     catch_up_fully,

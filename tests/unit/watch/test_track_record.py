@@ -6,7 +6,7 @@ from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.watch import WatchHub, WatchSpec
-from tests.support.watch_world import (
+from tests.support.rpc.watch_world import (
     ListHistory,
     ManualEntropy,
     SlowSink,

@@ -4,7 +4,7 @@ import pytest
 
 from kvstore.wire.grpc import dispatch
 from kvstore.wire.http2.connection import STREAM_WINDOW
-from tests.support.http2_pair import Http2Pair, Response, grpc_headers, http_headers, message
+from tests.support.rpc.http2_pair import Http2Pair, Response, grpc_headers, http_headers, message
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 
 from kvstore.base.errors import Code
 from kvstore.wire.grpc.framing import BadMessage, MessageReader, gunzipped
-from tests.support.http2_pair import message
+from tests.support.rpc.http2_pair import message
 
 
 def reader(encoding: str | None = None) -> MessageReader:

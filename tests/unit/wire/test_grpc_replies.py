@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvstore.wire.grpc.replies import OK_TRAILERS, send_messages, send_replies, send_status
-from tests.support.http2_pair import Http2Pair, grpc_headers, message
+from tests.support.rpc.http2_pair import Http2Pair, grpc_headers, message
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 16_379, 16_380, 40_000])

@@ -29,7 +29,7 @@ from kvstore.wire.http2.frames import (
     window_update_frame,
 )
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.http2_pair import (
+from tests.support.rpc.http2_pair import (
     EchoService,
     Http2Pair,
     goaway_code,

@@ -1,5 +1,5 @@
 from kvstore.wire.http import HttpResponse
-from tests.support.http2_pair import BODY_BYTES_MAX, Http2Pair, http_headers
+from tests.support.rpc.http2_pair import BODY_BYTES_MAX, Http2Pair, http_headers
 
 
 def test_a_response_has_a_content_length() -> None:

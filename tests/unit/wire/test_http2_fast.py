@@ -5,7 +5,7 @@ from itertools import cycle
 import pytest
 
 from kvstore.wire.http2.connection import CONNECTION_WINDOW
-from tests.support.http2_pair import GRPC_HEADERS, Http2Pair, message
+from tests.support.rpc.http2_pair import GRPC_HEADERS, Http2Pair, message
 
 
 def send_together(pair: Http2Pair, bodies: list[bytes], *, are_headers_first: bool) -> list[int]:

@@ -15,7 +15,7 @@ from kvstore.wire.http2.frames import (
     settings_frame,
     window_update_frame,
 )
-from tests.support.http2_pair import (
+from tests.support.rpc.http2_pair import (
     EchoService,
     Http2Pair,
     goaway_code,

@@ -12,7 +12,7 @@ from kvstore.wire.http2.frames import (
     rst_stream_frame,
     settings_frame,
 )
-from tests.support.http2_pair import (
+from tests.support.rpc.http2_pair import (
     Http2Pair,
     goaway_code,
     grpc_headers,

@@ -7,8 +7,8 @@ import tarfile
 from pathlib import Path
 from typing import Any
 
-from tests.support.container_cluster import NGINX, output
-from tests.support.oci_images import DIRECTORY, Layer, Registry, base, program
+from tests.support.containers.cluster import NGINX, output
+from tests.support.containers.oci_images import DIRECTORY, Layer, Registry, base, program
 
 Image = tuple[list[Layer], dict[str, Any]]
 """An image's layers and configuration."""

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.interop.peers.conformance import images
-from tests.support.oci_images import running_registry
+from tests.support.containers.oci_images import running_registry
 
 KVSTORE = (sys.executable, "-P", "-m", "kvstore.cli.umbrella")
 UP = ("up", "-d", "-n1", "--kube", "--nodes=2", "--network=namespaces", "--no-process-pods")

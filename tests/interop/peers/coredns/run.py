@@ -13,9 +13,9 @@ import dns.resolver
 
 from kvstore.client import prefix
 from kvstore.client.sync_client import Client
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
 from tests.support.ports import free_ports
-from tests.support.tls_files import TlsFiles
+from tests.support.tls.files import TlsFiles
 
 TIMEOUT_S = 60.0
 COREFILE = """\

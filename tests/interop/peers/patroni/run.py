@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.interop.peers.environments import MISSING, Environment, NoPackages
-from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
+from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
 from tests.support.ports import free_ports
 
 PACKAGES = ("patroni[etcd3]==4.1.5", "psycopg[binary]>=3.2")

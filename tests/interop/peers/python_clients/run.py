@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.interop.peers.environments import MISSING, Environment, NoPackages
-from tests.support.cluster_process import wait_until
+from tests.support.clusters.process import wait_until
 
 HERE = Path(__file__).parent
 CONTROL = HERE.parent / "etcd_suites"

@@ -1,0 +1,1 @@
+"""Clients, loads and proxies that tests aim at a running cluster."""

@@ -1,0 +1,1 @@
+"""Images, registries and pod networks for tests that run containers."""

@@ -1,0 +1,1 @@
+"""Fake API servers, objects and simulations for tests of controllers and the scheduler."""

@@ -1,0 +1,1 @@
+"""Kubernetes API servers, ours and the real one, and the requests that tests send them."""

@@ -1,0 +1,1 @@
+"""The request path in one process: connections, calls, watches and the C kernel."""

@@ -1,0 +1,1 @@
+"""Members and clusters in virtual time, for directed tests."""

@@ -1,0 +1,1 @@
+"""Drivers for the project's tools: the command lines, and the web UI."""
