@@ -19,8 +19,8 @@ to `gateway/routes.py`. A new service must also be listed in `server/services.py
 
 An RPC that changes stored state needs a new operation kind: a number in `apply/command.py`,
 permission rules in `apply/permits.py`, and in `apply/state_machine.py` a method that applies it and
-whether an alarm blocks it. An older member exits on an unknown kind, so it must not be proposed
-until all members have been upgraded.
+whether an alarm blocks it. An older member cannot apply an unknown kind, so it also needs a new
+cluster version (docs/internals/cluster_version.md).
 
 - `services/`: one module per gRPC service. `fast/`: batched fast paths of the KV service.
 - `gateway/`: the same RPCs as JSON. `http/`: health, version and metrics endpoints.

@@ -200,7 +200,7 @@ class Housekeeping:
 
         A responsive peer needs the entries that it lacks, or will lack after a snapshot in flight.
         For other peers a fixed tail is kept. The limits on the log's size, on disk and in memory,
-        override both (docs/internals/wal.md).
+        override both (docs/internals/storage.md).
         """
         if self.holds_log:
             return

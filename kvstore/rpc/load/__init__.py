@@ -1,4 +1,4 @@
-"""Accounts for the load that each client causes (docs/internals/client_load.md).
+"""Accounts for the load that each client causes (docs/internals/fairness.md).
 
 - `accounting` collects the wire layer's meters, and divides the time of shared work among them.
 - `ledger` keeps recent and total load by client and connection, in bounded memory.
