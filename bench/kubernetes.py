@@ -240,6 +240,8 @@ def memory_mib() -> Metrics:
     memory = {"API server memory, MiB": 0.0, "store memory, MiB": 0.0}
     for pid in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
+        if command.startswith(b"/bin/sh"):  # the store's watchdog
+            continue
         name = "API server memory, MiB" if b"apiserver" in command else "store memory, MiB"
         for line in Path(f"/proc/{pid}/status").read_text().splitlines():
             if line.startswith("RssAnon:"):

@@ -8,8 +8,9 @@ from kvstore.simulation.machine import Machine
 from kvstore.simulation.world import World
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.errors import FaultUnavailable
-from kvstore.testing.member import START_TIMEOUT_S, Member, MemberPlan
+from kvstore.testing.member import Member, MemberPlan
 from kvstore.testing.peer_network import Direction, PeerNetwork
+from kvstore.testing.process import START_TIMEOUT_S, ServerProcess
 from kvstore.testing.program import KVSTORED
 
 _FOREVER_S = 1e9
@@ -68,7 +69,7 @@ class _Member(Member):
         self.program = KVSTORED
         self._plan = MemberPlan(name=self.name, directory=Path(), client_port=0, peer_port=0)
         self._client = self._disk = self._clock = self._slow = None
-        self._process = self._watchdog = None
+        self._process = ServerProcess(self.name, Path())  # never started
         self._sim = world.loop.sim
         self._cluster = world.injector.cluster
         self._network = network

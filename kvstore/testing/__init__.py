@@ -12,8 +12,8 @@ checker are imported lazily, to keep startup fast. No fault needs privileges: pr
 network, small disks are mounted in user namespaces, and libfaketime skews clocks. If a machine does
 not support a fault, `FaultUnavailable` says why.
 
-Start with `program`, `member` (one process and its faults) and `cluster`. The faults are in
-`peer_network`, `small_disk`, `slow_disk` and `member_clock`. `plugin` is the pytest plugin, and
+Start with `program`, `process`, `member` (one process and its faults) and `cluster`. The faults are
+in `peer_network`, `small_disk`, `slow_disk` and `member_clock`. `plugin` is the pytest plugin, and
 `chaos` implements `kvstore chaos`.
 
 `recording` has the clients that record histories. They are real clients on a tapped connection,

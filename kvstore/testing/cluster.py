@@ -10,9 +10,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from kvstore.testing.errors import MemberDidNotStart
-from kvstore.testing.member import START_TIMEOUT_S, Member, MemberPlan
+from kvstore.testing.member import Member, MemberPlan
 from kvstore.testing.peer_network import Direction, PeerNetwork
 from kvstore.testing.ports import ReservedPorts
+from kvstore.testing.process import START_TIMEOUT_S
 from kvstore.testing.program import KVSTORED, Program
 from kvstore.testing.waiting import wait_until
 

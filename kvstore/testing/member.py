@@ -1,11 +1,5 @@
 """One member of a test cluster: fixed flags, and a process that can be restarted."""
 
-import os
-import signal
-import subprocess
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,21 +8,23 @@ from typing import TYPE_CHECKING
 from kvstore.base.errors import RpcError
 from kvstore.testing.errors import FaultUnavailable, MemberDidNotStart
 from kvstore.testing.member_clock import MemberClock
+from kvstore.testing.process import (
+    READY_LINE,
+    START_TIMEOUT_S,
+    ServerProcess,
+    member_environment,
+    member_flags,
+    reports_healthy,
+)
 from kvstore.testing.program import Program
 from kvstore.testing.slow_disk import SlowDisk, slow_disk
 from kvstore.testing.small_disk import SmallDisk
 from kvstore.testing.waiting import wait_until
-from kvstore.testing.watchdog import Watchdog
 
 if TYPE_CHECKING:
     from kvstore.client import AsyncClient, Client, MemberStatus, Timing
 
-READY_LINE = "ready to serve client requests"
-START_TIMEOUT_S = 90.0
-STOP_TIMEOUT_S = 15.0
 STATUS_TIMEOUT_S = 2.0
-_LOG_SHOWN = 4000
-"""The number of trailing log characters to include in an error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,10 +58,8 @@ class Member:
         self._disk: SmallDisk | None = None
         self._clock = MemberClock(plan.directory / "clock", program) if plan.has_own_clock else None
         self._slow: SlowDisk | None = None
-        self._process: subprocess.Popen[bytes] | None = None
-        self._watchdog: Watchdog | None = None
+        self._process = ServerProcess(self.name, self.log_file)
         self._is_paused = False
-        self._log_start = 0
         self._client: Client | None = None
         place = plan.directory / "disk"
         if plan.disk_mib is not None:
@@ -83,7 +77,7 @@ class Member:
     @property
     def is_running(self) -> bool:
         """Whether the process exists, paused or not."""
-        return self._process is not None and self._process.poll() is None
+        return self._process.is_running
 
     @property
     def is_paused(self) -> bool:
@@ -93,12 +87,12 @@ class Member:
     @property
     def pid(self) -> int | None:
         """The process id; None if the member is not running."""
-        return self._process.pid if self._process is not None and self.is_running else None
+        return self._process.pid if self._process.is_running else None
 
     @property
     def exit_code(self) -> int | None:
         """The exit code of the last process; None while it runs, or before the first start."""
-        return None if self._process is None else self._process.poll()
+        return self._process.exit_code
 
     # --- clients
 
@@ -137,45 +131,19 @@ class Member:
         """Whether `GET /health` reports that the member serves linearizable reads."""
         if not self.is_running or self.is_paused:
             return False
-        url = f"http://{self.endpoint}/health"
-        try:
-            with urllib.request.urlopen(url, timeout=STATUS_TIMEOUT_S) as response:
-                return b'"health":"true"' in response.read()
-        except urllib.error.HTTPError as error:
-            error.close()
-            return False
-        except OSError:
-            return False
+        return reports_healthy(self.endpoint, STATUS_TIMEOUT_S)
 
     # --- the process
 
     def start(self) -> None:
         """Start the process, without waiting until it is ready."""
-        assert not self.is_running, f"{self.name} is already running"
-        self._log_start = self.log_file.stat().st_size if self.log_file.exists() else 0
         command = [*self.program.command, *self._flags()]
         if self._disk is not None:
             command = self._disk.inside(command)
-        # Do not inherit settings meant for another etcd.
-        inherited = {name: value for name, value in os.environ.items() if name[:5] != "ETCD_"}
         clock = self._clock.environment if self._clock is not None else {}
+        environment = member_environment(self.program, self._failpoints)
+        self._process.launch(command, {**environment, **clock})
         self._is_paused = False
-        self._watchdog = self._watchdog or Watchdog()
-        with self.log_file.open("ab") as log:
-            self._process = subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                env={
-                    **inherited,
-                    "KVSTORE_FAILPOINTS": str(self._failpoints),
-                    **self.program.environment,
-                    **clock,
-                },
-                # In a separate group, Ctrl-C reaches only the test, which stops the members.
-                process_group=self._watchdog.group,
-            )
 
     def wait_until_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait until the member logs that it serves clients.
@@ -183,13 +151,7 @@ class Member:
         Raises:
             MemberDidNotStart: the process exited, or `timeout_s` passed.
         """
-        deadline = time.monotonic() + timeout_s
-        while READY_LINE not in self.log():
-            if not self.is_running:
-                raise MemberDidNotStart(self._end_of_log(f"exited with {self.exit_code}"))
-            if time.monotonic() > deadline:
-                raise MemberDidNotStart(self._end_of_log(f"was not ready in {timeout_s:g} s"))
-            time.sleep(0.02)
+        self._process.wait_for(lambda: READY_LINE in self.log(), "ready", timeout_s)
 
     def wait_until_healthy(self, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait until the member serves linearizable reads.
@@ -208,44 +170,29 @@ class Member:
 
     def log(self) -> str:
         """Return the output of the current or last process."""
-        if not self.log_file.exists():
-            return ""
-        with self.log_file.open("rb") as log:
-            log.seek(self._log_start)
-            return log.read().decode(errors="replace")
+        return self._process.log()
 
     def stop(self) -> int:
         """Send SIGTERM, wait for the process to exit, and return its exit code."""
-        assert self._process is not None, f"{self.name} was never started"
         self.make_disk_quick()
         self.resume()
-        self._process.terminate()
-        try:
-            return self._process.wait(STOP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            self.kill()
-            raise
+        return self._process.stop()
 
     # --- faults
 
     def kill(self) -> None:
         """Simulate a crash with SIGKILL."""
         self.make_disk_quick()
-        if self._process is not None and self.is_running:
-            self._process.kill()
-            self._process.wait()
+        self._process.kill()
 
     def pause(self) -> None:
         """Suspend the process with SIGSTOP."""
-        assert self.is_running, f"{self.name} is not running"
-        assert self._process is not None
-        self._process.send_signal(signal.SIGSTOP)
+        self._process.pause()
         self._is_paused = True
 
     def resume(self) -> None:
         """Resume the process after `pause`."""
-        if self._process is not None and self.is_running:
-            self._process.send_signal(signal.SIGCONT)
+        self._process.resume()
         self._is_paused = False
 
     def skew(self, offset_s: float) -> None:
@@ -321,24 +268,15 @@ class Member:
     def close(self) -> None:
         """Kill the process, and release the member's client and disk."""
         self.kill()
-        watchdog, self._watchdog = self._watchdog, None
-        if watchdog is not None:
-            watchdog.close()
         if self._client is not None:
             self._client.close()
         if self._disk is not None:
             self._disk.close()
 
     def _end_of_log(self, why: str) -> str:
-        return f"{self.name} {why}, {self.log_file}:\n{self.log()[-_LOG_SHOWN:]}"
+        return self._process.end_of_log(why)
 
     def _flags(self) -> list[str]:
-        peer = f"http://127.0.0.1:{self._plan.peer_port}"
-        return [
-            f"--name={self.name}",
-            f"--data-dir={self._data_dir}",
-            f"--listen-client-urls=http://{self.endpoint}",
-            f"--advertise-client-urls=http://{self.endpoint}",
-            f"--listen-peer-urls={peer}",
-            *self._plan.flags,
-        ]
+        client, peer = f"http://{self.endpoint}", f"http://127.0.0.1:{self._plan.peer_port}"
+        own = member_flags(self.name, self._data_dir, client_urls=client, peer_url=peer)
+        return [*own, *self._plan.flags]

@@ -24,6 +24,6 @@ class Watchdog:
         """The process group for the processes to join."""
 
     def close(self) -> None:
-        """End the watchdog, without killing its group."""
+        """End the watchdog, without killing its group. It may be called again."""
         self._process.kill()
         self._process.communicate()

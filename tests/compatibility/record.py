@@ -27,7 +27,6 @@ from kvstore_bench.workload import call_of
 from tests.compatibility import stored, test_backups
 from tests.compatibility.contents import contents, login, opened
 from tests.compatibility.released import RELEASED, Release, released
-from tests.support.clusters import process as cluster_process
 from tests.support.readme import RELEASES, blocks
 
 PASSWORDS = {"root": "of root", "ada": "pässword", "bob": ""}
@@ -268,8 +267,7 @@ def _raise_alarm(channel: grpc.Channel) -> None:
 def _continuous_backup(scratch: Path, program: Program, folder: Path) -> None:
     directory = scratch / "continuous"
     directory.mkdir()
-    server = cluster_process.Program(program.name, program.command, program.environment)
-    test_backups.record(folder / test_backups.SAMPLE, directory, server)
+    test_backups.record(folder / test_backups.SAMPLE, directory, program)
 
 
 def _history(scratch: Path, release: Release, folder: Path) -> None:

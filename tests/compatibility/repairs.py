@@ -15,7 +15,6 @@ from kvstore.client import Client
 from kvstore.testing import KVSTORED, Cluster, Member, Program
 from kvstore.testing.waiting import wait_until
 from tests.compatibility.released import RELEASED, UNVERSIONED, released
-from tests.support.clusters import process as cluster_process
 from tests.support.clusters.process import READY_LINE, MemberProcess, Place
 from tests.support.ports import free_ports
 
@@ -77,7 +76,7 @@ def _copy_of(member: Member) -> Iterator[MemberProcess]:
         place = Place(
             name=member.name, directory=Path(directory), client_port=client, peer_port=peer
         )
-        copy = MemberProcess(cluster_process.KVSTORED, place, ())
+        copy = MemberProcess(KVSTORED, place, ())
         shutil.copytree(member.data_dir, copy.data_dir)
         copy.start()
         try:

@@ -46,7 +46,7 @@ def record(etcd: str) -> None:
     """Record the responses of a real etcd."""
     rows = [
         [where, digest(request), *decision]
-        for where, request, decision in run_requests(Program("etcd", (etcd,)))
+        for where, request, decision in run_requests(Program(name="etcd", command=(etcd,)))
     ]
     RECORDED.write_bytes(gzip.compress(json.dumps(rows).encode(), mtime=0))
 

@@ -1,19 +1,16 @@
 """Runs the cluster under test: local processes that are connected directly.
 
-`kvstore.testing.Cluster` is not used, because its fault-injection proxy would add overhead.
+`kvstore.testing.Cluster` is not used, because its proxy and failpoints would add overhead.
 """
 
-import contextlib
 import datetime
 import os
 import secrets
 import shutil
 import ssl
-import subprocess
 import tempfile
-import urllib.error
-import urllib.request
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -23,15 +20,13 @@ from kvstore.backend.prefetch import prefetch
 from kvstore.base.trust import client_context
 from kvstore.client import Client, Timing
 from kvstore.server.tls.certificates import authority, signed
-from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.ports import ReservedPorts
+from kvstore.testing.process import START_TIMEOUT_S, ServerProcess, member_flags, reports_healthy
 from kvstore.testing.program import Program
 from kvstore.testing.waiting import wait_until
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
 
-START_TIMEOUT_S = 90.0
 HOSTS = ("localhost", "127.0.0.1")
-_LOG_SHOWN = 4000
 USER = "bench"
 """The non-root user, and the common name of the client certificate."""
 _KEY_RANGES = ((b"/", b"0"), (b"bench/", b"bench0"))
@@ -120,7 +115,10 @@ class Members:
             self.certificates = Certificates(self._directory)
             self.tls = self.certificates.client_context()
             self._flags += self.certificates.flags()
-        self._processes: list[subprocess.Popen[bytes]] = []
+        self._processes = [
+            ServerProcess(f"{program.name} m{number}", self._directory / f"m{number}.log")
+            for number in range(size)
+        ]
 
     @property
     def pids(self) -> list[int]:
@@ -163,17 +161,13 @@ class Members:
 
     def exit_logs(self) -> list[str]:
         """Return the end of the log of each member that has exited."""
-        return [
-            self._log_end(number)
-            for number, process in enumerate(self._processes)
-            if process.poll() is not None
-        ]
+        exited = [process for process in self._processes if not process.is_running]
+        return [process.end_of_log(f"exited with {process.exit_code}") for process in exited]
 
     def restart(self, number: int) -> None:
         """Kill a member and start it again, without waiting until it is ready."""
         self._processes[number].kill()
-        self._processes[number].wait()
-        self._processes[number] = self._started(number)
+        self._start(number)
 
     def fetch_data(self) -> None:
         """Load the data files into the page cache.
@@ -189,9 +183,9 @@ class Members:
     def __enter__(self) -> Self:
         try:
             for number in range(len(self.endpoints)):
-                self._processes.append(self._started(number))
-            for number in range(len(self.endpoints)):
-                self._wait_until_healthy(number)
+                self._start(number)
+            for process, endpoint in zip(self._processes, self.endpoints, strict=True):
+                process.wait_for(partial(reports_healthy, endpoint), "healthy", START_TIMEOUT_S)
             if self._has_auth:
                 self._enable_auth()
             self._clients = [self.client(endpoint) for endpoint in self.endpoints]
@@ -224,52 +218,25 @@ class Members:
     def _end(self) -> None:
         for process in self._processes:
             process.kill()
-            process.wait()
         self._ports.release()
         shutil.rmtree(self._directory, ignore_errors=True)
 
-    def _started(self, number: int) -> subprocess.Popen[bytes]:
+    def _start(self, number: int) -> None:
         client, peers = f"http://{self.endpoints[number]}", self._peer_urls()
         if self.tls is not None:
             client += f",https://{self.secured_endpoints[number]}"
+        data_dir = self.data_directories[number]
         command = [
             *self._program.command,
-            f"--name=m{number}",
-            f"--data-dir={self.data_directories[number]}",
-            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-            f"--listen-peer-urls={peers[number]}",
+            *member_flags(f"m{number}", data_dir, client_urls=client, peer_url=peers[number]),
             f"--initial-advertise-peer-urls={peers[number]}",
             f"--initial-cluster={','.join(f'm{at}={url}' for at, url in enumerate(peers))}",
             f"--initial-cluster-token={self._directory.name}",
             *self._flags,
         ]
-        with self._log(number).open("wb") as log:
-            return subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                env={**inherited_environment(), **self._program.environment},
-            )
+        environment = {**inherited_environment(), **self._program.environment}
+        self._processes[number].launch(command, environment)
 
     def _peer_urls(self) -> list[str]:
         scheme = "http" if self.tls is None else "https"
         return [f"{scheme}://127.0.0.1:{port}" for port in self._peers]
-
-    def _log(self, number: int) -> Path:
-        return self._directory / f"m{number}.log"
-
-    def _log_end(self, number: int) -> str:
-        return self._log(number).read_text(errors="replace")[-_LOG_SHOWN:]
-
-    def _wait_until_healthy(self, number: int) -> None:
-        def is_healthy() -> bool:
-            if self._processes[number].poll() is not None:
-                raise MemberDidNotStart(f"{self._program.name} exited:\n{self._log_end(number)}")
-            with contextlib.suppress(urllib.error.URLError, OSError):
-                url = f"http://{self.endpoints[number]}/health"
-                with urllib.request.urlopen(url, timeout=3) as response:
-                    return b'"health":"true"' in response.read()
-            return False
-
-        wait_until(is_healthy, timeout_s=START_TIMEOUT_S, what=f"{self._program.name} to be ready")

@@ -104,7 +104,9 @@ def run(etcd: str, seed: str, count: int) -> Findings:
     findings = Findings()
     memory = Path("/dev/shm") if Path("/dev/shm").is_dir() else None  # avoid disk I/O
     with (
-        ClusterProcess(Program("etcd", (etcd,)), flags=FLAGS, directory=memory) as real,
+        ClusterProcess(
+            Program(name="etcd", command=(etcd,)), flags=FLAGS, directory=memory
+        ) as real,
         ClusterProcess(KVSTORED, flags=FLAGS, directory=memory) as own,
     ):
         theirs, ours = Server(real.endpoints[0]), Server(own.endpoints[0])

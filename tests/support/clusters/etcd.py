@@ -34,12 +34,12 @@ def etcd_program() -> Program | None:
     if TIER == "quick":
         return None
     if override := os.environ.get("KVSTORE_REFERENCE_ETCD"):
-        return Program("etcd", (override,))
+        return Program(name="etcd", command=(override,))
     directory = os.environ.get("KVSTORE_ETCD")
     candidates = [Path(directory, "etcd")] if directory else [shutil.which("etcd"), *built_etcds()]
     for path in filter(None, candidates):
         if os.access(path, os.X_OK) and _is_reference_release(path):
-            return Program("etcd", (str(path),))
+            return Program(name="etcd", command=(str(path),))
     if directory:
         raise FileNotFoundError(f"KVSTORE_ETCD: no etcd {RELEASE} in {directory}")
     return None

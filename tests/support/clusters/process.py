@@ -8,42 +8,29 @@ path is printed.
 import contextlib
 import os
 import shutil
-import signal
-import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from kvstore.testing import KVSTORED, Program  # noqa: F401  # tests import both from here
+from kvstore.testing.process import (
+    READY_LINE,
+    START_TIMEOUT_S,
+    ServerProcess,
+    member_environment,
+    member_flags,
+    reports_healthy,
+)
 from tests.support.ports import free_ports
 from tests.support.tls.files import TlsFiles
 
-READY_LINE = "ready to serve client requests"
-START_TIMEOUT_S = 90.0
-STOP_TIMEOUT_S = 15.0
 _POLL_S = 0.02
-
-
-class ServerDidNotStart(Exception):
-    """A member exited or was not ready in time; includes the tail of its log."""
-
-
-@dataclass(frozen=True, slots=True)
-class Program:
-    """A server that accepts etcd's flags: its command and additional environment."""
-
-    name: str
-    command: tuple[str, ...]
-    environment: Mapping[str, str] = field(default_factory=dict)
-
-
-KVSTORED = Program("kvstored", (sys.executable, "-m", "kvstore.cli.server"))
 
 
 class Failpoint:
@@ -86,11 +73,11 @@ class Place:
     """An additional client port with TLS; if set, peers use TLS too."""
 
 
-class MemberProcess:
+class MemberProcess(ServerProcess):
     """One member: fixed flags, and a process that can be restarted."""
 
     def __init__(self, program: Program, place: Place, flags: Sequence[str]) -> None:
-        self.name = name = place.name
+        super().__init__(place.name, place.directory / "log")
         client_url = f"http://127.0.0.1:{place.client_port}"
         self.peer_url = f"http://127.0.0.1:{place.peer_port}"
         if place.secured_port is not None:
@@ -98,46 +85,17 @@ class MemberProcess:
             self.peer_url = f"https://127.0.0.1:{place.peer_port}"
         self.secured_endpoint = f"127.0.0.1:{place.secured_port}"
         self.data_dir = place.data_dir or place.directory / "data"
-        self.log_file = place.directory / "log"
         self.endpoint = f"127.0.0.1:{place.client_port}"
         self.peer_port = place.peer_port
-        self._program = program
+        self.program = program
         self._arguments = [
             *program.command,
-            "--name",
-            name,
-            "--data-dir",
-            str(self.data_dir),
-            "--listen-client-urls",
-            client_url,
-            "--advertise-client-urls",
-            client_url,
-            "--listen-peer-urls",
-            self.peer_url,
-            "--initial-advertise-peer-urls",
-            self.peer_url,
+            *member_flags(self.name, self.data_dir, client_urls=client_url, peer_url=self.peer_url),
+            f"--initial-advertise-peer-urls={self.peer_url}",
             *flags,
         ]
-        self._process: subprocess.Popen[bytes] | None = None
-        self._log_start = 0
         self._failpoints = place.directory / "failpoints"
         self._failpoints.mkdir(parents=True, exist_ok=True)
-
-    @property
-    def pid(self) -> int:
-        """The id of the running process."""
-        assert self._process is not None, f"{self.name} was never started"
-        return self._process.pid
-
-    @property
-    def is_running(self) -> bool:
-        """Whether the process exists and has not exited."""
-        return self._process is not None and self._process.poll() is None
-
-    @property
-    def exit_code(self) -> int | None:
-        """The exit code of the last process; None while it runs."""
-        return None if self._process is None else self._process.poll()
 
     def failpoint(self, name: str) -> Failpoint:
         """Return this member's failpoint `name`."""
@@ -149,89 +107,25 @@ class MemberProcess:
 
     def start(self, flags: Sequence[str] = ()) -> None:
         """Start the process; does not wait for readiness."""
-        assert not self.is_running, f"{self.name} runs already"
-        inherited = {name: value for name, value in os.environ.items() if name[:5] != "ETCD_"}
-        self._log_start = self.log_file.stat().st_size if self.log_file.exists() else 0
-        with self.log_file.open("ab") as log:
-            self._process = subprocess.Popen(
-                [*self._arguments, *flags],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                env={
-                    **inherited,
-                    "KVSTORE_FAILPOINTS": str(self._failpoints),
-                    **self._program.environment,
-                },
-            )
-
-    def log(self) -> str:
-        """Return the output of the current or last process."""
-        with self.log_file.open("rb") as log:
-            log.seek(self._log_start)
-            return log.read().decode(errors="replace")
+        self.launch([*self._arguments, *flags], member_environment(self.program, self._failpoints))
 
     def wait_for_log(self, text: str, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait until the process has logged `text`.
 
         Raises:
-            ServerDidNotStart: the process exited, or `timeout_s` passed.
+            MemberDidNotStart: the process exited, or `timeout_s` passed.
         """
-        deadline = time.monotonic() + timeout_s
-        while text not in (log := self.log()):
-            if not self.is_running:
-                raise ServerDidNotStart(
-                    f"{self.name} ended with {self.exit_code}, {self.log_file}:\n{log[-4000:]}"
-                )
-            if time.monotonic() > deadline:
-                raise ServerDidNotStart(
-                    f"{self.name}: no {text!r} in {timeout_s} s, {self.log_file}:\n{log[-4000:]}"
-                )
-            time.sleep(_POLL_S)
+        self.wait_for(lambda: text in self.log(), f"logging {text!r}", timeout_s)
 
     def is_healthy(self) -> bool:
         """Whether GET /health reports that the member serves linearizable reads."""
-        try:
-            with urllib.request.urlopen(f"http://{self.endpoint}/health", timeout=3) as response:
-                return b'"health":"true"' in response.read()
-        except (urllib.error.URLError, OSError):
-            return False
+        return reports_healthy(self.endpoint)
 
     def metric(self, name: str) -> float:
         """Return the value of a metric without labels."""
         with urllib.request.urlopen(f"http://{self.endpoint}/metrics", timeout=30) as response:
             lines = response.read().decode().splitlines()
         return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
-
-    def kill(self) -> None:
-        """Simulate a crash with SIGKILL, and reap the process."""
-        assert self._process is not None
-        self._process.kill()
-        self._process.wait()
-
-    def stop(self) -> int:
-        """Send SIGTERM, wait for the process to exit, and return its exit code."""
-        assert self._process is not None
-        self._process.send_signal(signal.SIGCONT)
-        self._process.terminate()
-        try:
-            return self._process.wait(STOP_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            self.kill()
-            raise
-
-    def wait_for_exit(self, timeout_s: float = STOP_TIMEOUT_S) -> int:
-        """Wait until the process exits on its own, and return its exit code."""
-        assert self._process is not None
-        return self._process.wait(timeout_s)
-
-    def pause(self) -> None:
-        """Suspend the process with SIGSTOP."""
-        os.kill(self.pid, signal.SIGSTOP)
-
-    def resume(self) -> None:
-        """Resume the process with SIGCONT."""
-        os.kill(self.pid, signal.SIGCONT)
 
     def cpu_s(self) -> float:
         """User and system time of the process so far, all threads."""
@@ -381,8 +275,7 @@ class ClusterProcess:
     def close(self) -> None:
         """Kill the remaining processes, and remove the directory."""
         for member in self.members:
-            if member.is_running:
-                member.kill()
+            member.kill()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def __enter__(self) -> Self:
@@ -407,8 +300,7 @@ class ClusterProcess:
             return
         print(f"kept for inspection: {self.directory}", file=sys.stderr)
         for member in self.members:
-            if member.is_running:
-                member.kill()
+            member.kill()
 
 
 def wait_until(

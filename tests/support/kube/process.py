@@ -17,7 +17,7 @@ from urllib.parse import urlencode, urlsplit
 from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
 
 START_TIMEOUT_S = 60.0
-PROGRAM = Program("kvstore", (sys.executable, "-m", "kvstore.cli.umbrella"))
+PROGRAM = Program(name="kvstore", command=(sys.executable, "-m", "kvstore.cli.umbrella"))
 
 
 @dataclass(frozen=True, slots=True)
