@@ -54,7 +54,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
+.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak performance sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -159,7 +159,7 @@ bench-needs-go:
 bench-full: $(READY) ## Benchmark against etcd 3.7 with every other workload (CURVES=1: scaling only; ARGS=...)
 	@$(COMPILE)
 	@$(call WITH_ETCD,benchmark) $(WITH_COMPILED) $(BIN)/python -m bench $(or $(strip $(ARGS) $(if $(CURVES),--curves)),--full)
-	@$(if $(CURVES)$(ARGS),,$(WITH_COMPILED) $(BIN)/python -m bench.kubernetes)
+	@$(if $(CURVES)$(ARGS),,$(WITH_COMPILED) $(BIN)/python -m bench kubernetes)
 
 bench-shapes: bench-needs-go $(READY) ## Benchmark each request shape, then concurrent writes and the load without users (ARGS=...)
 	@$(COMPILE)
@@ -173,11 +173,15 @@ bench-floods: $(READY) ## Measure a polite client under another's floods, beside
 
 bench-embedding: $(READY) ## Measure an embedded node's start and memory, and three nodes beside pysyncobj's (ARGS=...)
 	@$(COMPILE)
-	@$(WITH_COMPILED) $(BIN)/python -m bench.embedding $(ARGS)
+	@$(WITH_COMPILED) $(BIN)/python -m bench embedding $(ARGS)
 
 bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay flat for an hour (needs Go; ARGS=...)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m bench soak --check-goals $(ARGS)
+
+performance: bench-needs-go $(READY) ## Measure and rewrite the performance page, in 20 minutes (needs Go; ARGS=...)
+	@$(COMPILE)
+	@$(call WITH_ETCD,etcdctl) $(WITH_COMPILED) $(BIN)/python -m bench page $(ARGS)
 
 sim: $(READY) ## Run deterministic fault simulations of servers, members and Raft (SEEDS=100 each)
 	@$(COMPILE)

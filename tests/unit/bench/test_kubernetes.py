@@ -1,6 +1,6 @@
 """The result table of the API server benchmark."""
 
-from bench.kubernetes import table
+from bench.kubernetes.api_server import table
 
 
 def test_a_ratio_above_one_always_favors_kvstore() -> None:

@@ -1,4 +1,4 @@
-"""`python -m bench.containers`: the time from `kvstore local up` to a page from nginx in a pod.
+"""`python -m bench containers`: the time from `kvstore local up` to a page from nginx in a pod.
 
 Each round has a new cluster of two nodes, with only the image in its cache. The page is fetched
 through a Service. Exits with 1 if the median misses the goal.

@@ -1,4 +1,4 @@
-"""`python -m bench.idle_nodes KUBECONFIG COUNT`: idle nodes in a process of their own."""
+"""Idle nodes in a process of their own. The arguments are a kubeconfig and their number."""
 
 import asyncio
 import contextlib

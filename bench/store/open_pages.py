@@ -1,4 +1,4 @@
-"""`python -m bench.open_pages`: the effect of ten open web UI tabs on a member's clients.
+"""`python -m bench open-pages`: the effect of ten open web UI tabs on a member's clients.
 
 One connection continuously puts random keys under a prefix. Rounds alternate between no tabs and
 ten Chromium tabs that show this prefix. The browser runs at the lowest priority but still competes
@@ -22,7 +22,7 @@ from urllib.parse import quote
 
 import uvloop
 
-from bench.servers import BENCH_KVSTORED
+from bench.store.servers import BENCH_KVSTORED
 from kvstore_bench.drivers import Endpoint
 from kvstore_bench.drivers.connection import connected
 from kvstore_bench.machine import machine
@@ -62,7 +62,7 @@ class Pages:
 @contextmanager
 def browser_for(url: str, count: int) -> Iterator[Pages]:
     """Start a browser without any tabs."""
-    command = ["nice", "-n", "19", sys.executable, "-m", "bench.open_pages", "--browse", url]
+    command = ["nice", "-n", "19", sys.executable, "-m", "bench.store.open_pages", "--browse", url]
     with subprocess.Popen(
         [*command, "--pages", str(count)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:
@@ -141,7 +141,7 @@ async def compare(
 
 
 def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m bench.open_pages", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench open-pages", description=__doc__)
     parser.add_argument("--pages", type=int, default=10)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=5.0)

@@ -1,4 +1,4 @@
-"""`python -m bench.embedding`: what `Node("data")` costs, and three nodes beside pysyncobj's.
+"""`python -m bench embedding`: what `Node("data")` costs, and three nodes beside pysyncobj's.
 
 The systems do not promise the same. kvstore acknowledges a put once a majority has synced it to
 disk. pysyncobj writes its journal to a mapped file that it does not sync, so an acknowledged put
@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory, gettempdir
+from typing import NamedTuple
 
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjException
 from pysyncobj.batteries import ReplDict
@@ -72,30 +73,49 @@ def spread(values: Sequence[float], form: str) -> str:
 # --- a lone node
 
 
-def lone_start_s(directory: Path, *, reports_idle: bool = False) -> float:
-    """Return the time from before the import until the first put is acknowledged."""
+class Lone(NamedTuple):
+    """An application with a lone node."""
+
+    start_s: float
+    """The time from before the import until the first put is acknowledged."""
+    pids: dict[str, int]
+    bare_mib: dict[str, float]
+    """The application's memory before the import."""
+
+    def idle_cores(self) -> float:
+        time.sleep(IDLE_S / 2)
+        before_s = sum(map(exact_cpu_time_s, self.pids.values()))
+        time.sleep(IDLE_S)
+        return (sum(map(exact_cpu_time_s, self.pids.values())) - before_s) / IDLE_S
+
+    def added_mib(self, field: str) -> dict[str, float]:
+        added = {name: memory_mib(pid, field) for name, pid in self.pids.items()}
+        added["in the application"] -= self.bare_mib[field]
+        return added
+
+
+@contextlib.contextmanager
+def lone(directory: Path) -> Iterator[Lone]:
     command = [sys.executable, "-c", _LONE, str(directory)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as app:
         app.stdout.readline()
         bare = {field: memory_mib(app.pid, field) for field in ("Rss", "Anonymous")}
         print(file=app.stdin, flush=True)
         elapsed_s, member = app.stdout.readline().split()
-        if reports_idle:
-            report_idle(app.pid, int(member), bare)
+        pids = {"member": int(member), "supervisor": parent_of(int(member))}
+        yield Lone(float(elapsed_s), pids | {"in the application": app.pid}, bare)
         app.communicate("\n")
-    return float(elapsed_s)
 
 
-def report_idle(application: int, member: int, bare: dict[str, float]) -> None:
-    pids = {"member": member, "supervisor": parent_of(member), "in the application": application}
-    time.sleep(IDLE_S / 2)
-    before_s = sum(map(exact_cpu_time_s, pids.values()))
-    time.sleep(IDLE_S)
-    share = (sum(map(exact_cpu_time_s, pids.values())) - before_s) / IDLE_S
-    print(f"| idle CPU | {share:.1%} of a core |")
+def lone_start_s(directory: Path) -> float:
+    with lone(directory) as application:
+        return application.start_s
+
+
+def report_idle(application: Lone) -> None:
+    print(f"| idle CPU | {application.idle_cores():.1%} of a core |")
     for title, field in (("without mapped files", "Anonymous"), ("resident", "Rss")):
-        added = {name: memory_mib(pid, field) for name, pid in pids.items()}
-        added["in the application"] -= bare[field]
+        added = application.added_mib(field)
         parts = ", ".join(f"{name} {mib:.0f}" for name, mib in added.items())
         print(f"| idle memory, {title} | {sum(added.values()):.0f} MiB: {parts} |")
 
@@ -106,7 +126,8 @@ def report_lone(directory: Path, rounds: int) -> None:
     for title in ("a new directory", "a restart"):
         times = [lone_start_s(directory / f"lone{number}") for number in range(rounds)]
         print(f"| seconds from the import to the first put, {title} | {spread(times, '.2f')} |")
-    lone_start_s(directory / "lone0", reports_idle=True)
+    with lone(directory / "lone0") as application:
+        report_idle(application)
 
 
 # --- three nodes
@@ -184,14 +205,12 @@ class PysyncobjNode:
         return outcomes.count(FAIL_REASON.SUCCESS)
 
 
+TunedPysyncobjNode = partial(PysyncobjNode, appendEntriesUseBatch=False, autoTickPeriod=0.001)
+"""By default, entries wait for the next heartbeat, and commands for the next tick."""
 SYSTEMS = {
     "kvstore": ("yes", KvstoreNode),
     "`ReplDict`, defaults": ("no", PysyncobjNode),
-    # By default, entries wait for the next heartbeat, and commands for the next tick.
-    "`ReplDict`, no batching, 1 ms ticks": (
-        "no",
-        partial(PysyncobjNode, appendEntriesUseBatch=False, autoTickPeriod=0.001),
-    ),
+    "`ReplDict`, no batching, 1 ms ticks": ("no", TunedPysyncobjNode),
 }
 
 
@@ -288,7 +307,7 @@ def report_clusters(directory: Path, rounds: int, seconds: float) -> None:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Print two tables, with the median and the range of the rounds."""
-    parser = argparse.ArgumentParser(prog="python -m bench.embedding", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench embedding", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=1.5, help="of each round of puts")
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()), help="on a real disk")

@@ -1,11 +1,13 @@
-"""Seeds per CPU-second of a small `@simulated` test: `python -m bench.simulation`.
+"""Seeds per CPU-second of a small `@simulated` test: `python -m bench simulation`.
 
 Two workers increment a counter twice each under a lock, on three members with the default faults.
 """
 
+import argparse
 import contextlib
 import os
 import time
+from collections.abc import Sequence
 from functools import partial
 
 from kvstore.client import AsyncClient, LockLost, OutcomeUnknown, Put, Unavailable
@@ -30,8 +32,10 @@ async def no_increment_is_lost(world: World) -> None:
     assert all(int(event.kv.value) == event.kv.version for event in world.history("n"))
 
 
-def main() -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Time the whole test, including its two runs without faults and Hypothesis' own work."""
+    parser = argparse.ArgumentParser(prog="python -m bench simulation", description=__doc__)
+    parser.parse_args(arguments)
     os.environ["KVSTORE_SEEDS"] = str(SEEDS)
     began = time.process_time()
     no_increment_is_lost()

@@ -1,4 +1,4 @@
-"""`python -m bench.kubernetes_growth`: CPU time and memory of the control plane in a large cluster.
+"""`python -m bench kubernetes-growth`: CPU time and memory of the control plane in a large cluster.
 
 Creates CRDs first, then Services, each with a ReplicaSet whose pods run on idle nodes. If
 `tools/build_kubernetes.sh` can build Kubernetes' own components, they are measured too, on etcd.
@@ -19,14 +19,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from bench.control_plane import (
+from bench.kubernetes.api_server import Credentials, Metrics, built, ours, table, theirs
+from bench.kubernetes.control_plane import (
     UNTHROTTLED,
     ControlPlane,
     idle_nodes,
     own_control_plane,
     replica_set,
 )
-from bench.kubernetes import Credentials, Metrics, built, ours, table, theirs
 from kvstore_bench.cli import RESULTS
 from kvstore_bench.machine import machine
 from tests.support.clusters.etcd import etcd_program
@@ -196,7 +196,7 @@ def run(
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both control planes, or only ours if the real one is not available."""
-    parser = argparse.ArgumentParser(prog="python -m bench.kubernetes_growth", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench kubernetes-growth", description=__doc__)
     parser.add_argument("--kinds", type=int, default=300)
     parser.add_argument("--services", type=int, default=1000)
     parser.add_argument("--pods", type=int, default=10_000)

@@ -1,4 +1,4 @@
-"""`python -m bench.many_keys`: how puts, reads and paginated lists scale with the number of keys.
+"""`python -m bench many-keys`: how puts, reads and paginated lists scale with the number of keys.
 
 Single-member stores of all sizes run at the same time and are measured alternately, because a
 machine's speed changes from minute to minute. kvstore runs after etcd, so that they do not compete
@@ -126,7 +126,7 @@ def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Measure stores of each size."""
-    parser = argparse.ArgumentParser(prog="python -m bench.many_keys", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench many-keys", description=__doc__)
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000])
     parser.add_argument("--rounds", type=int, default=11)
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()))

@@ -1,4 +1,4 @@
-"""`python -m bench.control_plane`: time from creating a ReplicaSet until its pods run.
+"""`python -m bench control-plane`: time from creating a ReplicaSet until its pods run.
 
 Compares our controllers and scheduler with Kubernetes' own. Each side gets a fresh cluster of our
 API server, our store and idle nodes. The client-side rate limits of the real components (20 and 50
@@ -18,9 +18,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.idle_nodes import READY_LINE
-from bench.kubernetes import Metrics, built, table
-from bench.servers import BENCH_KVSTORED
+from bench.kubernetes.api_server import Metrics, built, table
+from bench.kubernetes.idle_nodes import READY_LINE
+from bench.store.servers import BENCH_KVSTORED
 from kvstore_bench.cli import RESULTS
 from kvstore_bench.machine import machine
 from tests.support.clusters.process import wait_until
@@ -49,7 +49,7 @@ def own_control_plane(directory: Path, config: Path) -> Iterator[None]:
 def idle_nodes(directory: Path, config: Path, count: int) -> Iterator[None]:
     """Run idle nodes in a separate process, and wait until they are registered."""
     log = directory / "nodes.log"
-    command = [sys.executable, "-m", "bench.idle_nodes", str(config), str(count)]
+    command = [sys.executable, "-m", "bench.kubernetes.idle_nodes", str(config), str(count)]
     with running(log, command):
         wait_until(lambda: READY_LINE in log.read_text(), TIMEOUT_S, f"no nodes: {log}")
         yield
@@ -112,7 +112,7 @@ def run(control_plane: ControlPlane, nodes: int, pods: int) -> Metrics:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both control planes. If the real one cannot be built, say so and return 0."""
-    parser = argparse.ArgumentParser(prog="python -m bench.control_plane", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench control-plane", description=__doc__)
     parser.add_argument("--nodes", type=int, default=10)
     parser.add_argument("--pods", type=int, default=1000)
     given = parser.parse_args(arguments)

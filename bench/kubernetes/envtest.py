@@ -1,9 +1,10 @@
-"""`python -m bench.envtest`: what a controller's tests wait for, beside kube-apiserver on etcd.
+"""`python -m bench envtest`: what a controller's tests wait for, beside kube-apiserver on etcd.
 
 It measures the start of the test fixture with and without garbage collection, and the CPU time of
 creating a large HTTPRoute, whose CRD has many CEL rules. Go downloads that CRD.
 """
 
+import argparse
 import http.client
 import json
 import os
@@ -19,8 +20,8 @@ from typing import Any
 
 import yaml
 
-from bench.kubernetes import Credentials, built, ours, theirs
-from bench.startup_time import fixture_start_s
+from bench.kubernetes.api_server import Credentials, built, ours, theirs
+from bench.kubernetes.startup_time import fixture_start_s
 from kvstore_bench.usage import cpu_time_s
 from tests.support.clusters.etcd import etcd_program
 
@@ -102,8 +103,10 @@ def report(name: str, rounds: Sequence[float]) -> None:
     print(f"{name:48} {statistics.median(rounds):7.2f} ({min(rounds):.2f} to {max(rounds):.2f})")
 
 
-def main() -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Measure and print. If the real server is not available, say so and measure only ours."""
+    parser = argparse.ArgumentParser(prog="python -m bench envtest", description=__doc__)
+    parser.parse_args(arguments)
     # Cache bytecode as an installed package does, or each start would compile every module.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     switches = ("", "garbage_collection", "workloads")

@@ -1,4 +1,4 @@
-"""`python -m bench.read_replicas`: the leader's CPU with watchers on itself, and on read replicas.
+"""`python -m bench read-replicas`: the leader's CPU with watchers on itself, and on read replicas.
 
 Three voters get puts of one key at a fixed rate, which every watcher watches on a connection of its
 own. The first two rows have no replicas. Each row is the median of its rounds, and counts CPU time
@@ -9,12 +9,12 @@ import argparse
 import statistics
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import gettempdir
 from typing import NamedTuple
 
-from bench.servers import BENCH_KVSTORED
+from bench.store.servers import BENCH_KVSTORED
 from kvstore.client import Client
 from kvstore.server.net.open_files import raise_limit
 from kvstore_bench.drivers.watchers import Watchers
@@ -26,6 +26,7 @@ KEY = b"configuration"
 FLAGS = ("--election-timeout=10000",)
 """A leader that is busy with its watchers must stay the leader."""
 CREATION_S = 120.0
+NOWHERE, ON_THE_LEADER, ON_REPLICAS = "none", "on the leader", "on replicas"
 ROW = "{:<16}{:>14}{:>18}{:>11}{:>17}"
 
 
@@ -84,8 +85,8 @@ def measure(
     return Cost(own, sum(others))
 
 
-def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m bench.read_replicas", description=__doc__)
+def parsed(arguments: Sequence[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench read-replicas", description=__doc__)
     parser.add_argument("--watchers", type=int, default=5000)
     parser.add_argument("--per-stream", type=int, default=1, help="watchers on one connection")
     parser.add_argument("--replicas", type=int, default=2)
@@ -97,35 +98,42 @@ def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     return parser.parse_args(arguments)
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Print a row for each place of the watchers."""
-    given = _arguments(arguments)
+def costs(given: argparse.Namespace, places: Sequence[str]) -> Iterator[tuple[str, list[Cost]]]:
+    """Yield each place of the watchers with its rounds. `ON_REPLICAS` must be the last."""
     raise_limit()
-    print(f"{machine(given.directory).commit}, {given.watchers} watchers, {given.rate:g} puts/s")
-    print(ROW.format("watchers", "leader ms/put", "range", "of a core", "replicas ms/put"))
     with ClusterProcess(BENCH_KVSTORED, 3, flags=FLAGS, directory=given.directory) as cluster:
         leader = leader_of(cluster)
-        replicas: list[MemberProcess] = []
-
-        def row(title: str, watched: Sequence[MemberProcess]) -> None:
+        for place in places:
+            replicas = _added(cluster, leader, given.replicas) if place == ON_REPLICAS else []
+            watched = [leader] if place == ON_THE_LEADER else replicas
             rounds = [measure(given, leader, replicas, watched) for _ in range(given.rounds)]
             if leader_of(cluster) is not leader:
                 raise RuntimeError("the leader has changed: run this on a quieter machine")
-            own = [cost.leader_ms for cost in rounds]
-            median, spread = statistics.median(own), f"{min(own):.2f} to {max(own):.2f}"
-            others = statistics.median(cost.replicas_ms for cost in rounds)
-            share = median * given.rate / 1e3
-            print(ROW.format(title, f"{median:.2f}", spread, f"{share:.1%}", f"{others:.2f}"))
+            yield place, rounds
 
-        row("none", [])
-        row("on the leader", [leader])
-        with Client(leader.endpoint) as client:
-            for number in range(given.replicas):
-                replicas.append(cluster.outsider(f"replica{number}"))
-                client.member_add(replicas[-1].peer_url, read_replica=True)
-        cluster.wait_until_healthy()  # every voter has applied the additions
-        cluster.start()
-        row(f"on {given.replicas} replicas", replicas)
+
+def _added(cluster: ClusterProcess, leader: MemberProcess, count: int) -> list[MemberProcess]:
+    replicas = []
+    with Client(leader.endpoint) as client:
+        for number in range(count):
+            replicas.append(cluster.outsider(f"replica{number}"))
+            client.member_add(replicas[-1].peer_url, read_replica=True)
+    cluster.wait_until_healthy()  # every voter has applied the additions
+    cluster.start()
+    return replicas
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Print a row for each place of the watchers."""
+    given = parsed(arguments)
+    print(f"{machine(given.directory).commit}, {given.watchers} watchers, {given.rate:g} puts/s")
+    print(ROW.format("watchers", "leader ms/put", "range", "of a core", "replicas ms/put"))
+    for place, rounds in costs(given, (NOWHERE, ON_THE_LEADER, ON_REPLICAS)):
+        own = [cost.leader_ms for cost in rounds]
+        median, spread = statistics.median(own), f"{min(own):.2f} to {max(own):.2f}"
+        others = statistics.median(cost.replicas_ms for cost in rounds)
+        share = median * given.rate / 1e3
+        print(ROW.format(place, f"{median:.2f}", spread, f"{share:.1%}", f"{others:.2f}"))
     return 0
 
 

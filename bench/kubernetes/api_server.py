@@ -1,7 +1,7 @@
-"""`python -m bench.kubernetes`: compares our API server and store with kube-apiserver and etcd.
+"""`python -m bench kubernetes`: compares our API server and store with kube-apiserver and etcd.
 
 The two stacks run one after the other, each with a single-member store and the same certificates,
-under the workload in `kubernetes.toml`. `tools/build_kubernetes.sh` builds kube-apiserver.
+under the workload in `api_server.toml`. `tools/build_kubernetes.sh` builds kube-apiserver.
 """
 
 import argparse
@@ -25,8 +25,9 @@ from typing import Any, cast
 import aiohttp
 import uvloop
 
-from bench.servers import BENCH_KVSTORED
-from bench.startup_time import fixture_startup_s, kubectl_startup_s, local_up
+from bench import ROOT
+from bench.kubernetes.startup_time import fixture_startup_s, kubectl_startup_s, local_up
+from bench.store.servers import BENCH_KVSTORED
 from kvstore.base.trust import client_context
 from kvstore_bench.cli import RESULTS
 from kvstore_bench.machine import machine
@@ -299,7 +300,7 @@ def table(real: Metrics, own: Metrics) -> str:
 
 def built(*programs: str) -> Path | None:
     """Return the directory of the Kubernetes binaries, or None if they cannot be built."""
-    script = Path(__file__).parents[1] / "tools" / "build_kubernetes.sh"
+    script = ROOT / "tools" / "build_kubernetes.sh"
     environment = os.environ | {"KUBERNETES_VERSION": "1.37.2"}  # ours serves 1.37 by default
     done = subprocess.run(
         [str(script), *programs], check=False, stdout=subprocess.PIPE, text=True, env=environment
@@ -309,7 +310,7 @@ def built(*programs: str) -> Path | None:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both stacks. If the real one is not available, say so and return 0."""
-    parser = argparse.ArgumentParser(prog="python -m bench.kubernetes", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench kubernetes", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="run a tenth of the workload")
     given = parser.parse_args(arguments)
     # Cache bytecode as an installed package does, or each start would compile every module.

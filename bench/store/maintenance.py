@@ -1,4 +1,4 @@
-"""`python -m bench.maintenance`: the effect of a backup and a defragmentation on clients.
+"""`python -m bench maintenance`: the effect of a backup and a defragmentation on clients.
 
 One connection continuously puts random keys into a filled cluster. Throughput and maximum latency
 are reported before and during each operation: `kvstorectl snapshot save`, and, on a second cluster
@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory, gettempdir
 
 import uvloop
 
-from bench.servers import BENCH_KVSTORED
+from bench.store.servers import BENCH_KVSTORED
 from kvstore.client import Client, Timing, between
 from kvstore_bench.drivers import Endpoint
 from kvstore_bench.drivers.connection import Connection, connected
@@ -113,7 +113,7 @@ def report(what: str, before: Puts, meanwhile: Puts) -> None:
 
 
 def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m bench.maintenance", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m bench maintenance", description=__doc__)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--value-bytes", type=int, default=256)
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()))

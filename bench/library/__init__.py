@@ -1,0 +1,1 @@
+"""Benchmarks of kvstore as a library: embedded nodes, and simulated tests."""

@@ -1,0 +1,7 @@
+"""`python -m bench page`: measures every figure of the performance page, and writes it.
+
+* `parts` has the measurements, each of which can be repeated alone.
+* `run` keeps their results, and decides whether they may be published.
+* `tables` chooses the rows, and writes them into the documents.
+* `command` is the command line.
+"""
