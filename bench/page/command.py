@@ -1,4 +1,4 @@
-"""The commands `page` and `publish`. Imports are deferred, as in `kvstore_bench.cli`."""
+"""The commands `page` and `publish`. Imports are deferred, since all other commands load this."""
 
 import tempfile
 import time
@@ -18,7 +18,7 @@ from kvstore_bench.commands import (
 )
 
 if TYPE_CHECKING:
-    from bench.page.run import Origin, Run
+    from bench.page.run import Run
 
 RUNS = RESULTS / "page"
 TRIALS = RUNS / "trials"
@@ -43,8 +43,8 @@ def page(
 ) -> None:
     """Measure and write the performance page, in 20 minutes.
 
-    Also writes the figures in README.md. Needs Go and a quiet machine. Run it as `make
-    performance`, which provides etcd, etcdctl and the compiled modules.
+    Also writes the figures in README.md. Needs Go and a quiet machine. `make performance` runs
+    it with etcd, etcdctl and the compiled modules.
     """
     from bench.page import parts
     from bench.page.run import Origin, Run, runs_in
@@ -70,6 +70,12 @@ def page(
             f"the run could not be published, since {' and '.join(origin.flaws)}. "
             "Use `make performance` on a clean checkout, or --trial"
         )
+    done = run.origins()
+    if any(saved.subject != origin.subject for saved in done.values()):
+        raise click.ClickException(
+            f"{run.directory} is of other code or another machine: omit --resume and --only"
+        )
+    due = {*only, *(parts.PARTS.keys() - done.keys() if resume or not only else ())}
     with failures_reported(), go_client.built() as driver:
         bench = parts.Bench(
             sizes=parts.TRIAL if trial else parts.Sizes(),
@@ -79,7 +85,7 @@ def page(
             directory=directory,
             details=run.directory / "details",
         )
-        for name in _due(run, origin, only, resume=resume):
+        for name in filter(due.__contains__, parts.PARTS):
             click.echo(f"{name}: measuring into {run.directory}; after a failure, use --resume")
             began = time.monotonic()
             run.save(name, origin, parts.PARTS[name](bench))
@@ -105,14 +111,6 @@ def publish(runs: tuple[Path, ...]) -> None:
             _write(Run(path), is_preview=False)
         else:
             click.echo(f"skipped {path}: only runs of `make performance` are published", err=True)
-
-
-def _due(run: "Run", origin: "Origin", only: tuple[str, ...], *, resume: bool) -> list[str]:
-    """Return the parts to measure. Those of other code or another machine count as lacking."""
-    from bench.page.parts import PARTS
-
-    done = [name for name, saved in run.origins().items() if saved.subject == origin.subject]
-    return [name for name in PARTS if name in only or (name not in done and (resume or not only))]
 
 
 def _write(run: "Run", *, is_preview: bool) -> None:

@@ -41,7 +41,7 @@ class Sizes:
     """How much is measured. The text of the page states the defaults."""
 
     long_rounds: int = 2
-    rounds: int = 3
+    short_rounds: int = 3
     load_s: float = rounds.SECONDS_MIN
     flood_s: float = floods_command.SECONDS
     puts_s: int = 5
@@ -55,7 +55,7 @@ class Sizes:
 
 TRIAL = Sizes(
     long_rounds=1,
-    rounds=1,
+    short_rounds=1,
     load_s=2,
     flood_s=1,
     puts_s=1,
@@ -102,7 +102,7 @@ def _production(cell: Cell, bench: Bench) -> Iterator[Sample]:
 
 def _shapes(bench: Bench) -> Iterator[Sample]:
     dataset = Dataset(value_bytes=1024, keys=bench.sizes.shape_keys, is_random=True)
-    for _ in range(bench.sizes.rounds):
+    for _ in range(bench.sizes.short_rounds):
         for cost in shapes.measure(
             SHAPES, [dataset], bench.programs, directory=bench.directory, seconds=bench.sizes.read_s
         ):
@@ -135,9 +135,9 @@ def _floods(bench: Bench) -> Iterator[Sample]:
 def _restart(bench: Bench) -> Iterator[Sample]:
     sizes, report = bench.sizes, bench.report()
     workload = replace(
-        load_workloads()["restart"], keys=sizes.restart_keys, rounds_max=sizes.rounds
+        load_workloads()["restart"], keys=sizes.restart_keys, rounds_max=sizes.short_rounds
     )
-    profile = replace(runner.QUICK, rounds=sizes.rounds)
+    profile = replace(runner.QUICK, rounds=sizes.short_rounds)
     runner.run(report, profile, [workload], bench.programs, bench.directory)
     return _samples_in(report)
 
@@ -147,14 +147,14 @@ def _embedding(bench: Bench) -> Iterator[Sample]:
     with TemporaryDirectory(dir=bench.directory) as name:
         directory = Path(name)
         embedding.lone_start_s(directory / "warm-up")  # writes the bytecode
-        for number in range(sizes.rounds):
+        for number in range(sizes.short_rounds):
             with embedding.lone(directory / f"lone{number}") as application:
                 added_mib = sum(application.added_mib("Anonymous").values())
                 yield Sample(OURS, {"start_s": application.start_s, "anonymous_mib": added_mib})
         kinds = {PYSYNCOBJ: embedding.TunedPysyncobjNode, OURS: embedding.KvstoreNode}
         for side, kind in kinds.items():
             with embedding.cluster(kind, directory) as nodes:
-                for _ in range(sizes.rounds):
+                for _ in range(sizes.short_rounds):
                     yield Sample(side, {"failover_s": embedding.failover_s(nodes)})
                 levels = (1, embedding.IN_FLIGHT)
                 for in_flight, _ in itertools.product(levels, range(sizes.long_rounds)):

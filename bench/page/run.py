@@ -46,12 +46,13 @@ class Origin:
             "the modules were not compiled": not is_compiled(),
             "kvstore/ had uncommitted changes": _git("status", "--porcelain", "kvstore"),
         }
+        file_system = host.file_system.split()[0]
         return cls(
             version=tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"],
             commit=_git("rev-parse", "--short=8", "HEAD"),
             code=_git("rev-parse", "HEAD:kvstore"),
             reference=reference,
-            machine=f"{host.cpus} x {host.cpu}, {host.file_system.split()[0]}, Python {host.python}",
+            machine=f"{host.cpus} x {host.cpu}, {file_system}, Python {host.python}",
             fdatasync_us=host.fdatasync_p50_us,
             date=time.strftime("%Y-%m-%d", time.gmtime()),
             flaws=[text for text, applies in flaws.items() if applies],

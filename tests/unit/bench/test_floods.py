@@ -1,15 +1,11 @@
-"""The table, the goal and the publication of the flood benchmark."""
+"""The table and the goal of the flood benchmark."""
 
 import pytest
 from click.testing import CliRunner
 
-from bench import publishing
 from kvstore_bench.floods.catalog import FLOODS, NO_FLOOD, POLITE
-from kvstore_bench.floods.command import MEMBERS, SECONDS, floods
-from kvstore_bench.floods.table import FloodLoad, Latency, Row, Table, json_line, read_rows
-
-CONTEXT = {"reference": "etcd 3.7.4", "cpus": 2, "cpu": "a CPU", "file_system": "ext4"}
-CONTEXT |= {"python": "3.11", "seconds": SECONDS, "members": MEMBERS}
+from kvstore_bench.floods.command import floods
+from kvstore_bench.floods.table import FloodLoad, Latency, Row, Table, read_rows
 
 
 def rows(server, median_ms, *, is_limited=False, failures=0):
@@ -29,21 +25,6 @@ def test_the_goal_is_met_without_a_limit_or_with_one(fair_ms, limited_ms, failur
     limited = rows("kvstore", limited_ms, is_limited=True, failures=failures)
     table = Table([*rows("etcd", 1.0), *rows("kvstore", fair_ms), *limited])
     assert len(table.missed_goals()) == is_missed * len(FLOODS) * len(POLITE)
-
-
-def test_only_a_complete_run_is_published(tmp_path):
-    page, file = tmp_path / publishing.PERFORMANCE, tmp_path / "run.jsonl"
-    page.parent.mkdir(parents=True)
-    page.write_text("\n".join(publishing.FLOOD_TABLE))
-    run = [*rows("etcd", 8.0), *rows("kvstore", 4.0), *rows("kvstore", 2.0, is_limited=True)]
-
-    file.write_text("".join(json_line(row, CONTEXT) for row in run[:-1]))
-    with pytest.raises(ValueError, match="lacks floods"):
-        publishing.publish_floods(file, tmp_path)
-    file.write_text("".join(json_line(row, CONTEXT) for row in run))
-    publishing.publish_floods(file, tmp_path)
-
-    assert "| 10 MB lists | kvstore, limit | 2.00 / 50.0 (2.0x) |" in page.read_text()
 
 
 @pytest.mark.slow

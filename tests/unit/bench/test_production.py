@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from bench.__main__ import bench
 from kvstore_bench import usage
+from kvstore_bench.cli import bench
 from kvstore_bench.drivers import LoadFailed, go_client
 from kvstore_bench.drivers.go_client import Access, Plan, Tick
 from kvstore_bench.measurement import Measurement

@@ -1,24 +1,18 @@
-"""The shapes' datasets, the comparison of responses, the tables and their publication."""
+"""The shapes' datasets, the comparison of responses, and the tables."""
 
-import shutil
 from dataclasses import replace
-from itertools import product
 
 import pytest
 from click.testing import CliRunner
 
-from bench.publishing import PERFORMANCE, publish_shapes
 from kvstore.wire.pb import rpc_pb2
 from kvstore_bench.cli import bench
 from kvstore_bench.drivers import LoadFailed
-from kvstore_bench.shapes.catalog import SHAPES
-from kvstore_bench.shapes.command import VALUE_BYTES
-from kvstore_bench.shapes.dataset import Dataset, Prefix, groups
+from kvstore_bench.shapes.dataset import Dataset, Prefix
 from kvstore_bench.shapes.meter import Memory
 from kvstore_bench.shapes.run import Cost, require_equal_responses
 from kvstore_bench.shapes.session import digest
-from kvstore_bench.shapes.tables import Tables, json_line
-from tests.support.readme import ROOT
+from kvstore_bench.shapes.tables import Tables
 
 SMALL = Dataset(value_bytes=100, keys=300, is_random=True)
 
@@ -78,23 +72,6 @@ def test_the_worst_dataset_decides_a_goal_and_grown_ones_have_their_own_table():
     assert "| list | 20.0x / 10.0x |" in tables.text()
     assert "| kvstore | 40 | 52 | 7 | 12 (`list`) |" in tables.text()
     assert tables.missed_goals() == ["list, 0.5x: 0.60x"]
-
-
-def test_only_a_complete_run_is_published(tmp_path):
-    (tmp_path / PERFORMANCE).parent.mkdir(parents=True)
-    shutil.copy(ROOT / PERFORMANCE, tmp_path / PERFORMANCE)
-    (datasets,) = groups(VALUE_BYTES, order=None, keys=None, has_growth=False)
-    context = dict.fromkeys(("cpus", "cpu", "file_system", "python"), "x") | {"reference": "etcd 9"}
-    lines = [
-        json_line(cost(server, len(server), shape=shape, dataset=dataset), context)
-        for shape, dataset, server in product(SHAPES, datasets, ("etcd", "kvstore"))
-    ]
-    file = tmp_path / "run.jsonl"
-    file.write_text("".join(lines[:-1]))
-    with pytest.raises(ValueError, match="lacks shapes"):
-        publish_shapes(file, tmp_path)
-    file.write_text("".join(lines))
-    assert "| HashKV | 1.75x (7.00 / 4.00) |" in publish_shapes(file, tmp_path).read_text()
 
 
 @pytest.mark.parametrize(
