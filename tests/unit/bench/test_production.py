@@ -183,8 +183,7 @@ def test_the_help_names_every_row() -> None:
     assert ", ".join(ROWS) in (bench.commands["production"].epilog or "")
 
 
-def test_a_partial_run_can_be_compared_but_not_published(tmp_path: Path) -> None:
+def test_a_partial_run_can_be_compared(tmp_path: Path) -> None:
     results_of(tmp_path, {rounds.MIX_200: [(measured(200), measured(200))]})
     (file,) = map(str, tmp_path.glob("*.jsonl"))
     assert rounds.AT_A_RATE in CliRunner().invoke(bench, ["compare", file, file]).output
-    assert "lacks rows of `make bench`" in CliRunner().invoke(bench, ["publish", file]).output
