@@ -179,7 +179,7 @@ bench-soak: bench-needs-go $(READY) ## Check that memory, files and p99 stay fla
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/python -m bench soak --check-goals $(ARGS)
 
-performance: bench-needs-go $(READY) ## Measure and rewrite the performance page, in 20 minutes (needs Go; ARGS=...)
+performance: bench-needs-go $(READY) ## Measure and rewrite the performance page, in 21 minutes (needs Go; ARGS=...)
 	@$(COMPILE)
 	@$(call WITH_ETCD,etcdctl) $(WITH_COMPILED) $(BIN)/python -m bench page $(ARGS)
 

@@ -41,7 +41,7 @@ def page(
     directory: Path | None,
     etcd_path: str | None,
 ) -> None:
-    """Measure and write the performance page, in 20 minutes.
+    """Measure and write the performance page, in 21 minutes.
 
     Also writes the figures in README.md. Needs Go and a quiet machine. `make performance` runs
     it with etcd, etcdctl and the compiled modules.

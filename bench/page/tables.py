@@ -104,11 +104,12 @@ TABLES = {
         _polite("put, no flood", "none put"),
         _polite("get, flood of 10 MB lists", "lists get"),
         _polite("get, flood of lists of 1,000 keys", "pages get"),
-        replace(_polite("the same, with a rate limit in kvstore", "pages get"), prefix="limited "),
+        _polite("put, flood of lists of 1,000 keys", "pages put"),
+        replace(_polite("get, that flood with a rate limit", "pages get"), prefix="limited "),
     ],
     "restart": [
-        Row("time to the first read", "restart", "max_ms", " ms"),
-        Row("anonymous memory after it", "restart", "anonymous_mib", " MiB"),
+        Row("restart, until the first read", "restart", "max_ms", " ms"),
+        Row("anonymous memory after the restart", "restart", "anonymous_mib", " MiB"),
     ],
     "embedding": [
         _embedded("puts, 1 in flight", "puts 1", "/s"),
@@ -179,7 +180,7 @@ def _summary(run: Run) -> str:
     rows = [row for rows in TABLES.values() for row in rows if row.sides[0] == REFERENCE]
     won = sum(row.ahead(run) == OURS for row in rows)
     lost = [
-        f"{row.title} ({_times(median(row.ratios(run)))})"
+        f"{row.title} ({_times(median(row.ratios(run)))}{' the CPU' * (row.part == 'shapes')})"
         for row in rows
         if row.ahead(run) == REFERENCE
     ]
