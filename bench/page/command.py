@@ -103,7 +103,8 @@ def publish(runs: tuple[Path, ...]) -> None:
     from bench.page.run import Run, runs_in
 
     latest = [run.directory for run in runs_in(RUNS)[:1]]
-    paths = runs or latest or sorted(RESULTS.glob("**/[0-9]*.jsonl"))[-1:]
+    of_other_commands = sorted([*RESULTS.glob("*.jsonl"), *RESULTS.glob("*/*.jsonl")])
+    paths = runs or latest or of_other_commands[-1:]
     if not paths:
         raise click.ClickException(f"no run in {RUNS}: run `make performance` first")
     for path in paths:
