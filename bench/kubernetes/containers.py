@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from tests.support.containers import cluster as container_cluster
+from bench import ROOT
 from tests.support.containers.cluster import Cluster, push_nginx
 from tests.support.containers.oci_images import Registry, running_registry
 from tests.support.kube.nodes import until
@@ -75,7 +75,7 @@ def main(rounds: int) -> None:
     if missing or os.geteuid():
         raise click.ClickException(f"missing: {', '.join(missing) or 'root'}")
     if "KVSTORE_OWN_NETWORK" not in os.environ:
-        script = Path(container_cluster.__file__).with_name("own_network.sh")
+        script = ROOT / "tests" / "support" / "own_network.sh"
         sys.exit(subprocess.call(["bash", script, sys.executable, *sys.orig_argv[1:]]))
     with TemporaryDirectory() as home:
         with running_registry(Path(home)) as registry:
