@@ -70,7 +70,7 @@ def test_a_directory_that_is_named_for_a_release_serves_it(tmp_path: Path) -> No
 
 def test_a_request_timeout_of_zero_means_the_default(configs: list[Config]) -> None:
     run("--request-timeout=0")
-    assert [(one.request_timeout_s, one.problems()) for one in configs] == [(60, [])]
+    assert [(config.request_timeout_s, config.problems()) for config in configs] == [(60, [])]
 
 
 def test_an_ignored_flag_that_promises_protection_is_a_warning(configs: list[Config]) -> None:

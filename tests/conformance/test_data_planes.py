@@ -149,10 +149,12 @@ async def test_session_affinity_lasts_while_the_endpoint_exists(
         assert len({await query_once(frontend, address()) for _ in range(40)}) > 1, (
             "others go elsewhere"
         )
-        fewer = tuple(one for one in backends if one.address == first or one != backends[0])
+        fewer = tuple(
+            backend for backend in backends if backend.address == first or backend != backends[0]
+        )
         await plane.apply({frontend: Rule("web", fewer, affinity_s=600)})
         assert {await query_once(frontend) for _ in range(20)} == {first}
-        rest = tuple(one for one in backends if one.address != first)
+        rest = tuple(backend for backend in backends if backend.address != first)
         await plane.apply({frontend: Rule("web", rest, affinity_s=600)})
         second = await query_once(frontend)
         assert second in addresses(rest)
@@ -188,7 +190,7 @@ async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -
     frontends = [Frontend(address(), port, "TCP") for port in (PORT, 30080)]
     async with servers("TCP", 1) as backends:
         await plane.apply(dict.fromkeys(frontends, Rule("web", backends)))
-        assert {await query_once(one) for one in frontends} == addresses(backends)
+        assert {await query_once(frontend) for frontend in frontends} == addresses(backends)
 
 
 @pytest.mark.needs("root")

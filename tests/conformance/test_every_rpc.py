@@ -207,7 +207,7 @@ def _learn(known: Context, response: CallResult) -> str:
     match response.message:
         case rpc_pb2.MemberAddResponse():
             known.member = response.message.member.ID
-            known.own.CopyFrom(next(one for one in response.message.members if one.name))
+            known.own.CopyFrom(next(member for member in response.message.members if member.name))
         case v3lock_pb2.LockResponse():
             known.lock = response.message.key
         case v3election_pb2.CampaignResponse():

@@ -146,7 +146,7 @@ def test_an_etcd_backup_restores_to_a_cluster_with_the_same_history(
     world: World, tmp_path: Path
 ) -> None:
     ours = ClusterProcess(KVSTORED, 3)
-    initial_cluster = ",".join(f"{one.name}={one.peer_url}" for one in ours.members)
+    initial_cluster = ",".join(f"{member.name}={member.peer_url}" for member in ours.members)
     for member in ours.members:
         ctl(
             "snapshot", "restore", str(world.backup), "--data-dir", str(member.data_dir),

@@ -19,8 +19,8 @@ def test_generated_requests_get_the_verdicts_objects_and_causes_of_a_real_server
     with runs.our_server(steps.minor_of(excerpt.FILE), tmp_path) as client:
         runs.wait_for_bootstrap(client)
         results = list(runs.replay(client, steps.read(excerpt.FILE)))
-    assert len({one.section for one in results}) > 60
-    differing = [one for one in results if not one.agrees]
+    assert len({result.section for result in results}) > 60
+    differing = [result for result in results if not result.agrees]
     assert not differing, "\n".join(
         comparison.groups(differing, (*comparison.VERDICT_OR_OBJECT, "causes"), 20)
     )
@@ -53,4 +53,6 @@ CREATED = {"code": 201, "object": {"ports": [{"name": "a"}, {"name": "b"}]}}
 def test_each_difference_has_a_class_and_a_path(
     upstream: Outcome, ours: Outcome, expected: list[tuple[str, str]]
 ) -> None:
-    assert [(one.category, one.path) for one in comparison.compare(upstream, ours)] == expected
+    assert [
+        (change.category, change.path) for change in comparison.compare(upstream, ours)
+    ] == expected

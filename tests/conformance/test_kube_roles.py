@@ -21,9 +21,9 @@ RECORDING = Path(__file__).parent / "recorded" / "kube_roles_1_33.json.gz"
 def roles() -> dict[str, Any]:
     """Our roles and bindings, by kind, namespace and name."""
     found = {}
-    for one in (*default_roles.objects(), *default_roles.objects_of_controllers()):
-        metadata = one["metadata"]
-        found[f"{one['kind']} {metadata.get('namespace', '')}/{metadata['name']}"] = one
+    for obj in (*default_roles.objects(), *default_roles.objects_of_controllers()):
+        metadata = obj["metadata"]
+        found[f"{obj['kind']} {metadata.get('namespace', '')}/{metadata['name']}"] = obj
     return found
 
 

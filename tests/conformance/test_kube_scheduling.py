@@ -36,7 +36,7 @@ def decided(state: State) -> dict[str, Any]:
     """Return our decision in the form of the recording."""
     pod = PodInfo(state.pod)
     nodes = [
-        NodeInfo(node, tuple(PodInfo(one) for one in state.placed if _is_on(one, node)))
+        NodeInfo(node, tuple(PodInfo(pod) for pod in state.placed if _is_on(pod, node)))
         for node in state.nodes
     ]
     snapshot = Snapshot(nodes, NAMESPACES)

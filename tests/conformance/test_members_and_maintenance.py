@@ -89,6 +89,6 @@ def test_membership_and_maintenance_responses_match_etcd(
     theirs, ours = results
     # On a busy machine, a removed etcd may exit before it sends this response.
     removed = ("MemberRemove of itself", "OK", "")
-    theirs = [removed if one[:2] == (removed[0], "DEADLINE_EXCEEDED") else one for one in theirs]
+    theirs = [removed if step[:2] == (removed[0], "DEADLINE_EXCEEDED") else step for step in theirs]
     differences = [(our, their) for our, their in zip(ours, theirs, strict=True) if our != their]
     assert not differences, "\n".join(map(str, differences))

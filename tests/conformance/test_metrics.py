@@ -146,7 +146,7 @@ def test_gateway_calls_are_counted_like_grpc_calls(pages: tuple[Scrapes, Scrapes
         counted.append(
             {labels: count - before.get(labels, 0) for labels, count in after.items() if count}
         )
-    ours, theirs = ({labels: n for labels, n in one.items() if n} for one in counted)
+    ours, theirs = ({labels: n for labels, n in counts.items() if n} for counts in counted)
     assert ours == theirs
     assert sum(ours.values()) == len(GATEWAY) - 1  # an unparsable request is not counted
 

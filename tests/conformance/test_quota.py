@@ -130,7 +130,7 @@ def store_scattered_survivors(client: Client) -> None:
     """Leave every third record of the history, which is one on each page."""
     for number in range(100):
         keys = [
-            b"%b/%d" % (one, part) for part in range(40) for one in (b"%d" % number, b"a", b"b")
+            b"%b/%d" % (stem, part) for part in range(40) for stem in (b"%d" % number, b"a", b"b")
         ]
         revision = client.txn(success=[Put(key, bytes(1000)) for key in keys]).header.revision
         if number % 10 == 9:

@@ -51,7 +51,7 @@ def is_whole(member: MemberProcess) -> bool:
             members = json.load(response)
     except OSError:
         return False
-    names = [one["name"] for one in members if "name" in one]
+    names = [member["name"] for member in members if "name" in member]
     return len(names) == 3 and b"kvstore_member_repair{" not in metrics and member.is_healthy()
 
 
@@ -158,8 +158,8 @@ def _check_backup(member: MemberProcess) -> str:
         builder.add(chunk)
     builder.require_complete()
     found = [
-        kv_pb2.KeyValue.FromString(one or b"")
-        for one in Store(backend).view().key_values([*_FIXED])
+        kv_pb2.KeyValue.FromString(record or b"")
+        for record in Store(backend).view().key_values([*_FIXED])
     ]
     assert {kv.key: kv.value for kv in found} == _FIXED, "damage was backed up"
     return "backups right"

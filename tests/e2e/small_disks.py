@@ -212,7 +212,7 @@ def run(*, requests: int, kills: int, live_mib: int, disk_mib: int, seed: int) -
                 worker.client.close()
     report.requests = sum(worker.requests for worker in workers)
     report.retries = sum(worker.retries for worker in workers)
-    live = sum(len(key) + len(value) for one in workers for key, value in one.model.items())
+    live = sum(len(key) + len(value) for worker in workers for key, value in worker.model.items())
     report.live_mib = live / MIB
     return report
 

@@ -96,7 +96,7 @@ def test_a_script_injects_faults_by_name() -> None:
 
 def test_the_script_in_the_documentation_runs() -> None:
     *_, block = (
-        one for one in blocks(ROOT / "docs/guides/testing.md") if one.language == "console"
+        block for block in blocks(ROOT / "docs/guides/testing.md") if block.language == "console"
     )
     command, _, script = block.text.partition(" <<'END'\n")
     result = CliRunner().invoke(

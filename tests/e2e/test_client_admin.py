@@ -69,7 +69,7 @@ class Driven:
         async def run(*arguments: Any, **named: Any) -> Any:
             result = getattr(self._client, name)(*arguments, **named)
             if isinstance(result, AsyncIterator):
-                return [one async for one in result]
+                return [item async for item in result]
             if isinstance(result, AsyncClient):
                 return Driven(result, self._runner)
             return await result if inspect.isawaitable(result) else result
@@ -113,10 +113,10 @@ def space(client: Client) -> Client:
 
 def told(events: Iterator[Event]) -> list[str]:
     return [
-        f"-{one.kv.key.decode()}"
-        if one.is_delete
-        else f"{one.kv.key.decode()}={one.kv.value.decode()}"
-        for one in events
+        f"-{event.kv.key.decode()}"
+        if event.is_delete
+        else f"{event.kv.key.decode()}={event.kv.value.decode()}"
+        for event in events
     ]
 
 
@@ -160,8 +160,11 @@ def test_a_history_of_more_than_one_batch_is_complete(space: Client) -> None:
 def test_a_diff_has_the_keys_whose_values_differ(space: Client) -> None:
     def differing(**revisions: int) -> list[tuple[bytes | None, ...]]:
         return [
-            (one.key, *(None if kv is None else kv.value for kv in (one.before, one.after)))
-            for one in space.diff(EVERYTHING, **revisions)
+            (
+                change.key,
+                *(None if kv is None else kv.value for kv in (change.before, change.after)),
+            )
+            for change in space.diff(EVERYTHING, **revisions)
         ]
 
     then = space.txn(success=[Put(key, "1") for key in "bcde"]).header.revision
@@ -299,7 +302,7 @@ def test_a_learner_is_added_updated_and_removed(client: Client, cluster: Cluster
     assert (added.name, added.peer_urls, added.is_learner) == ("", (first,), True)
     assert set(membership.members) == {voter, added}
     updated = client.member_update(added.member_id, [second])
-    assert {one.peer_urls for one in updated.members} == {voter.peer_urls, (second,)}
+    assert {member.peer_urls for member in updated.members} == {voter.peer_urls, (second,)}
     for error, method, *arguments in (
         (PeerUrlExists, "member_update", added.member_id, voter.peer_urls),
         (BadMemberUrls, "member_add", "not a URL"),
@@ -323,7 +326,7 @@ def test_a_member_joins_takes_the_lead_and_is_defragmented(program: Program) -> 
         def is_promoted() -> bool:
             with suppress(LearnerNotReady):
                 return not any(
-                    one.is_learner for one in client.member_promote(added.member_id).members
+                    member.is_learner for member in client.member_promote(added.member_id).members
                 )
             return False
 

@@ -102,7 +102,9 @@ def test_one_client_holds_many_leases_and_watches(endpoint: str) -> None:
             watches = [stack.enter_context(client.watch(f"many/{n}")) for n in range(MANY)]
             leases = list(pool.map(lambda _: client.lease(120).__enter__(), range(MANY)))
             list(pool.map(lambda n: client.put(f"many/{n}", "", lease=leases[n]), range(MANY)))
-            assert [next(watch).kv.lease for watch in watches] == [one.lease_id for one in leases]
+            assert [next(watch).kv.lease for watch in watches] == [
+                lease.lease_id for lease in leases
+            ]
             list(pool.map(lambda lease: lease.__exit__(None, None, None), leases))
         assert not client.range(prefix("many/"), count_only=True)
     wait_until(

@@ -277,7 +277,8 @@ def test_many_keys_are_loaded_as_they_scroll_into_view(visit: Visit, store: Clie
         store.txn(success=[Put(f"many/in/{i:07}", "") for i in range(start, start + 1000)])
     responses: list[int] = []
     visit.page.on(
-        "response", lambda one: responses.append(int(one.headers.get("content-length", 0)))
+        "response",
+        lambda response: responses.append(int(response.headers.get("content-length", 0))),
     )
     visit.page.reload()
     visit.sees(f"{MANY:,}")

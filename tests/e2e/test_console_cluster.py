@@ -103,7 +103,9 @@ def test_a_dead_member_is_reported_with_the_reason(cluster: ClusterProcess) -> N
     cluster.members[2].kill()
     try:
         sees(base, {"m0", "m1"})
-        (dead,) = [one for one in post(base, "/cluster/overview")["members"] if not one["status"]]
+        (dead,) = [
+            member for member in post(base, "/cluster/overview")["members"] if not member["status"]
+        ]
         assert (dead["isResponding"], dead["problem"]) == (False, "connection refused")
     finally:
         cluster.members[2].start()
@@ -134,7 +136,7 @@ def test_an_older_member_counts_as_responding_and_gets_one_http_request() -> Non
             post(base, "/v3/cluster/member/add", {"peerURLs": [url], "isLearner": True})
             for _ in range(2):
                 members = post(base, "/cluster/overview")["members"]
-                (found,) = [one for one in members if one["peerURLs"] == [url]]
+                (found,) = [member for member in members if member["peerURLs"] == [url]]
                 assert (found["isResponding"], found["status"]) == (True, None)
         finally:
             older.shutdown()

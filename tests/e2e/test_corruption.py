@@ -40,7 +40,9 @@ def fill(cluster: ClusterProcess) -> None:
 
 def assert_named_by_an_alarm(corrupt: MemberProcess, others: list[MemberProcess]) -> None:
     with Client([other.endpoint for other in others]) as client:
-        own = next(one.member_id for one in client.member_list() if one.name == corrupt.name)
+        own = next(
+            listed.member_id for listed in client.member_list() if listed.name == corrupt.name
+        )
         deadline = time.monotonic() + 60
         while not (found := client.alarms()):
             assert time.monotonic() < deadline, "no alarm was raised"

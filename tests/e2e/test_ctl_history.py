@@ -106,7 +106,7 @@ def test_a_prefix_is_diffed_and_restored_after_a_preview(endpoint: str, client: 
         person.type("y\n")
         assert person.ended() == 0
     found = client.range("old/a"), client.range("old/b"), client.range("old/c")
-    assert [[kv.value for kv in one.kvs] for one in found] == [[b"1"], [b"1\n2\n3"], []]
+    assert [[kv.value for kv in response.kvs] for response in found] == [[b"1"], [b"1\n2\n3"], []]
 
 
 def test_nothing_is_restored_after_a_concurrent_change(endpoint: str, client: Client) -> None:

@@ -274,9 +274,9 @@ def test_a_port_in_use_names_its_owner_and_suggests_others(directory: Path, tmp_
 def test_logs_are_those_of_all_members_or_of_one(directory: Path) -> None:
     with running(directory, free_base_port()):
         both = kvstore("local", "logs", "--dir", str(directory)).stdout
-        one = kvstore("local", "logs", "m2", "--dir", str(directory)).stdout
+        of_m2 = kvstore("local", "logs", "m2", "--dir", str(directory)).stdout
     assert both == "m1: fake member m1 unset\nm2: fake member m2 unset\n"
-    assert one == "fake member m2 unset\n"
+    assert of_m2 == "fake member m2 unset\n"
     missing = kvstore("local", "logs", "m9", "--dir", str(directory))
     assert missing.returncode == 1
     assert "the members are m1, m2" in missing.stderr

@@ -38,7 +38,7 @@ def contents(client: Client, since: int) -> object:
     return (
         (hashed.hash, hashed.compact_revision, hashed.hash_revision),
         list(client.history(EVERYTHING, since=since)),
-        {one: client.time_to_live(one).granted_ttl_s for one in client.leases()},
+        {lease: client.time_to_live(lease).granted_ttl_s for lease in client.leases()},
         [client.user_get(name) for name in client.user_list()],
         [client.role_get(name) for name in client.role_list()],
     )

@@ -133,7 +133,7 @@ def test_a_mirror_deletes_what_its_source_has_deleted_and_warns_of_the_rest(
         left = [kv.key.removeprefix(start) for kv in copy.range(prefix_of(start))]
     assert left == ([b"leased"] if prunes else [b"leased", b"own"])
     assert "already has 2 keys" in warnings[0]
-    assert any("1 keys exist only" in one for one in warnings) != prunes
+    assert any("1 keys exist only" in warning for warning in warnings) != prunes
     assert "leases are not mirrored" in warnings[-1]
 
 

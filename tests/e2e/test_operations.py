@@ -51,14 +51,18 @@ def machines() -> Iterator[Machines]:
 
 def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines) -> None:
     page = sections() | sections(guide="backup")
-    (unit,) = (one.text for one in page["Deploying three members"] if one.language == "ini")
+    (unit,) = (block.text for block in page["Deploying three members"] if block.language == "ini")
     _install, certificates, readable, variables = (
-        machines.text(one.text) for one in page["Deploying three members"] if one.language == "sh"
+        machines.text(block.text)
+        for block in page["Deploying three members"]
+        if block.language == "sh"
     )
     machines.run(certificates + readable)
 
     def shell(title: str, number: int = 0) -> str:
-        return machines.text([one.text for one in page[title] if one.language == "sh"][number])
+        return machines.text(
+            [block.text for block in page[title] if block.language == "sh"][number]
+        )
 
     with machines.services(unit):
         # The doctor's exit code depends on this machine's disk and clock.

@@ -44,7 +44,7 @@ def roles(client: Client) -> dict[str, bool]:
 
 
 def id_of(client: Client, member: MemberProcess) -> int:
-    return next(one.member_id for one in client.member_list() if one.name == member.name)
+    return next(listed.member_id for listed in client.member_list() if listed.name == member.name)
 
 
 def eventually(change: Callable[[], object], refusal: type[Exception]) -> None:
@@ -135,17 +135,17 @@ def check_requests(tls: TlsFiles, first: MemberProcess, second: MemberProcess) -
     certificate, key = tls.pair("client")
     secured = Tls.from_files(ca=tls.path("ca"), certificate=certificate, key=key)
     with (
-        Client(first.secured_endpoint, tls=secured, **ROOT) as one,
+        Client(first.secured_endpoint, tls=secured, **ROOT) as at_first,
         Client(second.endpoint, **ROOT) as two,
         two.watch("k") as watch,
     ):
-        lease = one.grant(600).lease_id
-        with one.lock("lock"):
-            one.put("k", "v", lease=lease)
+        lease = at_first.grant(600).lease_id
+        with at_first.lock("lock"):
+            at_first.put("k", "v", lease=lease)
         assert [kv.value for kv in two.range("k").kvs] == [b"v"]
         assert next(iter(watch)).kv.value == b"v"
         assert two.keep_alive_once(lease) == 600
-        assert (one.status().is_read_replica, one.status().is_learner) == (True, False)
+        assert (at_first.status().is_read_replica, at_first.status().is_learner) == (True, False)
     with urllib.request.urlopen(f"http://{first.endpoint}/readyz", timeout=30) as response:
         assert response.status == 200
 
@@ -208,7 +208,7 @@ def test_the_test_kit_has_replicas_and_doctor_names_them() -> None:
             str(cluster.directory),
         ]
         found = json.loads(CliRunner().invoke(doctor, arguments).stdout)
-        assert any(f"{replica.endpoint}, a read replica," in one["text"] for one in found)
+        assert any(f"{replica.endpoint}, a read replica," in finding["text"] for finding in found)
         replica.kill()
         with voter.client() as client:
             client.put("k", "without the replica")

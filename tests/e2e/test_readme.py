@@ -107,7 +107,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
     }
     with cluster(tmp_path, base_port):
         page = blocks(ROOT / "docs/guides/kvstorectl.md")
-        commands = [one.text for one in page if one.language == "sh"]
+        commands = [block.text for block in page if block.language == "sh"]
         shell = subprocess.run(
             ["bash", "-c", "\n".join(["set -eux", _WATCH_UNTIL_SEEN, *commands])],
             cwd=tmp_path,
@@ -123,7 +123,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
 
         # Run the page as one script, since later blocks depend on earlier ones.
         page = blocks(ROOT / "docs/guides/python.md")
-        examples = [one.text for one in page if one.language == "python"]
+        examples = [block.text for block in page if block.language == "python"]
         printed = python(on_ports("\n".join(examples), base_port), tmp_path)
         for expected in ("created: True\nchanged: True", "jobs/1 is waiting", "watched: python"):
             assert expected in printed
@@ -132,7 +132,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
 def test_the_gateway_examples_run(tmp_path: Path) -> None:
     base_port = free_base_port()
     page = blocks(ROOT / "docs/guides/gateway.md")
-    commands = "".join(one.text for one in page if one.text.startswith("curl"))
+    commands = "".join(block.text for block in page if block.text.startswith("curl"))
     with cluster(tmp_path, base_port):
         printed = bash(on_ports(commands, base_port), tmp_path)
     assert '"value":"aGVsbG8="}],"count":"1"}' in printed

@@ -73,7 +73,9 @@ def test_the_described_methods_are_exactly_the_served_ones(cluster: Cluster, cha
             r'started_total{grpc_method="(\w+)",grpc_service="(.*)",grpc_type="(\w+)"',
             page.read().decode(),
         )
-    served = {(name, one, kind == "bidi_stream", kind != "unary") for one, name, kind in series}
+    served = {
+        (name, method, kind == "bidi_stream", kind != "unary") for method, name, kind in series
+    }
     assert described == served
 
 

@@ -36,7 +36,7 @@ def has_cluster_version(member: MemberProcess) -> bool:
 def repair_findings(member: MemberProcess, endpoint: str) -> list[str]:
     arguments = ["--json", "--data-dir", str(member.data_dir), "--endpoints", endpoint]
     found = json.loads(CliRunner().invoke(doctor, arguments).stdout)
-    return [one["text"] for one in found if one["check"] == "repair"]
+    return [finding["text"] for finding in found if finding["check"] == "repair"]
 
 
 def test_members_heal_with_tls_and_users_and_wait_without_a_majority(tmp_path: Path) -> None:

@@ -161,7 +161,7 @@ def test_a_revision_maps_to_its_time() -> None:
         with TimedWrites(cluster.endpoints) as writes:
             writes.wait_for(40)
         oldest = int(times(member)["oldest"]["revision"])  # earlier revisions have no timestamp
-        known = [index for index, one in enumerate(writes.revisions) if one > oldest][:10]
+        known = [index for index, revision in enumerate(writes.revisions) if revision > oldest][:10]
         assert known
         made = times(member, revisions=[writes.revisions[index] for index in known])["revisions"]
         for index, found in zip(known, made, strict=True):

@@ -77,11 +77,11 @@ def test_a_member_cut_off_serves_no_writes_until_it_is_healed(three: Cluster) ->
 
 
 def test_a_partition_into_groups_leaves_the_majority_alive(three: Cluster) -> None:
-    one, *others = three.members
-    three.partition([one], others)
-    three.leader(other_than=one)
+    isolated, *others = three.members
+    three.partition([isolated], others)
+    three.leader(other_than=isolated)
     wait_until(lambda: can_write(others[0]), what="the majority to serve")
-    assert not can_write(one)
+    assert not can_write(isolated)
 
 
 def test_a_one_way_cut_stops_one_direction_only(three: Cluster) -> None:

@@ -180,7 +180,7 @@ def test_the_kubernetes_api_server_connects_to_its_store_over_mutual_tls(
         path = "/api/v1/namespaces/default/configmaps"
         assert kube.request("POST", path, {"metadata": {"name": "a"}}).code == HTTPStatus.CREATED
         listed = kube.request("GET", path).json["items"]
-        assert [one["metadata"]["name"] for one in listed] == ["a"]
+        assert [obj["metadata"]["name"] for obj in listed] == ["a"]
 
 
 def wait_until(condition, message: str) -> None:

@@ -42,7 +42,9 @@ class SpecRecorder(Proxy):
     def passed(self, headers: dict[str, str], body: bytes) -> tuple[dict[str, str], bytes]:
         """Force JSON, since resource versions cannot be replaced in protobuf."""
         accepted = headers.get("Accept", "").split(",")
-        headers["Accept"] = ",".join(one for one in accepted if protobuf.MEDIA_TYPE not in one)
+        headers["Accept"] = ",".join(
+            media for media in accepted if protobuf.MEDIA_TYPE not in media
+        )
         if headers.get("Content-Type") == protobuf.MEDIA_TYPE:
             headers["Content-Type"] = "application/json"
             body = _as_json(body)
@@ -94,7 +96,7 @@ def _kept(headers: Mapping[str, str]) -> Iterator[tuple[str, str]]:
 
 def _drop_trial(steps: list[Step], step: Step) -> None:
     """Drop a spec's polling attempts, and keep only the last."""
-    methods = [one["do"].partition(" ")[0] for one in [*steps[-2:], step]]
+    methods = [recent["do"].partition(" ")[0] for recent in [*steps[-2:], step]]
     if methods[-2:] == ["GET", "GET"] and _request_of(steps, 1) == _request_of([step], 1):
         del steps[-1:]
     elif methods == ["POST", "DELETE", "POST"] and _request_of(steps, 2) == _request_of([step], 1):
@@ -103,7 +105,7 @@ def _drop_trial(steps: list[Step], step: Step) -> None:
 
 def _request_of(steps: list[Step], ago: int) -> tuple[Any, ...]:
     """Return the request of a recent step."""
-    return tuple((one["do"], one.get("body"), one.get("headers")) for one in steps[-ago:][:1])
+    return tuple((last["do"], last.get("body"), last.get("headers")) for last in steps[-ago:][:1])
 
 
 def record(program: Path, address: str, directory: Path) -> Specs:
@@ -133,7 +135,7 @@ def record(program: Path, address: str, directory: Path) -> Specs:
         with (directory / "specs.log").open("wb") as log:
             subprocess.run(command, stdout=log, stderr=log, check=False)
     passed = set(_passed(json.loads(report.read_text())))
-    return _without_tokens({name: one for name, one in recorder.specs.items() if name in passed})
+    return _without_tokens({name: spec for name, spec in recorder.specs.items() if name in passed})
 
 
 def _config(url: str) -> dict[str, Any]:

@@ -81,42 +81,44 @@ def _field(tokens: list[str]) -> Any:
 
 def _cases() -> Iterator[tuple[str, Message]]:
     for path in sorted(Path(DATA).glob("*.textproto")):
-        tokens = [one for one in _TOKEN.findall(path.read_text()) if one]
+        tokens = [token for token in _TOKEN.findall(path.read_text()) if token]
         for section in _message(["}", *reversed(tokens)]).get("section", []):
             for case in section.get("test", []):
                 yield f"{path.stem}/{section['name'][0].decode()}/{case['name'][0].decode()}", case
 
 
 def _value(message: Message) -> Any:
-    ((kind, (one,)),) = message.items()
+    ((kind, (content,)),) = message.items()
     return {
         "null_value": lambda: None,
-        "bool_value": lambda: one == "true",
-        "int64_value": lambda: int(one),
-        "uint64_value": lambda: UInt(one),
-        "double_value": lambda: float(one),
-        "string_value": lambda: one.decode(),  # noqa: PLW0108
-        "bytes_value": lambda: one,
-        "type_value": lambda: types.Type(one.decode()),
-        "list_value": lambda: [_value(item) for item in one.get("values", [])],
+        "bool_value": lambda: content == "true",
+        "int64_value": lambda: int(content),
+        "uint64_value": lambda: UInt(content),
+        "double_value": lambda: float(content),
+        "string_value": lambda: content.decode(),  # noqa: PLW0108
+        "bytes_value": lambda: content,
+        "type_value": lambda: types.Type(content.decode()),
+        "list_value": lambda: [_value(item) for item in content.get("values", [])],
         "map_value": lambda: {
             to_key(_value(entry["key"][0])): _value(entry["value"][0])
-            for entry in one.get("entries", [])
+            for entry in content.get("entries", [])
         },
     }[kind]()
 
 
 def _type(message: Message) -> types.Type:
-    ((kind, (one,)),) = message.items()
+    ((kind, (content,)),) = message.items()
     return {
-        "primitive": lambda: types.NAMED[one.lower().removesuffix("64")],
+        "primitive": lambda: types.NAMED[content.lower().removesuffix("64")],
         "null": lambda: types.NULL,
         "dyn": lambda: types.DYN,
-        "well_known": lambda: types.NAMED[f"google.protobuf.{one.title()}"],
-        "list_type": lambda: types.list_of(_type(one["elem_type"][0])),
-        "map_type": lambda: types.map_of(_type(one["key_type"][0]), _type(one["value_type"][0])),
-        "abstract_type": lambda: types.optional_of(_type(one["parameter_types"][0])),
-        "type": lambda: types.type_of(_type(one)),
+        "well_known": lambda: types.NAMED[f"google.protobuf.{content.title()}"],
+        "list_type": lambda: types.list_of(_type(content["elem_type"][0])),
+        "map_type": lambda: types.map_of(
+            _type(content["key_type"][0]), _type(content["value_type"][0])
+        ),
+        "abstract_type": lambda: types.optional_of(_type(content["parameter_types"][0])),
+        "type": lambda: types.type_of(_type(content)),
     }[kind]()
 
 
@@ -133,12 +135,12 @@ def _same(got: Any, wanted: Any) -> bool:
 def _problem(case: Message) -> str:
     """Return how a case fails, or ""."""
     values = {
-        one["key"][0].decode(): _value(one["value"][0]["value"][0])
-        for one in case.get("bindings", [])
+        binding["key"][0].decode(): _value(binding["value"][0]["value"][0])
+        for binding in case.get("bindings", [])
     }
     declared = dict.fromkeys(values, types.DYN) | {
-        one["name"][0].decode(): _type(one["ident"][0]["type"][0])
-        for one in case.get("type_env", [])
+        declaration["name"][0].decode(): _type(declaration["ident"][0]["type"][0])
+        for declaration in case.get("type_env", [])
     }
     must_fail = "eval_error" in case or "any_eval_errors" in case
     try:  # as a stored expression, because Kubernetes refuses new ones with mixed lists
@@ -164,7 +166,7 @@ def test_every_case_passes_that_kubernetes_can_run(capsys: pytest.CaptureFixture
     counts: Counter[str] = Counter()
     failures = []
     for name, case in _cases():
-        lacks = [what for what, one in LACKING.items() if re.search(one, f"{name} {case}")]
+        lacks = [what for what, pattern in LACKING.items() if re.search(pattern, f"{name} {case}")]
         problem = "" if lacks else _problem(case)
         known = [why for why, pattern in AS_CEL_GO.items() if re.fullmatch(pattern, name)]
         if lacks:

@@ -31,29 +31,29 @@ exec postgres -h '*' -k /tmp"""
 
 @pytest.fixture(scope="module")
 def registry(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Registry]:
-    with running_registry(tmp_path_factory.mktemp("registry")) as one:
-        one.push("busybox:1", base(), program("curl"), Cmd=["sleep", "9999"], StopSignal="KILL")
-        push_nginx(one)
+    with running_registry(tmp_path_factory.mktemp("registry")) as started:
+        started.push("busybox:1", base(), program("curl"), Cmd=["sleep", "9999"], StopSignal="KILL")
+        push_nginx(started)
         redis = program("redis-check-rdb", "bin/redis-server"), program("redis-cli")
         command = ["redis-server", "--protected-mode", "no"]
-        one.push("redis:1", base(), *redis, Cmd=command, User="app", WorkingDir="/data")
+        started.push("redis:1", base(), *redis, Cmd=command, User="app", WorkingDir="/data")
         home = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent.parent
         layer = {str(path): path for path in (home / "lib", Path("/usr/share/postgresql"))}
         for name in ("postgres", "initdb", "psql"):
             layer |= program(f"{home}/bin/{name}", f"{home}/bin/{name}")
         layer["usr/share/zoneinfo"] = Path("/usr/share/zoneinfo")
         env = [f"PATH={home}/bin:/bin", "PGDATA=/data/pg"]
-        one.push("postgres:1", base(), layer, Cmd=["sh", "-ec", POSTGRES], User="app", Env=env)
-        yield one
+        started.push("postgres:1", base(), layer, Cmd=["sh", "-ec", POSTGRES], User="app", Env=env)
+        yield started
 
 
 def machine() -> list[object]:
     """Return what a cluster must leave as it was."""
     commands = ("ip -o address", "ip -o link", "ip netns", "nft list tables")
     return [
-        *(output(*one.split()) for one in commands),
+        *(output(*command.split()) for command in commands),
         # Not the zombies, shown in brackets: without their shims, they wait for init to reap them.
-        [one for one in output("ps", "-eo", "args").splitlines() if one.startswith(SERVERS)],
+        [line for line in output("ps", "-eo", "args").splitlines() if line.startswith(SERVERS)],
     ]
 
 
@@ -61,15 +61,17 @@ def machine() -> list[object]:
 def cluster(registry: Registry) -> Iterator[Cluster]:
     before, mounts = machine(), set(output("mount").splitlines())
     with TemporaryDirectory() as home:  # pytest's directories are closed to other users
-        yield (one := Cluster(Path(home), registry))
-        for log in one.directory.glob("kube/**/*log"):
+        yield (started := Cluster(Path(home), registry))
+        for log in started.directory.glob("kube/**/*log"):
             if log.match("containers/*/*/log") or "kubelet" in log.name:
                 print(log, log.read_text()[-1500:])
-        names = [path.name for path in one.directory.glob("kube/images/.oci/unpacked/*/users/*")]
+        names = [
+            path.name for path in started.directory.glob("kube/images/.oci/unpacked/*/users/*")
+        ]
         if processes(home):  # after a kill, `rm` alone must clean up
-            one.kvstore("local", "stop")
-        one.kvstore("local", "rm", "--yes")
-        assert not one.directory.exists()
+            started.kvstore("local", "stop")
+        started.kvstore("local", "rm", "--yes")
+        assert not started.directory.exists()
         assert processes(home) == set()
         assert set(output("mount").splitlines()) - mounts == set()
         assert names
@@ -213,7 +215,9 @@ def test_with_subordinate_ids_containers_have_their_users(
     cluster.wait()
     query = "psql -h $POSTGRES_SERVICE_HOST -p8000 -Atc 'select 6*7' postgres"
     cluster.prints("postgres", query, "42")
-    assert [one.stat().st_uid for one in cluster.directory.glob("kube/volumes/*/pg")] == [3000069]
+    assert [volume.stat().st_uid for volume in cluster.directory.glob("kube/volumes/*/pg")] == [
+        3000069
+    ]
     check_loading(cluster)
 
 

@@ -56,7 +56,7 @@ class Release:
     def tls(self) -> Tls:
         data = self.core.read_namespaced_secret("db-client", NAMESPACE).data
         ca, certificate, key = (
-            base64.b64decode(data[one]) for one in ("ca.crt", "tls.crt", "tls.key")
+            base64.b64decode(data[name]) for name in ("ca.crt", "tls.crt", "tls.key")
         )
         return Tls(ca=ca, certificate=certificate, key=key, server_name="db.default.svc")
 
@@ -69,12 +69,13 @@ class Release:
 
     def member_ids(self) -> set[int]:
         return {
-            one["ID"] for one in json.loads(self.ctl("member", "list", "-w", "json"))["members"]
+            member["ID"]
+            for member in json.loads(self.ctl("member", "list", "-w", "json"))["members"]
         }
 
     def ready(self) -> set[str]:
         pods = self.core.list_namespaced_pod(NAMESPACE).items
-        return {one.metadata.uid for one in pods if is_ready(one)}
+        return {pod.metadata.uid for pod in pods if is_ready(pod)}
 
     @contextmanager
     def replacing(self, count: int, written: list[int]) -> Iterator[None]:
@@ -122,8 +123,8 @@ def load(release: Release, recorder: SharedRecorder) -> Iterator[list[int]]:
             yield written
         finally:
             stopping.set()
-            for one in workers:
-                one.result()
+            for worker in workers:
+                worker.result()
 
 
 def test_nothing_is_lost_with_a_pod_a_volume_or_in_a_rolling_upgrade(release: Release) -> None:

@@ -20,7 +20,7 @@ pytestmark = [
 
 
 def test_a_deployment_grows_under_load_and_shrinks_after_it(tmp_path: Path) -> None:
-    manifest, commands = (one.text for one in blocks(ROOT / "docs/guides/autoscaling.md"))
+    manifest, commands = (block.text for block in blocks(ROOT / "docs/guides/autoscaling.md"))
     with nodes_cluster(tmp_path / "cluster", nodes=2) as cluster:
         kubectl = kubectl_or_skip(cluster.kubeconfig)
         node = ("--as=system:node:n1", "--as-group=system:nodes")

@@ -201,4 +201,4 @@ def test_a_job_completes_when_its_pod_has_succeeded(cluster: tuple[KubeClient, P
 
 def completed(job: Any) -> Any:
     conditions = job.get("status", {}).get("conditions", [])
-    return job if any(one["type"] == "Complete" for one in conditions) else None
+    return job if any(condition["type"] == "Complete" for condition in conditions) else None

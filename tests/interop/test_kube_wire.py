@@ -23,10 +23,12 @@ pytestmark = pytest.mark.skipif(not TESTDATA, reason="run by tests/interop/scrip
 
 @release.serve(RELEASE)
 def resources() -> list[Resource]:
-    return [one for one in served() if one.kind not in WITHOUT]
+    return [resource for resource in served() if resource.kind not in WITHOUT]
 
 
-@pytest.mark.parametrize("resource", resources(), ids=lambda one: f"{one.api_version}.{one.kind}")
+@pytest.mark.parametrize(
+    "resource", resources(), ids=lambda resource: f"{resource.api_version}.{resource.kind}"
+)
 @release.serve(RELEASE)
 def test_a_kind_is_read_and_written_as_go_does(resource: Resource) -> None:
     name = f"{resource.group or 'core'}.{resource.version}.{resource.kind}"

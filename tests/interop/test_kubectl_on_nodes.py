@@ -37,12 +37,12 @@ OVER_SPDY = {
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodesCluster]:
     directory = tmp_path_factory.mktemp("kubectl") / "cluster"
-    with nodes_cluster(directory, nodes=1) as one:
-        one.core.create_namespaced_replication_controller(
+    with nodes_cluster(directory, nodes=1) as started:
+        started.core.create_namespaced_replication_controller(
             NAMESPACE, replication_controller("web", 1)
         )
-        one.until_ready("web", 1)
-        yield one
+        started.until_ready("web", 1)
+        yield started
 
 
 @pytest.fixture(params=[{}, OVER_SPDY], ids=["websocket", "spdy"])
@@ -132,7 +132,7 @@ def test_rollouts_are_followed_listed_and_undone(cluster: NodesCluster) -> None:
     kubectl("rollout", "status", "deployment/app", "--timeout=90s")
     until("the old pods are gone", lambda: len(cluster.pods("app")) == 1)
     env = cluster.pods("app")[0].spec.containers[0].env
-    assert [one.value for one in env if one.name == "VERSION"] == ["1"]
+    assert [variable.value for variable in env if variable.name == "VERSION"] == ["1"]
     told = kubectl("describe", "deployment", "app")
     assert "Scaled up replica set" in told
     kubectl("delete", "deployment", "app", "--wait=false")

@@ -192,7 +192,9 @@ def test_kube_apiserver_moves_within_five_seconds_and_its_watch_resumes(tmp_path
     for sent, ended, status in requests:
         if began < ended <= began + gap_s + 0.01:
             print(f"{sent - confirmed:.2f} to {ended - confirmed:.2f} s: a request, {status}")
-    assert [one["resourceVersion"] for one in seen] == [version for _, version in written[1:]]
+    assert [metadata["resourceVersion"] for metadata in seen] == [
+        version for _, version in written[1:]
+    ]
     assert gap_s < 5
 
 

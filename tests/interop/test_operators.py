@@ -82,13 +82,13 @@ class ControlPlane:
     def processes(self) -> dict[str, dict[str, Any]]:
         """Return each process's entry in `kvstore local ls`."""
         listed = json.loads(local("ls", "--json", directory=self.directory))
-        return {one["name"]: one for one in listed}
+        return {process["name"]: process for process in listed}
 
     def kill(self, name: str) -> None:
         os.kill(self.processes()[name]["pid"], signal.SIGKILL)
 
     def restarts(self) -> int:
-        return sum(one["restarts"] for one in self.processes().values())
+        return sum(process["restarts"] for process in self.processes().values())
 
     def create(self, path: str, body: dict[str, Any]) -> None:
         """Create an object; it may already exist if an earlier attempt got no response."""
@@ -103,7 +103,7 @@ class ControlPlane:
         """Return the objects at a path, by name."""
         response = self._response("GET", path)
         assert response.code == http.HTTPStatus.OK, response.body
-        return {one["metadata"]["name"]: one for one in response.json["items"]}
+        return {obj["metadata"]["name"]: obj for obj in response.json["items"]}
 
     def _response(self, method: str, path: str, body: dict[str, Any] | None = None) -> Response:
         """Retry a request until a server is available."""
@@ -230,9 +230,9 @@ def is_quiet(plane: ControlPlane) -> bool:
 
 def versions(plane: ControlPlane) -> dict[tuple[str, str], str]:
     return {
-        (kind, one["metadata"]["uid"]): one["metadata"]["resourceVersion"]
+        (kind, obj["metadata"]["uid"]): obj["metadata"]["resourceVersion"]
         for kind in PATHS
-        for one in plane.objects(kind).values()
+        for obj in plane.objects(kind).values()
     }
 
 

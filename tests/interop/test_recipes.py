@@ -178,7 +178,7 @@ def test_all_contenders_take_turns_in_the_order_of_their_tokens(
     entered, left = lines[::2], lines[1::2]
     assert len(entered) == TURNS * len(contenders)
     assert [line[:2] for line in entered] == [["enter", who] for _, who in left]
-    assert all(int(one[2]) < int(later[2]) for one, later in itertools.pairwise(entered))
+    assert all(int(earlier[2]) < int(later[2]) for earlier, later in itertools.pairwise(entered))
 
 
 @every_rival

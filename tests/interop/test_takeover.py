@@ -311,7 +311,7 @@ def test_a_deletion_of_many_keys_does_not_stall_the_source(pair: Pair) -> None:
     for outer in range(10):
         names = [[f"many/{outer}/{a:010}/{b:010}" for b in range(64)] for a in range(100)]
         for some in (names[:50], names[50:]):
-            pair.old.txn(success=[Txn(success=[Put(one, "") for one in row]) for row in some])
+            pair.old.txn(success=[Txn(success=[Put(key, "") for key in row]) for row in some])
     assert pair.old.within(60).delete(prefix("many/")).deleted == 64_000
     asyncio.run(asyncio.wait_for(pair.migrate(), 120))
     assert pair.new.hash_kv().hash == pair.old.hash_kv().hash
@@ -343,7 +343,7 @@ def test_generated_transactions_move_in_and_back_to_etcd(pair: Pair, tmp_path: P
             else:
                 old.txn(success=[any_operation(rng) for _ in range(rng.randint(1, 4))])
     history = list(old.history(EVERYTHING, since=1))
-    repeated = len(history) - len({(one.kv.key, one.kv.mod_revision) for one in history})
+    repeated = len(history) - len({(event.kv.key, event.kv.mod_revision) for event in history})
     print(f"{history[-1].kv.mod_revision} revisions; {repeated} events repeat a key in theirs")
     assert repeated > 50
 
@@ -359,4 +359,4 @@ def test_generated_transactions_move_in_and_back_to_etcd(pair: Pair, tmp_path: P
 
 
 def ttls(client: Client) -> dict[int, int]:
-    return {one: client.time_to_live(one).granted_ttl_s for one in client.leases()}
+    return {lease: client.time_to_live(lease).granted_ttl_s for lease in client.leases()}

@@ -39,7 +39,7 @@ def _cpu_s(member: MemberProcess) -> float:
 def _send(target: Target, requests: list[Message], in_flight: int) -> None:
     rpc = type(requests[0]).__name__.removesuffix("Request")
     for start in range(0, len(requests), in_flight):
-        calls = [target.start(rpc, one, 0) for one in requests[start : start + in_flight]]
+        calls = [target.start(rpc, request, 0) for request in requests[start : start + in_flight]]
         assert all(call.outcome().is_ok for call in calls)
 
 

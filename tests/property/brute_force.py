@@ -230,12 +230,12 @@ class Store(Spec):
                 return _found(self.keys, arguments)
             case "delete":
                 found = _found(self.keys, arguments)["kvs"]
-                self._delete([one["key"] for one in found])
+                self._delete([kv["key"] for kv in found])
                 return {"deleted": len(found)}
             case "txn":
                 holds = all(map(self._holds, arguments["compare"]))
                 branch = arguments["success" if holds else "failure"]
-                responses = [self._request(one["kind"], one) for one in branch]
+                responses = [self._request(operation["kind"], operation) for operation in branch]
                 return {"succeeded": holds, "responses": responses}
         return self._compact(arguments["revision"])
 
@@ -272,8 +272,8 @@ class Store(Spec):
         if not found and compare["target"] == "value":
             return False
         operator = {"=": eq, "!=": ne, "<": lt}[compare["operator"]]
-        actual = [one[compare["target"]] for one in found] or [0]
-        return all(operator(one, compare["value"]) for one in actual)
+        actual = [kv[compare["target"]] for kv in found] or [0]
+        return all(operator(value, compare["value"]) for value in actual)
 
     def _lease(self, kind: str, arguments: Any, now: float) -> Any:
         lease = arguments["id"]
@@ -294,7 +294,7 @@ class Store(Spec):
 
     def expire(self, lease: int) -> None:
         del self.leases[lease]
-        self._delete(sorted(key for key, one in self.keys.items() if one["lease"] == lease))
+        self._delete(sorted(key for key, kv in self.keys.items() if kv["lease"] == lease))
         self._commit()
         if self.holder is not None and self.holder[1] == lease:
             self.holder = None

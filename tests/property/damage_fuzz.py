@@ -121,7 +121,7 @@ def _read_some(view: Reader, model: Model, random: Random) -> None:
             case 1:
                 _expect(list(view.scan_back(tree, end, start)), inside[::-1])
             case 2:
-                values = [one for some in view.scan_values(tree, start, end) for one in some]
+                values = [value for some in view.scan_values(tree, start, end) for value in some]
                 _expect(values, [value for _, value in inside])
             case _:
                 for key in random.sample(keys, min(len(keys), 10)):
@@ -137,7 +137,7 @@ def _read_all(backend: LmdbBackend, models: list[Model]) -> None:
 
 
 def _pages_by_kind(path: Path, image: bytes) -> dict[str, list[int]]:
-    meta = max(read_metas(path), key=lambda one: one.txn_id)
+    meta = max(read_metas(path), key=lambda meta: meta.txn_id)
     with path.open("rb") as file:
         free = free_pages(file.fileno(), meta)
     size, number = meta.page_bytes, 2
@@ -173,8 +173,10 @@ def _damage(path: Path, images: list[bytes], how: str, random: Random) -> None:
     kind = random.choice([*kinds, "leaf", "leaf", "branch"])
     start = random.choice(kinds[kind]) * size
     page = image[start : start + size]
-    older = [one[start : start + size] for one in images]
-    stale = random.choice([one for one in older if one and one != page] or [bytes(size)])
+    older = [image[start : start + size] for image in images]
+    stale = random.choice(
+        [version for version in older if version and version != page] or [bytes(size)]
+    )
     other = random.choice((random.randrange(2, len(image) // size), random.choice(kinds[kind])))
     twin = image[other * size : (other + 1) * size]
     with path.open("r+b", buffering=0) as file:

@@ -273,12 +273,12 @@ def mutated(random: Random, world: World, valid: History) -> History:
     done = [o for o in operations if o.outcome is Outcome.OK and o.kind not in world.spared]
     if not done:
         return valid
-    one = random.choice(done)
+    chosen = random.choice(done)
     denied = [o for o in operations if o.outcome is Outcome.REFUSED and o.kind in _GRANTED]
     if denied and random.random() < 0.6:
-        one = random.choice(denied)
-        result = {"revision": random.randint(1, 3)} if one.kind == "lock" else None
-        operations[one.index] = replace(one, outcome=Outcome.OK, result=result)
+        chosen = random.choice(denied)
+        result = {"revision": random.randint(1, 3)} if chosen.kind == "lock" else None
+        operations[chosen.index] = replace(chosen, outcome=Outcome.OK, result=result)
         return replace(valid, operations=tuple(operations))
     begin = random.randrange(9)
     change = random.choice(
@@ -286,11 +286,11 @@ def mutated(random: Random, world: World, valid: History) -> History:
             {"invoked": begin, "returned": begin + 0.5},
             {"invoked": begin, "returned": begin},
             {"outcome": Outcome.REFUSED, "result": None},
-            {"result": _mutated_result(random, one)},
-            {"result": _mutated_result(random, one)},
+            {"result": _mutated_result(random, chosen)},
+            {"result": _mutated_result(random, chosen)},
         ]
     )
-    operations[one.index] = replace(one, **change)
+    operations[chosen.index] = replace(chosen, **change)
     return replace(valid, operations=tuple(operations))
 
 

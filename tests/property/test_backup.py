@@ -33,7 +33,7 @@ def seeds(*, full: bool) -> range:
 def burst(lab: BackupLab, rng: Random) -> None:
     """Send requests at once, so that they share log entries."""
     results: list[CallResult] = []
-    machine = rng.choice([one for one in lab.machines if one.is_alive])
+    machine = rng.choice([machine for machine in lab.machines if machine.is_alive])
     for _ in range(rng.randint(1, 8)):
         key, lease = b"key %d" % rng.randrange(12), rng.randint(1, 3)
         value = rng.randbytes(rng.choice([0, 10, 10, 10, 100, 3000]))

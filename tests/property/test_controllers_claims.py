@@ -54,7 +54,10 @@ def test_claims_are_deleted_with_their_pods_or_their_set_as_the_policy_says(
 ) -> None:
     rng = random.Random(seed)
     with World(
-        lambda one: [StatefulSetController(one), FollowingCollector(one, FOLLOWED)]
+        lambda environment: [
+            StatefulSetController(environment),
+            FollowingCollector(environment, FOLLOWED),
+        ]
     ) as world:
         stranger = {"metadata": {"namespace": "default", "name": "data-db-9"}, "spec": {}}
         world.api.put(PERSISTENT_VOLUME_CLAIMS, stranger)

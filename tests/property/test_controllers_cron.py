@@ -154,8 +154,8 @@ def test_a_quota_converges_to_the_actual_usage(seed: int) -> None:
                 case 2 if pods := world.api.objects(PODS):
                     world.api.remove(PODS, key_of(rng.choice(pods)))
                 case 3 if pods := world.api.objects(PODS):
-                    one = rng.choice(pods)
-                    world.api.put(PODS, {**one, "status": {"phase": "Succeeded"}})
+                    chosen = rng.choice(pods)
+                    world.api.put(PODS, {**chosen, "status": {"phase": "Succeeded"}})
                 case 4 if choice % 8 == 0:
                     world.restart()
                 case 5:
@@ -165,7 +165,7 @@ def test_a_quota_converges_to_the_actual_usage(seed: int) -> None:
         world.api.put(PODS, pod("last"))
         world.api.remove(PODS, "default/last")
         world.settle(within_s=200)
-        phases = [string_at(one, "status", "phase") for one in world.api.objects(PODS)]
+        phases = [string_at(pod, "status", "phase") for pod in world.api.objects(PODS)]
         used = world.api.objects(RESOURCE_QUOTAS)[0]["status"]["used"]
         assert used["pods"] == str(len(phases) - phases.count("Succeeded"))
         assert used["count/jobs.batch"] == "4"
@@ -227,9 +227,15 @@ def test_custom_endpoints_are_mirrored_until_they_are_deleted(seed: int) -> None
             },
         )
         world.settle()
-        (one,) = world.api.objects(ENDPOINT_SLICES)
-        assert one["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] == CONTROLLER
-        found = [(each["addresses"][0], each["conditions"]["ready"]) for each in one["endpoints"]]
+        (endpoint_slice,) = world.api.objects(ENDPOINT_SLICES)
+        assert (
+            endpoint_slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"]
+            == CONTROLLER
+        )
+        found = [
+            (each["addresses"][0], each["conditions"]["ready"])
+            for each in endpoint_slice["endpoints"]
+        ]
         assert found == [("10.0.0.9", True), ("10.0.0.8", False)]
         world.api.remove(ENDPOINTS, "default/db")
         world.settle()

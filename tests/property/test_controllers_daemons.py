@@ -159,7 +159,8 @@ def test_a_rollout_takes_one_pod_at_a_time_and_stops_at_the_partition(
         assert images(world) == ["db:1"] * (replicas - updated) + ["db:2"] * updated
         revisions = {revision_of(pod) for pod in alive(world)}
         kept = {
-            string_at(one, "metadata", "name") for one in world.api.objects(CONTROLLER_REVISIONS)
+            string_at(revision, "metadata", "name")
+            for revision in world.api.objects(CONTROLLER_REVISIONS)
         }
         assert revisions <= kept
 
@@ -201,9 +202,12 @@ def test_one_daemon_pod_runs_on_every_eligible_node(seed: int, limits: tuple[Any
 
 def test_pods_of_a_daemon_set_with_a_long_name_have_labels_that_fit() -> None:
     with make_world() as world:
-        one = daemon_set(maxUnavailable=1)
-        one["metadata"] |= {"name": "d" * 60, "annotations": {"kubernetes.io/change-cause": "why"}}
-        world.api.put(DAEMON_SETS, one)
+        daemon = daemon_set(maxUnavailable=1)
+        daemon["metadata"] |= {
+            "name": "d" * 60,
+            "annotations": {"kubernetes.io/change-cause": "why"},
+        }
+        world.api.put(DAEMON_SETS, daemon)
         world.api.put(NODES, node("n0"))
         settle(world)
         (made,), (revision,) = alive(world), world.api.objects(CONTROLLER_REVISIONS)

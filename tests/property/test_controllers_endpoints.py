@@ -67,9 +67,9 @@ def happen(world: World, rng: random.Random, count: int) -> None:
 def published(slices: list[JsonObject]) -> list[tuple[str, int, bool]]:
     return sorted(
         (endpoint["addresses"][0], port["port"], endpoint["conditions"]["ready"])
-        for one in slices
-        for endpoint in list_at(one, "endpoints")
-        for port in list_at(one, "ports")
+        for endpoint_slice in slices
+        for endpoint in list_at(endpoint_slice, "endpoints")
+        for port in list_at(endpoint_slice, "ports")
     )
 
 
@@ -94,12 +94,12 @@ def test_endpoints_and_slices_converge_to_the_pods_that_a_service_selects(seed: 
         world.settle()
         expected = sorted(
             (
-                string_at(one, "status", "podIP"),
-                one["spec"]["containers"][0]["ports"][0]["containerPort"],
-                is_ready(one),
+                string_at(backend, "status", "podIP"),
+                backend["spec"]["containers"][0]["ports"][0]["containerPort"],
+                is_ready(backend),
             )
-            for one in world.api.objects(PODS)
-            if one["metadata"]["labels"]["app"] == "web"
+            for backend in world.api.objects(PODS)
+            if backend["metadata"]["labels"]["app"] == "web"
         )
         assert published(world.api.objects(ENDPOINT_SLICES)) == expected
         assert in_subsets(world.api.objects(ENDPOINTS)[0]) == expected
@@ -115,7 +115,9 @@ def test_a_slice_holds_100_endpoints_and_a_change_touches_one_slice() -> None:
             world.api.put(PODS, pod(number, 80, "web"))
         world.api.put(SERVICES, SERVICE)
         world.settle()
-        sizes = sorted(len(list_at(one, "endpoints")) for one in world.api.objects(ENDPOINT_SLICES))
+        sizes = sorted(
+            len(list_at(part, "endpoints")) for part in world.api.objects(ENDPOINT_SLICES)
+        )
         assert sizes == [30, 100, 100]
         world.api.writes.clear()
         world.api.remove(PODS, "default/p3")
@@ -129,29 +131,29 @@ def test_a_service_without_pods_has_one_empty_slice() -> None:
         world.api.put(SERVICES, SERVICE)
         world.settle()
         slices: list[Any] = world.api.objects(ENDPOINT_SLICES)
-        assert [list_at(one, "endpoints") for one in slices] == [[]]
+        assert [list_at(part, "endpoints") for part in slices] == [[]]
         assert slices[0]["metadata"]["labels"]["kubernetes.io/service-name"] == "web"
 
 
 def test_a_service_can_publish_pods_that_are_not_ready() -> None:
     with make_world() as world:
-        one = pod(1, 80, "web")
-        one["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-        one["spec"] |= {"hostname": "web-0", "subdomain": "web"}
-        world.api.put(PODS, one)
+        ending = pod(1, 80, "web")
+        ending["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+        ending["spec"] |= {"hostname": "web-0", "subdomain": "web"}
+        world.api.put(PODS, ending)
         spec = {**SERVICE["spec"], "publishNotReadyAddresses": True}
         world.api.put(SERVICES, {**SERVICE, "spec": spec})
         other = {**SERVICE["metadata"], "name": "other"}
         world.api.put(SERVICES, {**SERVICE, "metadata": other})
         world.settle()
         found = {
-            one["metadata"]["labels"]["kubernetes.io/service-name"]: one["endpoints"][0]
-            for one in world.api.objects(ENDPOINT_SLICES)
+            part["metadata"]["labels"]["kubernetes.io/service-name"]: part["endpoints"][0]
+            for part in world.api.objects(ENDPOINT_SLICES)
         }
         wanted = {"ready": True, "serving": False, "terminating": True}
         assert (found["web"]["conditions"], found["web"]["hostname"]) == (wanted, "web-0")
         assert found["other"]["conditions"] == {**wanted, "ready": False}
         assert "hostname" not in found["other"], "the pod says that its name is below the first"
-        subsets = [list_at(one, "subsets") for one in world.api.objects(ENDPOINTS)]
-        assert [len(one) for one in subsets] == [0, 1]
+        subsets = [list_at(endpoints, "subsets") for endpoints in world.api.objects(ENDPOINTS)]
+        assert [len(subset) for subset in subsets] == [0, 1]
         assert subsets[1][0]["addresses"][0]["hostname"] == "web-0"

@@ -173,9 +173,9 @@ def test_a_job_that_takes_too_long_fails() -> None:
 
 def test_a_job_managed_by_another_controller_is_ignored() -> None:
     with make_world() as world:
-        one = world.api.put(JOBS, job(completions=1, managedBy="kueue.x-k8s.io/multikueue"))
+        managed = world.api.put(JOBS, job(completions=1, managedBy="kueue.x-k8s.io/multikueue"))
         world.settle()
-        assert the_job(world) == one
+        assert the_job(world) == managed
         assert not world.api.objects(PODS)
         world.api.remove(JOBS, "default/sum")
         world.api.put(JOBS, job(completions=1, managedBy="kubernetes.io/job-controller"))

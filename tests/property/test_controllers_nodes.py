@@ -72,7 +72,7 @@ def _work(world: World, alive: tuple[str, ...]) -> bool:
 
 def taints(world: World, name: str) -> set[tuple[str, str]]:
     live = world.api.collection(NODES).objects[name]
-    return {(one["key"], one["effect"]) for one in list_at(live, "spec", "taints")}
+    return {(taint["key"], taint["effect"]) for taint in list_at(live, "spec", "taints")}
 
 
 def places(world: World) -> list[str]:
@@ -153,7 +153,7 @@ def test_terminating_pods_on_a_lost_node_are_removed_when_it_is_out_of_service()
     with make_world() as world:
         start(world, tolerates_s=0)
         pass_time(world, 100, "n1")
-        left = [one for one in world.api.objects(PODS) if one["spec"]["nodeName"] == "n2"]
+        left = [pod for pod in world.api.objects(PODS) if pod["spec"]["nodeName"] == "n2"]
         assert len(left) == 2, "their kubelet does not say that they have ended"
         assert all(map(is_deleting, left))
         lost = world.api.collection(NODES).objects["n2"]
@@ -161,4 +161,4 @@ def test_terminating_pods_on_a_lost_node_are_removed_when_it_is_out_of_service()
         spec = {**lost["spec"], "taints": [*lost["spec"]["taints"], taint]}
         world.api.put(NODES, {**lost, "spec": spec})
         pass_time(world, 10, "n1")
-        assert {one["spec"]["nodeName"] for one in world.api.objects(PODS)} == {"n1"}
+        assert {pod["spec"]["nodeName"] for pod in world.api.objects(PODS)} == {"n1"}

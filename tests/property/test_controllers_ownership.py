@@ -61,7 +61,7 @@ def thing(resource: Resource, name: str, *owners: JsonObject, blocks: bool = Fal
 
 
 def everything(world: World) -> dict[str, JsonObject]:
-    return {uid_of(one): one for resource in FOLLOWED for one in world.api.objects(resource)}
+    return {uid_of(obj): obj for resource in FOLLOWED for obj in world.api.objects(resource)}
 
 
 def happen(world: World, rng: random.Random, count: int) -> None:
@@ -78,14 +78,14 @@ def happen(world: World, rng: random.Random, count: int) -> None:
             case 0 | 1:
                 owners = rng.sample(ever, min(len(ever), rng.choice([0, 1, 1, 2])))
                 resource = rng.choice(FOLLOWED)
-                one = thing(resource, f"o{number}", *owners, blocks=bool(choice & 1))
-                ever.append(world.api.put(resource, one))
+                obj = thing(resource, f"o{number}", *owners, blocks=bool(choice & 1))
+                ever.append(world.api.put(resource, obj))
             case 2 if present := everything(world):
-                one = rng.choice(list(present.values()))
-                resource = next(each for each in FOLLOWED if each.kind == one["kind"])
+                obj = rng.choice(list(present.values()))
+                resource = next(each for each in FOLLOWED if each.kind == obj["kind"])
                 policy = rng.choice(["Background", "Foreground", "Orphan"])
                 deleting = world.api.delete(
-                    ref_to(resource, one), DeleteOptions(propagation=policy)
+                    ref_to(resource, obj), DeleteOptions(propagation=policy)
                 )
                 asyncio.run(deleting)
             case 3 if choice % 8 == 0:
@@ -105,10 +105,10 @@ def test_an_object_is_collected_exactly_when_it_has_no_owner_left(seed: int) -> 
         happen(world, random.Random(seed), 120)
         world.settle()
         present = everything(world)
-        for one in present.values():
-            owners = list_at(one, "metadata", "ownerReferences")
+        for obj in present.values():
+            owners = list_at(obj, "metadata", "ownerReferences")
             assert not owners or any(string_at(owner, "uid") in present for owner in owners)
-            assert not string_at(one, "metadata", "deletionTimestamp"), "it waits for nothing"
+            assert not string_at(obj, "metadata", "deletionTimestamp"), "it waits for nothing"
 
 
 def test_background_deletion_removes_the_dependents() -> None:
@@ -196,8 +196,11 @@ def test_deleting_a_namespace_deletes_its_contents_and_spares_other_namespaces(
             choice = rng.randrange(1 << 16)
             match rng.randrange(7):
                 case 0 if not is_going:
-                    one = {"metadata": {"namespace": "going", "name": f"c{number}"}, "data": {}}
-                    world.api.put(CONFIG_MAPS, one)
+                    config_map = {
+                        "metadata": {"namespace": "going", "name": f"c{number}"},
+                        "data": {},
+                    }
+                    world.api.put(CONFIG_MAPS, config_map)
                 case 1 if number > 50 and not is_going:
                     is_going = True
                     _mark(world)
@@ -210,7 +213,9 @@ def test_deleting_a_namespace_deletes_its_contents_and_spares_other_namespaces(
         if not is_going:
             _mark(world)
         world.settle()
-        names = [string_at(one, "metadata", "name") for one in world.api.objects(NAMESPACES)]
+        names = [
+            string_at(namespace, "metadata", "name") for namespace in world.api.objects(NAMESPACES)
+        ]
         assert names == ["default", "other"]
         for resource, name in ((SERVICE_ACCOUNTS, "default"), (CONFIG_MAPS, "kube-root-ca.crt")):
             keys = list(world.api.collection(resource).objects)

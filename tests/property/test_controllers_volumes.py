@@ -71,18 +71,18 @@ def volume(name: str, size: str, policy: str = "Retain") -> JsonObject:
 
 def phases(world: World) -> dict[str, str]:
     return {
-        string_at(one, "metadata", "name"): string_at(one, "status", "phase")
+        string_at(obj, "metadata", "name"): string_at(obj, "status", "phase")
         for resource in (PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES)
-        for one in world.api.objects(resource)
+        for obj in world.api.objects(resource)
     }
 
 
 def pairs(world: World) -> dict[str, str]:
     """Return the volume that each claim is bound to."""
     return {
-        string_at(one, "metadata", "name"): string_at(one, "spec", "volumeName")
-        for one in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
-        if string_at(one, "spec", "volumeName")
+        string_at(obj, "metadata", "name"): string_at(obj, "spec", "volumeName")
+        for obj in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
+        if string_at(obj, "spec", "volumeName")
     }
 
 
@@ -121,9 +121,9 @@ def test_a_deleted_claim_stays_while_a_pod_uses_it_and_its_volume_is_kept(tmp_pa
 def test_a_volume_that_was_deleted_first_is_removed_with_its_claim() -> None:
     with World(controllers) as world:
         finalizers = ["kubernetes.io/pv-protection"]
-        one = volume("disk", "1Gi")
+        disk = volume("disk", "1Gi")
         world.api.put(
-            PERSISTENT_VOLUMES, {**one, "metadata": {"name": "disk", "finalizers": finalizers}}
+            PERSISTENT_VOLUMES, {**disk, "metadata": {"name": "disk", "finalizers": finalizers}}
         )
         world.api.put(PERSISTENT_VOLUME_CLAIMS, claim("mine"))
         world.settle()
@@ -199,17 +199,17 @@ def test_no_volume_has_two_claims_and_all_that_can_be_bound_are(seed: int) -> No
                     pass
         world.settle()
         left = {
-            string_at(one, "metadata", "name")
-            for one in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
+            string_at(obj, "metadata", "name")
+            for obj in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
         }
         free = [name for name, phase in phases(world).items() if phase == "Available"]
         waiting = [
-            one
-            for one in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
-            if not string_at(one, "spec", "volumeName")
+            obj
+            for obj in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
+            if not string_at(obj, "spec", "volumeName")
         ]
         sizes = {name: int(name[1:]) for name in free}
-        for one in waiting:
-            size = int(string_at(one, "metadata", "name")[1:])
+        for unbound in waiting:
+            size = int(string_at(unbound, "metadata", "name")[1:])
             assert all(there < size for there in sizes.values()), "a volume that would do is free"
         assert set(pairs(world)) <= left

@@ -134,7 +134,9 @@ def test_env_is_read_as_python_dotenv_reads_it(lines: list[str], line_end: str) 
     text = "\n".join(["# by hand", *lines])
     saved = text.replace("\n", line_end)
     statements = list(parse_stream(io.StringIO(text)))
-    if any(one.error or (one.key and one.value is None) for one in statements):
+    if any(
+        statement.error or (statement.key and statement.value is None) for statement in statements
+    ):
         with pytest.raises(InvalidDocument):
             read(saved, "env")
     else:
@@ -191,6 +193,6 @@ def test_yaml_with_merges_is_read_as_pyyaml_reads_it(
         # Only the last one merges: PyYAML 6.0.5 gets the precedence wrong in a diamond of merges.
         if number == len(mappings) - 1 and not body.startswith("{"):
             earlier = data.draw(st.permutations(range(number)))
-            body += f"<<: [{', '.join(f'*m{one}' for one in earlier)}]\n"
+            body += f"<<: [{', '.join(f'*m{anchor}' for anchor in earlier)}]\n"
         text += f"m{number}: &m{number}\n" + "".join(f"  {line}\n" for line in body.splitlines())
     assert_read_as(text, "yaml", yaml.safe_load(text))

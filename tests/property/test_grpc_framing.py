@@ -25,7 +25,9 @@ def test_any_split_gives_the_same_messages(
     )
     reader = MessageReader(message_bytes_max=100, encoding="gzip")
     edges = [0, *sorted({min(cut, len(data)) for cut in cuts}), len(data)]
-    found = [one for start, end in pairwise(edges) for one in reader.messages(data[start:end])]
+    found = [
+        message for start, end in pairwise(edges) for message in reader.messages(data[start:end])
+    ]
     assert found == [body for body, _ in messages]
     assert reader.held_bytes == 0
 

@@ -109,10 +109,12 @@ def bytes_of(steps: list[Step]) -> bytes:  # noqa: C901  # one case for each kin
         elif name == "run":  # all HEADERS, then all DATA; `flags` is the stream ID increment
             headers, count, bodies = value  # type: ignore[misc]
             ids = range(stream_id, stream_id + flags * count, flags)
-            pieces += [frame(HEADERS, END_HEADERS, one, encoder.encode(headers)) for one in ids]
             pieces += [
-                frame(DATA, END_STREAM, one, bodies[place % len(bodies)])
-                for place, one in enumerate(ids)
+                frame(HEADERS, END_HEADERS, stream, encoder.encode(headers)) for stream in ids
+            ]
+            pieces += [
+                frame(DATA, END_STREAM, stream, bodies[place % len(bodies)])
+                for place, stream in enumerate(ids)
             ]
         elif name == "data":
             pieces.append(frame(DATA, flags, stream_id, value))  # type: ignore[arg-type]

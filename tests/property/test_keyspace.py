@@ -109,7 +109,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
                 replaced.append(found)
                 deferred.append((writer.as_of_now(query), found))
                 if kind == "put":
-                    had = [decode_key_value(one).lease for one in found] or [0]
+                    had = [decode_key_value(record).lease for record in found] or [0]
                     assert [writer.put(keys.start, value, lease)] == had
                 else:
                     assert writer.delete_range(keys) == len(found)

@@ -205,6 +205,9 @@ def test_an_object_as_a_patch_of_itself_or_of_nothing_gives_the_object(pod: Any)
 @given(PODS, PODS)
 def test_a_strategic_patch_leaves_elements_that_it_does_not_name(live: Any, patch: Any) -> None:
     merged = strategic_merge_patch(live, patch, POD)["spec"]["containers"]
-    named = {one["name"] for one in (*live["spec"]["containers"], *patch["spec"]["containers"])}
-    assert {one["name"] for one in merged} == named
+    named = {
+        container["name"]
+        for container in (*live["spec"]["containers"], *patch["spec"]["containers"])
+    }
+    assert {container["name"] for container in merged} == named
     assert len(merged) == len(named)

@@ -51,9 +51,9 @@ def test_a_protobuf_body_decodes_to_the_same_object_as_json(drawn: tuple[Resourc
 def without_empty(value: Any) -> Any:
     """Drop empty values, because protobuf cannot distinguish an empty list from a missing one."""
     if isinstance(value, dict):
-        bare = {name: without_empty(one) for name, one in value.items()}
-        return {name: one for name, one in bare.items() if one not in (None, [], {})}
-    return [without_empty(one) for one in value] if isinstance(value, list) else value
+        bare = {name: without_empty(child) for name, child in value.items()}
+        return {name: child for name, child in bare.items() if child not in (None, [], {})}
+    return [without_empty(item) for item in value] if isinstance(value, list) else value
 
 
 @pytest.mark.slow
@@ -107,9 +107,9 @@ def strict_fields(schema: Schema) -> dict[str, Schema]:
     if schema.form is not Form.STRUCT:
         return {}
     return {
-        name: one
-        for name, one in schema.properties.items()
-        if one.form is Form.STRUCT or one.form in WRONG
+        name: child
+        for name, child in schema.properties.items()
+        if child.form is Form.STRUCT or child.form in WRONG
     }
 
 

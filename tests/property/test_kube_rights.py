@@ -34,6 +34,8 @@ def test_a_role_has_the_rules_of_all_roles_that_it_aggregates(edges: set[tuple[s
         rights.bind(name, {"kind": "User", "name": name})
     for name in NAMES:
         may = {
-            one for one in NAMES if rights.rbac.allows(User(name), Action(verb="get", resource=one))
+            resource
+            for resource in NAMES
+            if rights.rbac.allows(User(name), Action(verb="get", resource=resource))
         }
         assert may == reached(name, edges)

@@ -58,7 +58,9 @@ def test_a_selector_matches_what_its_requirements_match(
     text = str(LabelSelector(tuple(in_order)))
     selector = parse_label_selector(text)
     assert str(selector) == text
-    assert selector.matches(labels) == all(is_fulfilled(one, labels) for one in wanted)
+    assert selector.matches(labels) == all(
+        is_fulfilled(requirement, labels) for requirement in wanted
+    )
 
 
 SUFFIXES = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}

@@ -12,7 +12,7 @@ from kvstore.lease import lease_keys
 from kvstore.wire.pb import auth_pb2
 
 ALPHABET = b"\x00ab\xff"
-KEYS = [bytes([one]) for one in ALPHABET] + [bytes([x, y]) for x in ALPHABET for y in ALPHABET]
+KEYS = [bytes([x]) for x in ALPHABET] + [bytes([x, y]) for x in ALPHABET for y in ALPHABET]
 """Every key of up to two bytes; any non-empty gap between two bounds contains one of them."""
 ends = st.binary(min_size=1, max_size=1).flatmap(lambda _: st.sampled_from(KEYS))
 ranges = st.builds(KeyRange, ends, st.one_of(st.none(), ends))

@@ -161,8 +161,8 @@ class Touched:
         if isinstance(request, TxnRequest):
             for compare in request.compare:
                 self._visit(compare.key, compare.range_end)
-            for one in (*request.success, *request.failure):
-                self.add(getattr(one, one.WhichOneof("request") or ""))
+            for operation in (*request.success, *request.failure):
+                self.add(getattr(operation, operation.WhichOneof("request") or ""))
         elif isinstance(request, RangeRequest):
             keys = self._visit(request.key, request.range_end)
             if request.sort_order or request.sort_target:
@@ -180,8 +180,8 @@ class Touched:
 
     def _visit(self, key: bytes, range_end: bytes) -> list[bytes]:
         start, end = KeyRange.of(key, range_end)
-        keys = [one for one in self.sizes if start <= one and (end is None or one < end)]
-        self.work += sum(1 + (len(one) + self.sizes[one]) // KIB for one in keys)
+        keys = [key for key in self.sizes if start <= key and (end is None or key < end)]
+        self.work += sum(1 + (len(key) + self.sizes[key]) // KIB for key in keys)
         return keys
 
     def _write(self, keys: list[bytes]) -> None:

@@ -45,16 +45,16 @@ class Harness:
 
     def used(self) -> dict[str, int]:
         used: dict[str, int] = {}
-        for one in self.api.objects(PODS):
-            name = string_at(one, "spec", "nodeName")
+        for obj in self.api.objects(PODS):
+            name = string_at(obj, "spec", "nodeName")
             if name:
-                used[name] = used.get(name, 0) + PodInfo(one).requests.get(CPU, 0)
+                used[name] = used.get(name, 0) + PodInfo(obj).requests.get(CPU, 0)
         return used
 
     def check(self) -> None:
         rooms = {
-            one["metadata"]["name"]: amounts(one["status"]["allocatable"])[CPU]
-            for one in self.api.objects(NODES)
+            obj["metadata"]["name"]: amounts(obj["status"]["allocatable"])[CPU]
+            for obj in self.api.objects(NODES)
         }
         for name, used in self.used().items():
             assert used <= rooms[name], f"{name} is over-committed"
@@ -76,8 +76,8 @@ async def scenario(seed: int) -> None:
                 cpu = f"{rng.choice([100, 500, 900, 1500])}m"
                 harness.api.put(PODS, pod(f"p{number}", cpu=cpu, priority=rng.choice([0, 0, 5])))
             case 2 if pods := harness.api.objects(PODS):
-                one = rng.choice(pods)
-                harness.api.remove(PODS, f"default/{one['metadata']['name']}")
+                obj = rng.choice(pods)
+                harness.api.remove(PODS, f"default/{obj['metadata']['name']}")
             case 3 if number % 5 == 0:
                 harness.restart()
             case 4:
@@ -89,25 +89,25 @@ async def scenario(seed: int) -> None:
         harness.check()
     harness.api.fault = lambda _verb, _resource: ""
     await _rest(harness)
-    waiting = [one for one in harness.api.objects(PODS) if not string_at(one, "spec", "nodeName")]
-    for one in waiting:
-        snapshot = harness.scheduler.snapshot(PodInfo(one))
-        assert not decide(PodInfo(one), snapshot, None).scores, "a node had capacity"
-        assert _has_reason(one)
+    waiting = [obj for obj in harness.api.objects(PODS) if not string_at(obj, "spec", "nodeName")]
+    for obj in waiting:
+        snapshot = harness.scheduler.snapshot(PodInfo(obj))
+        assert not decide(PodInfo(obj), snapshot, None).scores, "a node had capacity"
+        assert _has_reason(obj)
 
 
 async def _rest(harness: Harness) -> None:
     for _ in range(40):
         while harness.deliver() or await harness.scheduler.step():
             harness.check()
-        for one in harness.api.objects(PODS):
-            if one["metadata"].get("deletionTimestamp"):  # preempted, so its kubelet terminates it
-                harness.api.remove(PODS, f"default/{one['metadata']['name']}")
+        for obj in harness.api.objects(PODS):
+            if obj["metadata"].get("deletionTimestamp"):  # preempted, so its kubelet terminates it
+                harness.api.remove(PODS, f"default/{obj['metadata']['name']}")
         harness.clock.now += 11
 
 
-def _has_reason(one: JsonObject) -> bool:
-    conditions = one.get("status", {}).get("conditions", [])
+def _has_reason(waiting: JsonObject) -> bool:
+    conditions = waiting.get("status", {}).get("conditions", [])
     return any(
         found["type"] == "PodScheduled" and found["status"] == "False" for found in conditions
     )

@@ -21,7 +21,7 @@ def shown(snapshot: Snapshot) -> list[tuple[object, ...]]:
         (
             info.name,
             info.labels,
-            sorted(one.uid for one in info.pods),
+            sorted(placed.uid for placed in info.pods),
             {name: amount for name, amount in info.requested.items() if amount},
             dict(info.scored_requested),
             sorted(info.host_ports),
@@ -42,21 +42,21 @@ class Model:
         infos = []
         for name in sorted(self.nodes):
             here = [
-                PodInfo(one, name)
-                for uid, one in sorted(self.pods.items())
-                if self._place(uid, one, candidate) == name
+                PodInfo(obj, name)
+                for uid, obj in sorted(self.pods.items())
+                if self._place(uid, obj, candidate) == name
             ]
             infos.append(NodeInfo(self.nodes[name], tuple(here)))
         return Snapshot(infos)
 
-    def _place(self, uid: str, one: JsonObject, candidate: PodInfo) -> str:
-        if string_at(one, "status", "phase") == "Succeeded":
+    def _place(self, uid: str, obj: JsonObject, candidate: PodInfo) -> str:
+        if string_at(obj, "status", "phase") == "Succeeded":
             return ""
-        if name := string_at(one, "spec", "nodeName") or self.assumed.get(uid, ""):
+        if name := string_at(obj, "spec", "nodeName") or self.assumed.get(uid, ""):
             return name
-        if uid == candidate.uid or one["spec"].get("priority", 0) < candidate.priority:
+        if uid == candidate.uid or obj["spec"].get("priority", 0) < candidate.priority:
             return ""
-        return string_at(one, "status", "nominatedNodeName")
+        return string_at(obj, "status", "nominatedNodeName")
 
 
 @pytest.mark.slow
@@ -70,21 +70,21 @@ def test_an_incremental_snapshot_equals_a_rebuilt_one(seed: int) -> None:
         uid = f"uid-p{rng.randrange(8)}"
         match rng.randrange(8):
             case 0:
-                one = node(rng.choice(names), cpu=rng.choice(["1", "4"]), labels={"z": str(step)})
-                model.nodes[one["metadata"]["name"]] = one
-                cache.set_node(one)
+                obj = node(rng.choice(names), cpu=rng.choice(["1", "4"]), labels={"z": str(step)})
+                model.nodes[obj["metadata"]["name"]] = obj
+                cache.set_node(obj)
             case 1:
                 name = rng.choice(names)
                 model.nodes.pop(name, None)
                 cache.remove_node(name)
             case 2 | 3 if uid not in model.pods:
-                one = pod(
+                obj = pod(
                     uid.removeprefix("uid-"), cpu=rng.choice(["100m", "1"]), host_port=step + 1
                 )
-                one["spec"]["priority"] = rng.choice([0, 5])
-                one["status"] = {"nominatedNodeName": rng.choice(["", *names])}
-                model.pods[uid] = one
-                cache.set_pod(one)
+                obj["spec"]["priority"] = rng.choice([0, 5])
+                obj["status"] = {"nominatedNodeName": rng.choice(["", *names])}
+                model.pods[uid] = obj
+                cache.set_pod(obj)
             case 4 if uid in model.pods and not string_at(model.pods[uid], "spec", "nodeName"):
                 model.assumed[uid] = rng.choice(names)
                 cache.assume(PodInfo(model.pods[uid], model.assumed[uid]))
@@ -93,13 +93,13 @@ def test_an_incremental_snapshot_equals_a_rebuilt_one(seed: int) -> None:
                 cache.forget(uid)
                 cache.set_pod(model.pods[uid])
             case 6 if uid in model.pods:
-                one = model.pods[uid]
-                name = string_at(one, "spec", "nodeName") or model.assumed.pop(uid, "n0")
+                obj = model.pods[uid]
+                name = string_at(obj, "spec", "nodeName") or model.assumed.pop(uid, "n0")
                 phase = rng.choice(["Running", "Running", "Succeeded"])
                 model.assumed.pop(uid, None)
-                one = {**one, "spec": {**one["spec"], "nodeName": name}, "status": {"phase": phase}}
-                model.pods[uid] = one
-                cache.set_pod(one)
+                obj = {**obj, "spec": {**obj["spec"], "nodeName": name}, "status": {"phase": phase}}
+                model.pods[uid] = obj
+                cache.set_pod(obj)
             case 7 if uid in model.pods:
                 del model.pods[uid]
                 model.assumed.pop(uid, None)

@@ -80,32 +80,32 @@ class Machine:
             view.relist()
 
     def deliver(self) -> bool:
-        late = [(view, one) for view in self.views for one in view.behind()]
+        late = [(view, followed) for view in self.views for followed in view.behind()]
         if late:
-            view, one = self.rng.choice(late)
-            view.deliver(one)
+            view, followed = self.rng.choice(late)
+            view.deliver(followed)
         return bool(late)
 
     async def work(self) -> bool:
-        for one in self.controllers:
-            key = one.queue.take(self.clock.now)
+        for controller in self.controllers:
+            key = controller.queue.take(self.clock.now)
             if key is None:
                 continue
             try:
-                await one.reconcile(key)
+                await controller.reconcile(key)
             except (ApiError, Unreachable) as error:
-                one.reconciled(key, error)
+                controller.reconciled(key, error)
             else:
-                one.reconciled(key, None)
+                controller.reconciled(key, None)
             return True
         return False
 
     def check(self) -> None:
         """A scheduled pod's volume is on its node."""
         claims = self.api.collection(PERSISTENT_VOLUME_CLAIMS).objects
-        for one in self.api.objects(PODS):
-            if node_name := string_at(one, "spec", "nodeName"):
-                name = one["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
+        for obj in self.api.objects(PODS):
+            if node_name := string_at(obj, "spec", "nodeName"):
+                name = obj["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
                 volume_name = string_at(claims[f"default/{name}"], "spec", "volumeName")
                 assert volume_name == node_name.replace("n", "v")
 
@@ -143,7 +143,7 @@ async def scenario(seed: int) -> None:
         while machine.deliver() or await machine.work() or await machine.scheduler.step():
             machine.check()
         machine.clock.now += 11
-    waiting = [one for one in machine.api.objects(PODS) if not string_at(one, "spec", "nodeName")]
+    waiting = [obj for obj in machine.api.objects(PODS) if not string_at(obj, "spec", "nodeName")]
     assert len(waiting) == 1, "two volumes are there"
     said = waiting[0]["status"]["conditions"][0]["message"]
     assert "didn't find available persistent volumes to bind" in said

@@ -49,7 +49,7 @@ def test_an_event_response_matches_the_protobuf_encoding(
         event.type = kv_pb2.Event.DELETE if is_delete else kv_pb2.Event.PUT
         if prev_kv and before is not None:
             event.prev_kv.CopyFrom(before)
-    encoded = [encoding.EncodedEvent(1, change(*one)) for one in changed]  # type: ignore[arg-type]
+    encoded = [encoding.EncodedEvent(1, change(*fields)) for fields in changed]  # type: ignore[arg-type]
     fields = encoding.event_fields(encoded, encoding.WITH_PREVIOUS if prev_kv else 0)
     message = header(revision) + encoding.watch_id_field(watch_id) + b"".join(fields)
     assert message == expected.SerializeToString(deterministic=True)
@@ -102,17 +102,17 @@ def test_the_index_matches_a_linear_search(data: st.DataObject) -> None:
     ranges = st.builds(KeyRange, keys, keys | st.none()).filter(lambda keys: not keys.is_empty)
     ranges |= keys.map(KeyRange.single)
     wanted = data.draw(st.lists(ranges, unique=True, max_size=400))
-    for one in wanted:
-        index.add(one, one)
+    for interval in wanted:
+        index.add(interval, interval)
     gone = data.draw(st.sets(st.sampled_from(wanted))) if wanted else set()
-    for one in gone:
-        index.remove(one)
-    left = [one for one in wanted if one not in gone]
+    for interval in gone:
+        index.remove(interval)
+    left = [interval for interval in wanted if interval not in gone]
     assert sorted(index.items(), key=repr) == sorted(left, key=repr)
     assert len(index) == len(left)
-    for one in wanted:
-        assert index.get(one) == (None if one in gone else one)
-    probes = data.draw(st.lists(keys, max_size=20)) + [one.start for one in wanted[:20]]
+    for interval in wanted:
+        assert index.get(interval) == (None if interval in gone else interval)
+    probes = data.draw(st.lists(keys, max_size=20)) + [interval.start for interval in wanted[:20]]
     for key in probes:
-        expected = [one for one in left if key in one]
+        expected = [interval for interval in left if key in interval]
         assert sorted(index.matching(key), key=repr) == sorted(expected, key=repr)

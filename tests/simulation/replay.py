@@ -36,7 +36,7 @@ def compare(scenarios: Sequence[str], seeds: range, members: int = 3) -> list[tu
             stdout=subprocess.PIPE,
             check=True,
         ).stdout
-        return sorted(map(json.loads, printed.splitlines()), key=lambda one: one["seed"])
+        return sorted(map(json.loads, printed.splitlines()), key=lambda result: result["seed"])
 
     with ThreadPoolExecutor() as pool:
         return list(zip(*pool.map(reports, ("1", "2"), ("forward", "backward")), strict=True))

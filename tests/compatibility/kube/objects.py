@@ -64,10 +64,10 @@ def collection_of(kube: KubeClient, manifest: JsonObject) -> str:
     def served() -> list[JsonObject]:
         response = kube.request("GET", root)
         resources = response.json["resources"] if response.code == 200 else []
-        return [one for one in resources if one["kind"] == manifest["kind"]]
+        return [resource for resource in resources if resource["kind"] == manifest["kind"]]
 
     wait_until(served, what=f"{manifest['kind']} is served")
-    resource = min(served(), key=lambda one: one["name"])  # not a subresource
+    resource = min(served(), key=lambda candidate: candidate["name"])  # not a subresource
     return f"{root}{f'/namespaces/{NAMESPACE}' * resource['namespaced']}/{resource['name']}"
 
 
@@ -91,18 +91,18 @@ def everything(kube: KubeClient) -> Objects:
     """List all objects but Events and metrics, in the preferred versions of their groups."""
     groups = kube.get("/apis")["groups"]
     found = {}
-    for version in ("v1", *(one["preferredVersion"]["groupVersion"] for one in groups)):
+    for version in ("v1", *(group["preferredVersion"]["groupVersion"] for group in groups)):
         root = _root(version)
         for resource in kube.get(root)["resources"]:
             if "list" not in resource["verbs"] or resource["name"] in _TRANSIENT:
                 continue
             if resource["kind"] in _MEASURED:
                 continue
-            for one in kube.get(f"{root}/{resource['name']}")["items"]:
-                metadata = one["metadata"]
+            for obj in kube.get(f"{root}/{resource['name']}")["items"]:
+                metadata = obj["metadata"]
                 scope = f"/namespaces/{metadata['namespace']}" if resource["namespaced"] else ""
                 head = {"apiVersion": version, "kind": resource["kind"]}
-                found[f"{root}{scope}/{resource['name']}/{metadata['name']}"] = head | one
+                found[f"{root}{scope}/{resource['name']}/{metadata['name']}"] = head | obj
     return found
 
 
@@ -125,11 +125,11 @@ def _lasting(obj: JsonObject) -> JsonObject:
 def _differences(old: Any, new: Any, path: str) -> Iterator[str]:
     """Yield where `new` lacks a value of `old`. It may have more, such as a new default."""
     if isinstance(old, dict) and isinstance(new, dict):
-        for name, one in old.items():
-            yield from _differences(one, new.get(name), f"{path}.{name}")
+        for name, value in old.items():
+            yield from _differences(value, new.get(name), f"{path}.{name}")
     elif isinstance(old, list) and isinstance(new, list) and len(old) <= len(new):
-        for index, one in enumerate(old):
-            yield from _differences(one, new[index], f"{path}[{index}]")
+        for index, item in enumerate(old):
+            yield from _differences(item, new[index], f"{path}[{index}]")
     elif old is not None and old != new and (old, new) not in _CORRECTED:
         yield f"{path} was {old!r}, and is {new!r}"
 
@@ -151,10 +151,10 @@ def failed_updates(kube: KubeClient, paths: Objects) -> Iterator[str]:
         labelled = kube.request("PATCH", path, label, headers=_MERGE, dryRun="All")
         if labelled.code != 200:
             yield f"PATCH {path}: {labelled.json['message']}"
-    for one in manifests()["applied"]:
-        path = path_of(kube, one)
+    for manifest in manifests()["applied"]:
+        path = path_of(kube, manifest)
         before = kube.get(path)
-        applied = kube.request("PATCH", path, one, headers=_APPLY, fieldManager="ci")
+        applied = kube.request("PATCH", path, manifest, headers=_APPLY, fieldManager="ci")
         if applied.code != 200 or _generation(applied.json) != _generation(before):
             yield f"applying {path} again gives {applied.json}"
 
@@ -184,7 +184,7 @@ def lapsed_rules(kube: KubeClient, stored: Stored) -> Iterator[str]:
         response = kube.request("PATCH", path, {"spec": spec}, headers=_MERGE, dryRun="All")
         if response.code != code:
             yield f"{spec} for {path} gives {response.json}"
-    owned = next(one for one in manifests()["applied"] if one["kind"] == "ConfigMap")
+    owned = next(manifest for manifest in manifests()["applied"] if manifest["kind"] == "ConfigMap")
     changed = owned | {"data": {"a": "2"}}
     path = path_of(kube, owned)
     if kube.request("PATCH", path, changed, headers=_APPLY, fieldManager="other").code != 409:
@@ -193,10 +193,10 @@ def lapsed_rules(kube: KubeClient, stored: Stored) -> Iterator[str]:
 
 def still_accepted(kube: KubeClient) -> Iterator[str]:
     """Yield the invalid manifests that can still be created: storing them would show nothing."""
-    for one in manifests()["invalid"]:
-        response = kube.request("POST", collection_of(kube, one), one, dryRun="All")
-        if response.code != 422 and one["kind"] != "Gadget":  # only its CRD is invalid
-            yield f"{path_of(kube, one)} gives {response.code} rather than 422"
+    for manifest in manifests()["invalid"]:
+        response = kube.request("POST", collection_of(kube, manifest), manifest, dryRun="All")
+        if response.code != 422 and manifest["kind"] != "Gadget":  # only its CRD is invalid
+            yield f"{path_of(kube, manifest)} gives {response.code} rather than 422"
 
 
 def delete(kube: KubeClient, stored: Stored) -> list[str]:

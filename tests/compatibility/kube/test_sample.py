@@ -33,18 +33,20 @@ def rollouts(kube: KubeClient) -> list[str]:
     )
     assert all((deployments, stateful, daemons))
     changed = [
-        one for one in deployments if not any(same_template(one, other) for other in replica_sets)
+        deployment
+        for deployment in deployments
+        if not any(same_template(deployment, other) for other in replica_sets)
     ]
     changed += [
-        one
-        for one in stateful + daemons
-        if not any(holds(other, data_of(one)) for other in revisions)
+        workload
+        for workload in stateful + daemons
+        if not any(holds(other, data_of(workload)) for other in revisions)
     ]
-    return [one["metadata"]["name"] for one in changed]
+    return [workload["metadata"]["name"] for workload in changed]
 
 
 @pytest.mark.parametrize(
-    "file", sorted(RELEASES.glob(f"*/{SAMPLE}")), ids=lambda one: one.parent.name
+    "file", sorted(RELEASES.glob(f"*/{SAMPLE}")), ids=lambda file: file.parent.name
 )
 def test_every_object_is_kept_and_can_be_updated_and_deleted(file: Path, tmp_path: Path) -> None:
     sample, newest = json.loads(lzma.decompress(file.read_bytes())), release.MINORS[-1]

@@ -78,7 +78,8 @@ def _client(kubeconfig: Path) -> KubeClient:
 def _is_running(pod: JsonObject, since: str) -> bool:
     statuses = list_at(pod, "status", "containerStatuses")
     return bool(statuses) and all(
-        one["ready"] and member(one, "state", "running", "startedAt") >= since for one in statuses
+        status["ready"] and member(status, "state", "running", "startedAt") >= since
+        for status in statuses
     )
 
 
@@ -107,7 +108,7 @@ def _roll_out(kube: KubeClient, version: str) -> None:
 
     def is_done() -> bool:
         pods = kube.get(_PODS, labelSelector="app=web")["items"]
-        versions = [member(one, "metadata", "annotations", "version") for one in pods]
+        versions = [member(pod, "metadata", "annotations", "version") for pod in pods]
         return versions == [version] * 2 and all(_is_running(pod, "") for pod in pods)
 
     _until(is_done, what="the rollout")
@@ -118,7 +119,7 @@ def _record(before: Objects, port: int) -> None:
 
     def is_kept(name: str) -> bool:
         parts = ("system:", "flowschemas", "prioritylevel", "apiservices", "/events/")
-        return not any(one in name for one in parts)
+        return not any(part in name for part in parts)
 
     with Client(f"127.0.0.1:{port}") as client:
         stored = {
@@ -126,7 +127,7 @@ def _record(before: Objects, port: int) -> None:
         }
     sample = {
         "store": {key: value for key, value in stored.items() if is_kept(key)},
-        "objects": {path: one for path, one in before.items() if is_kept(path)},
+        "objects": {path: obj for path, obj in before.items() if is_kept(path)},
     }
     (RELEASES / RELEASED / SAMPLE).write_bytes(lzma.compress(json.dumps(sample).encode()))
 
@@ -167,7 +168,7 @@ def check(directory: Path, by: Release, *, records: bool) -> Iterator[str]:
         _roll_out(kube, "raised")
         paths = objects.delete(kube, stored)
         _until(
-            lambda: all(kube.request("GET", one).code == 404 for one in reversed(paths)),
+            lambda: all(kube.request("GET", path).code == 404 for path in reversed(paths)),
             what="all objects are gone",
         )
         print(f"checked in 1.{newest}; rolled out and deleted", flush=True)

@@ -42,13 +42,14 @@ def main() -> int:
 
 def _report(findings: Findings, kinds: Counter[tuple[object, ...]]) -> None:
     """Print the first difference of each kind."""
-    for one in findings.differences:
-        kind = (one.request.method, one.request.is_json, one.theirs, one.ours)
+    for difference in findings.differences:
+        request = difference.request
+        kind = (request.method, request.is_json, difference.theirs, difference.ours)
         if not kinds[kind]:
-            print(f"{one.seed}: {one.request.path}, called by {one.request.caller!r}")
-            print(f"  etcd {one.theirs}")
-            print(f"  ours {one.ours}")
-            print(f"  {one.request.body[:1000]!r}")
+            print(f"{difference.seed}: {request.path}, called by {request.caller!r}")
+            print(f"  etcd {difference.theirs}")
+            print(f"  ours {difference.ours}")
+            print(f"  {request.body[:1000]!r}")
         kinds[kind] += 1
 
 

@@ -50,8 +50,8 @@ def _parts(message: Message) -> Iterator[Message]:
     yield message
     for field, value in message.ListFields():
         if field.message_type is not None:
-            for one in value if field.is_repeated else (value,):
-                yield from _parts(one)
+            for part in value if field.is_repeated else (value,):
+                yield from _parts(part)
 
 
 def _forget_own(message: Message) -> None:

@@ -53,5 +53,5 @@ def _ranges(message: Message) -> Iterator[tuple[bytes, bytes]]:
         yield getattr(message, "key"), getattr(message, "range_end")  # noqa: B009  # works for any message type
     for field, value in message.ListFields():
         if field.type == FieldDescriptor.TYPE_MESSAGE:
-            for one in value if field.is_repeated else (value,):
-                yield from _ranges(one)
+            for part in value if field.is_repeated else (value,):
+                yield from _ranges(part)

@@ -75,7 +75,9 @@ def _replay(arguments: argparse.Namespace, directory: Path) -> int:
         results = list(runs.replay(client, sections, is_wanted))
     if arguments.write_excerpt:
         steps.write(excerpt.FILE, minor, excerpt.excerpt(results))
-    wanted = [one for one in results if only.search(one.section) and is_wanted(one.step)]
+    wanted = [
+        result for result in results if only.search(result.section) and is_wanted(result.step)
+    ]
     if not wanted:
         sys.exit("no recorded request matches --only and --match")
     print(*comparison.groups(wanted, arguments.classes, arguments.groups), sep="\n")

@@ -105,7 +105,10 @@ def _is_awaited(until: str, code: int, text: str) -> bool:
     if not until or code != http.client.OK:
         return not until
     conditions = json.loads(text).get("status", {}).get("conditions") or ()
-    return until in ("ok", *(f"{one['type']}={one['status']}" for one in conditions))
+    return until in (
+        "ok",
+        *(f"{condition['type']}={condition['status']}" for condition in conditions),
+    )
 
 
 def _masked(text: str) -> str:
@@ -125,7 +128,9 @@ def _failure(payload: Any) -> Outcome:
     return {
         "reason": payload.get("reason", ""),
         # A set, because kube-apiserver runs some checks twice, and some in the order of a Go map.
-        "causes": sorted({f"{one.get('field', '')} {one.get('reason', '')}" for one in causes}),
+        "causes": sorted(
+            {f"{cause.get('field', '')} {cause.get('reason', '')}" for cause in causes}
+        ),
         "message": payload.get("message", "")[:_MESSAGE_CHARACTERS_MAX],
     }
 
@@ -133,18 +138,18 @@ def _failure(payload: Any) -> Outcome:
 def _normalized(obj: Any, step: Step) -> Any:
     if not isinstance(obj, dict):
         return obj
-    for one in (obj, *(obj.get("items") or ())):
-        metadata = one.get("metadata") or {}
+    for item in (obj, *(obj.get("items") or ())):
+        metadata = item.get("metadata") or {}
         if metadata.get("resourceVersion"):
             metadata["resourceVersion"] = "VERSION"
         # The server orders the entries by their times, in seconds.
         (metadata.get("managedFields") or []).sort(
             key=lambda entry: [entry.get(k, "") for k in ("manager", "operation", "subresource")]
         )
-        if "/services" in step.path and isinstance(one.get("spec"), dict):
-            _mask_allocations(one["spec"], json.dumps([step.body, step.edits]))
+        if "/services" in step.path and isinstance(item.get("spec"), dict):
+            _mask_allocations(item["spec"], json.dumps([step.body, step.edits]))
             if metadata["name"] == "kubernetes":
-                one["spec"]["ports"][0]["targetPort"] = "ALLOCATED"
+                item["spec"]["ports"][0]["targetPort"] = "ALLOCATED"
     if obj.get("kind") == "SelfSubjectRulesReview":  # in the order of a Go map
         for rules in ("resourceRules", "nonResourceRules"):
             (obj["status"].get(rules) or []).sort(key=lambda rule: sorted(rule.items()))
@@ -156,10 +161,10 @@ def _normalized(obj: Any, step: Step) -> Any:
 def _sort_custom_resources(discovery: dict[str, Any]) -> None:
     """Sort the CRDs of a group, which kube-apiserver lists in the order of a Go map."""
     if discovery.get("groupVersion", "").startswith(INSTALLED_GROUP):
-        discovery["resources"].sort(key=lambda one: one["name"].partition("/")[0])
+        discovery["resources"].sort(key=lambda resource: resource["name"].partition("/")[0])
     for group in discovery["items"] if discovery.get("kind") == "APIGroupDiscoveryList" else ():
         for version in group["versions"] if INSTALLED_GROUP in group["metadata"].values() else ():
-            version["resources"].sort(key=lambda one: one["resource"])
+            version["resources"].sort(key=lambda resource: resource["resource"])
 
 
 def _mask_allocations(spec: dict[str, Any], requested: str) -> None:
@@ -171,8 +176,11 @@ def _mask_allocations(spec: dict[str, Any], requested: str) -> None:
     if "clusterIP" in spec:
         spec["clusterIP"] = address(spec["clusterIP"])
     if spec.get("clusterIPs"):
-        spec["clusterIPs"] = [address(one) for one in spec["clusterIPs"]]
-    ports = [(spec, "healthCheckNodePort"), *((one, "nodePort") for one in spec.get("ports") or ())]
+        spec["clusterIPs"] = [address(ip) for ip in spec["clusterIPs"]]
+    ports = [
+        (spec, "healthCheckNodePort"),
+        *((port, "nodePort") for port in spec.get("ports") or ()),
+    ]
     for owner, key in ports:
         # A dry run of kube-apiserver allocates ports from 1.
         if owner.get(key) and not (owner[key] >= 30000 and str(owner[key]) in requested):

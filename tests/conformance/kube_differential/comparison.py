@@ -49,7 +49,7 @@ class Result:
     differences: Sequence[Difference]
 
     def differs_in(self, *categories: str) -> bool:
-        return any(one.category in categories for one in self.differences)
+        return any(difference.category in categories for difference in self.differences)
 
     @property
     def agrees(self) -> bool:
@@ -63,13 +63,17 @@ def compare(expected: Outcome, actual: Outcome) -> list[Difference]:
     if expected["code"] != actual["code"]:
         return [_verdict(expected, actual)]
     found = [
-        Difference("object", path.lstrip("."), one, other)
-        for path, one, other in _fields(expected.get("object"), actual.get("object"), "")
+        Difference("object", path.lstrip("."), theirs, other)
+        for path, theirs, other in _fields(expected.get("object"), actual.get("object"), "")
     ]
     messages = expected.get("message"), actual.get("message")
-    upstream, ours = ({*one.get("causes", ()), one.get("reason")} for one in (expected, actual))
+    upstream, ours = (
+        {*response.get("causes", ()), response.get("reason")} for response in (expected, actual)
+    )
     if upstream != ours:
-        marked = [f"-{one}" for one in upstream - ours] or [f"+{one}" for one in ours - upstream]
+        marked = [f"-{cause}" for cause in upstream - ours] or [
+            f"+{cause}" for cause in ours - upstream
+        ]
         found.append(Difference("causes", min(marked), _summary(expected), _summary(actual)))
     elif messages[0] != messages[1]:
         found.append(Difference("message", _first_cause(expected), *messages))
@@ -131,25 +135,25 @@ def _by_name(items: Sequence[Any]) -> dict[Any, Any]:
 
 def passes(results: Sequence[Result]) -> bool:
     """Return whether nearly all verdicts and objects are the same, and nothing valid is refused."""
-    same = sum(not one.differs_in(*VERDICT_OR_OBJECT) for one in results)
-    is_refusing = any(one.differs_in("refused") for one in results)
+    same = sum(not result.differs_in(*VERDICT_OR_OBJECT) for result in results)
+    is_refusing = any(result.differs_in("refused") for result in results)
     return same >= AGREEMENT_MIN * len(results) and not is_refusing
 
 
 def figures(results: Sequence[Result]) -> Iterator[str]:
     """Yield the lines that sum up a run."""
     total = len(results)
-    accepted = sum(succeeded(one.expected) for one in results)
+    accepted = sum(succeeded(result.expected) for result in results)
     yield f"{total} requests, of which upstream accepts {accepted}"
     for title, categories in (
         ("same verdict", VERDICT_OR_OBJECT[:-1]),
         ("same verdict and object", VERDICT_OR_OBJECT),
         ("same verdict, object and causes", (*VERDICT_OR_OBJECT, "causes")),
     ):
-        same = sum(not one.differs_in(*categories) for one in results)
+        same = sum(not result.differs_in(*categories) for result in results)
         yield f"{same / total:9.3%} {title}"
     for category, title in CLASSES.items():
-        yield f"{sum(one.differs_in(category) for one in results):9} {category}: {title}"
+        yield f"{sum(result.differs_in(category) for result in results):9} {category}: {title}"
 
 
 def groups(results: Sequence[Result], categories: Sequence[str], count: int) -> Iterator[str]:
@@ -159,29 +163,37 @@ def groups(results: Sequence[Result], categories: Sequence[str], count: int) -> 
     """
     grouped: dict[tuple[str, str], list[tuple[Result, Difference]]] = defaultdict(list)
     for result in results:
-        for key, one in {_group(one): one for one in result.differences}.items():
-            if one.category in categories:
-                grouped[key].append((result, one))
+        for key, difference in {
+            _group(difference): difference for difference in result.differences
+        }.items():
+            if difference.category in categories:
+                grouped[key].append((result, difference))
     largest = sorted(grouped.items(), key=lambda group: -len(group[1]))
     for (category, path), members in largest[:count]:
         kinds = Counter(result.section.rpartition("/")[2] for result, _ in members)
         names = ", ".join(f"{kind} {times}" for kind, times in kinds.most_common(6))
         yield f"{len(members)} {category} {path} ({names}{', ...' if len(kinds) > 6 else ''})"
-        result, one = min(members, key=lambda pair: (len(pair[0].differences), _size(pair[0].step)))
+        result, difference = min(
+            members, key=lambda pair: (len(pair[0].differences), _size(pair[0].step))
+        )
         step = result.step
         yield f"    {result.section} {step.what}"
         yield f"    {step.method} {step.path} {_cut(_sent(step), 700)}"
         if category == "object":
-            yield f"    at {one.path}"
-        yield f"    upstream: {_cut(one.upstream, 500)}"
-        yield f"    ours:     {_cut(one.ours, 500)}\n"
+            yield f"    at {difference.path}"
+        yield f"    upstream: {_cut(difference.upstream, 500)}"
+        yield f"    ours:     {_cut(difference.ours, 500)}\n"
     if len(largest) > count:
         yield f"and {len(largest) - count} smaller groups\n"
 
 
-def _group(one: Difference) -> tuple[str, str]:
-    sign, path = (one.path[0], one.path[1:]) if one.category == "causes" else ("", one.path)
-    return one.category, sign + _INDEX.sub("[]", _POD_SPEC.sub("", path))[:120]
+def _group(difference: Difference) -> tuple[str, str]:
+    sign, path = (
+        (difference.path[0], difference.path[1:])
+        if difference.category == "causes"
+        else ("", difference.path)
+    )
+    return difference.category, sign + _INDEX.sub("[]", _POD_SPEC.sub("", path))[:120]
 
 
 def _sent(step: Step) -> Any:

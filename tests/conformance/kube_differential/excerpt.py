@@ -26,31 +26,47 @@ def excerpt(results: Sequence[Result]) -> Iterator[Section]:
     To save time, only some kinds store an object, and only one, besides those of the pinned cases.
     Messages and warnings are left out.
     """
-    pinned = {id(one) for one in _pinned(results)}
-    for name, members in groupby(results, lambda one: one.section):
+    pinned = {id(result) for result in _pinned(results)}
+    for name, members in groupby(results, lambda result: result.section):
         section = list(members)
         rng = Random(name)
-        stored = [one for one in section if one.step.what.endswith(": store") and one.agrees]
+        stored = [
+            result for result in section if result.step.what.endswith(": store") and result.agrees
+        ]
         is_storing = stored and (rng.random() < _STORED_SHARE or name.endswith(_ALWAYS_STORED))
         objects = {_object(rng.choice(stored))} if is_storing else set()
-        objects |= {_object(one) for one in section if id(one) in pinned and _is_stateful(one.step)}
-        usable = [one for one in section if not _is_stateful(one.step) or _object(one) in objects]
-        agreed = [one for one in usable if one.agrees and len(str(one.expected)) < 5000]
+        objects |= {
+            _object(result)
+            for result in section
+            if id(result) in pinned and _is_stateful(result.step)
+        }
+        usable = [
+            result
+            for result in section
+            if not _is_stateful(result.step) or _object(result) in objects
+        ]
+        agreed = [result for result in usable if result.agrees and len(str(result.expected)) < 5000]
         count = min(len(agreed), _CASES_MIN + _CASES_SHARED * len(section) // len(results))
-        chosen = pinned | {id(one) for one in rng.sample(agreed, count)}
-        cases = [_case(one) for one in usable if id(one) in chosen or is_needed(name, one.step)]
+        chosen = pinned | {id(result) for result in rng.sample(agreed, count)}
+        cases = [
+            _case(result)
+            for result in usable
+            if id(result) in chosen or is_needed(name, result.step)
+        ]
         if cases or name == SETUP:
             yield Section(name, cases)
 
 
 def _pinned(results: Sequence[Result]) -> Iterator[Result]:
     """Yield the first case that matches each pattern. Both servers must agree on it."""
-    titles = [f"{one.section.rpartition('/')[2]} {one.step.what}" for one in results]
+    titles = [f"{result.section.rpartition('/')[2]} {result.step.what}" for result in results]
     for line in _PINNED.read_text().splitlines():
         if not line.startswith("#"):
             pattern = re.compile(line)
             matches = (
-                one for one, title in zip(results, titles, strict=True) if pattern.match(title)
+                result
+                for result, title in zip(results, titles, strict=True)
+                if pattern.match(title)
             )
             first = next(matches, None)
             assert first is not None, f"no request matches {line}"

@@ -68,7 +68,7 @@ class Mutator:
             for site in self._schemas.sites(root, base)
         ]
         first: dict[str, tuple[int, Site]] = {}
-        for index, site in sorted(sites, key=lambda one: one[1].distance):
+        for index, site in sorted(sites, key=lambda indexed: indexed[1].distance):
             key = str(site.place) if site.place in (("apiVersion",), ("kind",)) else site.node.key
             if key not in self._seen or site.place == ("metadata", "name"):
                 first.setdefault(key, (index, site))
@@ -101,7 +101,7 @@ class Mutator:
         tried = [site.value]
         wrong_type = [rng.choice(_WRONG_TYPES)] if rng.random() < 0.15 else []
         for value in (valid, *self._values(site, valid, rng), *wrong_type):
-            if not any(type(value) is type(one) and value == one for one in tried):
+            if not any(type(value) is type(earlier) and value == earlier for earlier in tried):
                 tried.append(value)
                 yield Mutation(base, (*context, (site.place, value)), is_plausible=value is valid)
 

@@ -108,7 +108,7 @@ def bootstrapped(client: Client) -> Iterator[Step]:
 
 
 def discovery(resources: Sequence[Resource]) -> Iterator[Step]:
-    roots = dict.fromkeys(one.root for one in resources)
+    roots = dict.fromkeys(resource.root for resource in resources)
     for path in (*roots, *dict.fromkeys(root.rpartition("/")[0] for root in roots), "/apis"):
         yield Step(path, "GET", path)
     for path in ("/api", "/apis"):

@@ -36,15 +36,15 @@ def served(client: Client) -> tuple[list[Resource], Schemas]:
     """Return the resources of all groups and versions, and their schemas."""
     groups = client.get("/apis")["groups"]
     resources, schemas = [], {}
-    for api_version in ("v1", *(v["groupVersion"] for one in groups for v in one["versions"])):
+    for api_version in ("v1", *(v["groupVersion"] for group in groups for v in group["versions"])):
         root = root_of(api_version)
         schemas.update(client.get(f"/openapi/v3{root}")["components"]["schemas"])
-        entries = {one["name"]: one for one in client.get(root)["resources"]}
+        entries = {entry["name"]: entry for entry in client.get(root)["resources"]}
         for name, entry in sorted(entries.items()):
             if "/" not in name:
                 below = {
-                    other.partition("/")[2]: one
-                    for other, one in sorted(entries.items())
+                    other.partition("/")[2]: subresource
+                    for other, subresource in sorted(entries.items())
                     if other.startswith(f"{name}/")
                 }
                 kind, verbs = entry["kind"], entry["verbs"]

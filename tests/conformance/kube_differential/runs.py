@@ -78,13 +78,19 @@ def generate(client: Client, seed: int) -> Iterator[tuple[str, Iterable[Step]]]:
     yield "discovery", reads.discovery(resources)
     yield "urls", reads.urls(resources)
     written = list(dict.fromkeys((obj["apiVersion"], obj["kind"]) for obj in objects()))
-    by_kind = {(one.api_version, one.kind): one for one in resources if one.kind not in _UNWRITTEN}
+    by_kind = {
+        (resource.api_version, resource.kind): resource
+        for resource in resources
+        if resource.kind not in _UNWRITTEN
+    }
     assert not (missing := by_kind.keys() - written), f"objects/ needs an object of {missing}"
     mutator = Mutator(schemas)
     for resource in (by_kind[key] for key in written if key in by_kind):
         name = f"{'' if '/' in resource.api_version else 'core/'}{resource.api_version}"
         name = f"{name}/{resource.kind}"
-        others = [one for one in resources if one.kind == resource.kind and one is not resource]
+        others = [
+            other for other in resources if other.kind == resource.kind and other is not resource
+        ]
         yield name, Writes(resource, schemas, mutator, Random(f"{seed} {name}")).steps(others)
 
 

@@ -74,9 +74,9 @@ class Schemas:
         self._by_name = by_name
         self._fields: dict[str, dict[str, Node]] = {}
         self._kinds = {
-            (f"{one['group']}/{one['version']}".lstrip("/"), one["kind"]): name
+            (f"{gvk['group']}/{gvk['version']}".lstrip("/"), gvk["kind"]): name
             for name, schema in by_name.items()
-            for one in schema.get("x-kubernetes-group-version-kind", ())
+            for gvk in schema.get("x-kubernetes-group-version-kind", ())
         }
 
     def of_kind(self, api_version: str, kind: str) -> Node:
@@ -113,9 +113,9 @@ class Schemas:
     def pruned(self, node: Node, value: Any) -> Any:
         """Return `value` without the fields that this release does not have."""
         if isinstance(value, dict) and (fields := self.fields(node)):
-            return {k: self.pruned(fields[k], one) for k, one in value.items() if k in fields}
+            return {k: self.pruned(fields[k], child) for k, child in value.items() if k in fields}
         if isinstance(value, list) and (item := self.item(node)):
-            return [self.pruned(item, one) for one in value]
+            return [self.pruned(item, child) for child in value]
         return value
 
     def sample(self, node: Node) -> Any:
@@ -177,7 +177,7 @@ def known_values(node: Node) -> Sequence[Any]:
     if node.type != "string":
         return _hints("integers", node.label) or (2,)
     return (
-        sorted(node.schema.get("enum", ()), key=lambda one: not one)
+        sorted(node.schema.get("enum", ()), key=lambda value: not value)
         or _hints("strings", node.label)
         or _FORMATS.get(node.schema.get("format", ""))
         or (*dict.fromkeys(_QUOTED_WORD.findall(node.description)), "abc")[:4]
@@ -191,4 +191,6 @@ def keys_of(node: Node) -> Sequence[str]:
 
 @cache
 def _hints(table: str, label: str) -> Sequence[Any]:
-    return next((one for pattern, one in values()[table].items() if re.search(pattern, label)), ())
+    return next(
+        (listed for pattern, listed in values()[table].items() if re.search(pattern, label)), ()
+    )

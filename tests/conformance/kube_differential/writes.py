@@ -67,7 +67,7 @@ class Writes:
         bases = [self._schemas.pruned(root, obj) for obj in written]
         mutations = list(self._mutator.mutations(root, bases, self._rng))
         for index, base in enumerate(bases):
-            own = [one for one in mutations if one.base == index]
+            own = [mutation for mutation in mutations if mutation.base == index]
             name = base.get("metadata", {}).get("name", "review")
             steps = list(self._creates(base, own))
             if "get" in resource.verbs:
@@ -86,15 +86,19 @@ class Writes:
     def _creates(self, base: Any, mutations: Sequence[Mutation]) -> Iterator[Step]:
         path = self._collection(base) + _DRY
         yield Step("create", "POST", f"{path}&fieldValidation=Strict", base)
-        for one in mutations:
-            if self._subresource(one) in ("status", "ephemeralcontainers") and self._chance(0.97):
+        for mutation in mutations:
+            if self._subresource(mutation) in ("status", "ephemeralcontainers") and self._chance(
+                0.97
+            ):
                 continue
-            body = edited(base if one.place[0] == "status" else _without_status(base), one.edits)
+            body = edited(
+                base if mutation.place[0] == "status" else _without_status(base), mutation.edits
+            )
             if "patch" in self._resource.verbs and self._chance(0.03):
-                yield _apply(f"create by apply {one}", self._item(base) + _DRY, body, "first")
+                yield _apply(f"create by apply {mutation}", self._item(base) + _DRY, body, "first")
             else:
                 strict = "&fieldValidation=Strict" if self._chance(0.1) else ""
-                yield Step(f"create {one}", "POST", path + strict, body)
+                yield Step(f"create {mutation}", "POST", path + strict, body)
 
     def _store(self, base: Any) -> Step:
         body = _without_status(base)
@@ -119,18 +123,20 @@ class Writes:
         late = []
         has_status = "status" in base and "status" in self._resource.subresources
         status: tuple[Edit, ...] = ((("status",), base["status"]),) if has_status else ()
-        for one in mutations:
-            if self._subresource(one) == "status":
+        for mutation in mutations:
+            if self._subresource(mutation) == "status":
                 # Some rules are about the first status, and others about changes to it.
-                yield self._update(base, replace(one, edits=(*status, *one.edits)))
-                late += [one] if status and self._chance(0.25) else []
-            elif self._subresource(one) or self._chance(0.6 if one.is_plausible else 0.12):
-                late.append(one)
+                yield self._update(base, replace(mutation, edits=(*status, *mutation.edits)))
+                late += [mutation] if status and self._chance(0.25) else []
+            elif self._subresource(mutation) or self._chance(
+                0.6 if mutation.is_plausible else 0.12
+            ):
+                late.append(mutation)
         if status:
             below = "approval" if "approval" in self._resource.subresources else "status"
             yield Step("store status", "PUT", f"{item}/{below}", edits=status, stores=True)
-        for one in late:
-            yield self._update(base, one)
+        for mutation in late:
+            yield self._update(base, mutation)
         for other in other_versions:
             path = f"{other.collection(NAMESPACE)}/{base['metadata']['name']}"
             yield Step(f"get as {other.api_version}", "GET", path)
@@ -188,7 +194,7 @@ class Writes:
     def _with_directives(self, patch: Any) -> Any:
         """Return a strategic merge patch in which a few lists and maps have a directive."""
         if isinstance(patch, dict):
-            patch = {key: self._with_directives(one) for key, one in patch.items()}
+            patch = {key: self._with_directives(value) for key, value in patch.items()}
             return patch | {"$retainKeys": sorted(patch)} if self._chance(0.02) else patch
         if isinstance(patch, list) and patch and isinstance(patch[0], dict) and self._chance(0.2):
             deleted = [patch[0] | {"$patch": "delete"}, *patch[1:]]
@@ -222,8 +228,8 @@ class Writes:
         is_new = not self._mutator.has_seen(root)
         mutations = list(self._mutator.mutations(root, [obj], self._rng))
         yield "as it is", obj
-        for one in mutations if is_new else mutations[-repeats_max:]:
-            yield str(one), edited(obj, one.edits)
+        for mutation in mutations if is_new else mutations[-repeats_max:]:
+            yield str(mutation), edited(obj, mutation.edits)
 
     def _chance(self, probability: float) -> bool:
         return self._rng.random() < probability
@@ -243,9 +249,9 @@ def _merge_patch(before: Any, after: Any) -> Any:
         return after
     removed = {key: None for key in before if key not in after}
     return removed | {
-        key: _merge_patch(before.get(key), one)
-        for key, one in after.items()
-        if key not in before or before[key] != one
+        key: _merge_patch(before.get(key), value)
+        for key, value in after.items()
+        if key not in before or before[key] != value
     }
 
 

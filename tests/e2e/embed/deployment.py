@@ -97,7 +97,9 @@ class Deployment:
         other.stop()
 
         def is_removed() -> bool:
-            found = [one for one in self._ask(Client.member_list) if one.name == other.address]
+            found = [
+                member for member in self._ask(Client.member_list) if member.name == other.address
+            ]
             with self.running[0].client() as client:
                 for member in found:
                     client.member_remove(member.member_id)
@@ -158,7 +160,9 @@ class Deployment:
     def _leader(self) -> Replica:
         def find() -> list[Replica]:
             statuses = {replica: self._ask(Client.status, replica) for replica in self.running}
-            return [one for one, its in statuses.items() if its.leader == its.header.member_id]
+            return [
+                replica for replica, its in statuses.items() if its.leader == its.header.member_id
+            ]
 
         return self._until(find, "a leader")[0]
 
@@ -183,8 +187,10 @@ class Deployment:
 
         def is_complete() -> bool:
             members = self._ask(Client.member_list)
-            voters = [one for one in members if not (one.is_learner or one.is_read_replica)]
-            return sorted(one.name for one in members) == names and len(voters) == VOTERS
+            voters = [
+                member for member in members if not (member.is_learner or member.is_read_replica)
+            ]
+            return sorted(member.name for member in members) == names and len(voters) == VOTERS
 
         self._until(is_complete, f"the members to be {self.running}, with {VOTERS} voters")
         acknowledged, since = self.customers.acknowledged, len(self.customers.acknowledged)

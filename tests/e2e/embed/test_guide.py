@@ -18,8 +18,10 @@ from tests.support.readme import ROOT, blocks
 pytestmark = pytest.mark.slow
 
 _BLOCKS = blocks(ROOT / "docs/guides/embedding.md")
-FIVE_LINES, WITH_ASYNCIO, WITH_BACKUP = (one.text for one in _BLOCKS if one.language == "python")
-SECRET, KVSTORECTL, ETCDCTL = (one.text for one in _BLOCKS if one.language == "sh")
+FIVE_LINES, WITH_ASYNCIO, WITH_BACKUP = (
+    block.text for block in _BLOCKS if block.language == "python"
+)
+SECRET, KVSTORECTL, ETCDCTL = (block.text for block in _BLOCKS if block.language == "sh")
 _JOBS = """
 def run_jobs(until):
     open("leads", "w").close()

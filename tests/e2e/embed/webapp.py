@@ -153,7 +153,9 @@ class Customers:
         self.unexpected: list[tuple[int, bytes]] = []
         self._pause_s = pause_s
         self._stopping = threading.Event()
-        self._threads = [threading.Thread(target=self._order, args=(one,)) for one in replicas]
+        self._threads = [
+            threading.Thread(target=self._order, args=(replica,)) for replica in replicas
+        ]
         for thread in self._threads:
             thread.start()
 

@@ -220,7 +220,9 @@ def test_mutating_policies_change_an_object_and_are_reinvoked(
         pod = {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "main", "image": "i"}]}}
         mutated = kube.create(path, pod)
         assert mutated["metadata"]["labels"] == {"containers": "2"}
-        (added,) = (one for one in mutated["spec"]["containers"] if one["name"] == "side")
+        (added,) = (
+            container for container in mutated["spec"]["containers"] if container["name"] == "side"
+        )
         assert (added["image"], added["imagePullPolicy"]) == ("proxy:1", "IfNotPresent")
 
         strict = kube.get(created[-2])
@@ -231,8 +233,8 @@ def test_mutating_policies_change_an_object_and_are_reinvoked(
         assert refused.code == HTTPStatus.FORBIDDEN
         assert refused.json["message"].endswith("resulted in error: no such key: nothing")
     finally:
-        for one in created:
-            kube.request("DELETE", one)
+        for object_path in created:
+            kube.request("DELETE", object_path)
 
 
 def test_a_mutation_may_rename_a_new_object_but_not_move_it(

@@ -115,7 +115,7 @@ def flowers(front: tuple[pki.KeptPair, pki.KeptPair], tmp_path: Path) -> Iterato
 
 def available(kube: KubeClient) -> Any:
     conditions = kube.get(f"{SERVICES}/v1.{GROUP}").get("status", {}).get("conditions", [])
-    return [(one["status"], one["reason"]) for one in conditions]
+    return [(condition["status"], condition["reason"]) for condition in conditions]
 
 
 def test_a_group_version_is_served_by_the_server_that_its_api_service_names(
@@ -142,9 +142,9 @@ def test_a_group_version_is_served_by_the_server_that_its_api_service_names(
     until("an answer", lambda: available(kube) == [("True", "Passed")])
 
     assert kube.get(f"/apis/{GROUP}/v1")["resources"][0]["kind"] == "Tulip"
-    assert GROUP in [one["name"] for one in kube.get("/apis")["groups"]]
+    assert GROUP in [group["name"] for group in kube.get("/apis")["groups"]]
     # Metrics adapters list subresources without a parent, or nothing.
-    listed = [one["name"] for one in kube.get(f"/apis/{GROUP}/v1")["resources"]]
+    listed = [resource["name"] for resource in kube.get(f"/apis/{GROUP}/v1")["resources"]]
     assert listed == ["tulips", "tulips/colour", "pods/petals"]
     kube.create(SERVICES, {"metadata": {"name": f"v2.{GROUP}"}, "spec": spec | {"version": "v2"}})
     until("v2 is discovered", lambda: len(kube.get(f"/apis/{GROUP}")["versions"]) == 2)

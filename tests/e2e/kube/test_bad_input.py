@@ -29,7 +29,7 @@ def deployment(name: str) -> dict[str, Any]:
 
 def without_kind(obj: dict[str, Any]) -> dict[str, Any]:
     """Return an object as it appears in a list."""
-    return {name: one for name, one in obj.items() if name not in ("apiVersion", "kind")}
+    return {name: value for name, value in obj.items() if name not in ("apiVersion", "kind")}
 
 
 def test_delete_options_are_type_checked(kube: KubeClient, namespace: str) -> None:

@@ -86,10 +86,12 @@ def test_a_fault_hits_only_its_scope_and_count(
     assert admin.request("PUT", f"{maps}/a", body).code == 200
     assert victim.request("GET", f"{maps}/a").code == 200
     responses = [victim.request("PUT", f"{maps}/a", body) for _ in range(4)]
-    assert [one.code for one in responses] == [200, 409, 409, 200]
+    assert [response.code for response in responses] == [200, 409, 409, 200]
     assert responses[1].json["reason"] == "Conflict"
     assert cluster.faults.hits(fault) == 2
-    (counted,) = (one for one in cluster.report.get()["clients"] if one["agent"] == "victim")
+    (counted,) = (
+        client for client in cluster.report.get()["clients"] if client["agent"] == "victim"
+    )
     assert [counted[name] for name in ("requests", "writes", "conflicts", "faults")] == [5, 2, 2, 2]
 
 
@@ -129,7 +131,7 @@ def test_held_events_arrive_late_or_are_lost_to_a_410(
         assert next(events)["object"]["metadata"]["name"] == "a"
         hold("b")
         cluster.faults.add("expire-watch")
-        assert [(one["type"], one["object"]["code"]) for one in events] == [("ERROR", 410)]
+        assert [(event["type"], event["object"]["code"]) for event in events] == [("ERROR", 410)]
     with admin.watch(maps, resourceVersion=version) as events:
         assert next(events)["type"] == "ERROR"
 

@@ -85,12 +85,12 @@ def test_each_version_is_written_read_selected_and_watched(
         assert same["metadata"]["resourceVersion"] == changed["metadata"]["resourceVersion"]
 
         kube.create(v1, {"metadata": {"name": "b"}, "spec": {"host": "y", "port": 1}})
-        assert [one["spec"] for one in kube.get(v2)["items"]] == [
+        assert [obj["spec"] for obj in kube.get(v2)["items"]] == [
             {"address": "x:81"},
             {"address": "y:1"},
         ]
         selected = kube.get(v2, fieldSelector="spec.address=y:1")["items"]
-        assert [one["metadata"]["name"] for one in selected] == ["b"]
+        assert [obj["metadata"]["name"] for obj in selected] == ["b"]
 
         start = changed["metadata"]["resourceVersion"]
         with kube.watch(v2, resourceVersion=start, fieldSelector="spec.address=y:2") as events:
@@ -171,7 +171,9 @@ def test_an_unserved_version_can_be_stored_and_sent_to_admission(
         media_type = {"Content-Type": protobuf.MEDIA_TYPE}
         made = kube.request("POST", DEFINITIONS, in_protobuf(body), headers=media_type)
         assert made.code == HTTPStatus.CREATED, made.body
-        v1, v2 = (f"/apis/{group}/{one}/namespaces/{namespace}/services" for one in ("v1", "v2"))
+        v1, v2 = (
+            f"/apis/{group}/{version}/namespaces/{namespace}/services" for version in ("v1", "v2")
+        )
         wait_until(lambda: kube.request("GET", v2).code == HTTPStatus.OK, what="the resource")
         hook = {
             "name": "port.example.com",

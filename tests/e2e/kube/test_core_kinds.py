@@ -71,9 +71,9 @@ def test_a_pod_on_a_missing_node_cannot_be_resized(kube: KubeClient, root: str) 
     small, large = (
         pod(
             nodeName="gone",
-            containers=[{"name": "c", "image": "i", "resources": {"requests": one}}],
+            containers=[{"name": "c", "image": "i", "resources": {"requests": requests}}],
         )
-        for one in ({"cpu": "1"}, {"cpu": "2"})
+        for requests in ({"cpu": "1"}, {"cpu": "2"})
     )
     kube.create(f"{root}/pods", small)
     answer = kube.request("PUT", f"{root}/pods/p/resize", large).json

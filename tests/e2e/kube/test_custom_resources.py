@@ -141,7 +141,7 @@ def test_a_mistake_in_an_applied_custom_object_is_refused(
         "spec": {"size": WHOLE, "ports": {"type": "array", "items": port} | keyed},
         "status": {"ready": WHOLE},
     }
-    parts = {name: {"type": "object", "properties": one} for name, one in properties.items()}
+    parts = {name: {"type": "object", "properties": fields} for name, fields in properties.items()}
     schema = {"openAPIV3Schema": {"type": "object", "properties": parts}}
     api_version, path = define(kube, namespace, {}, schema=schema, subresources={"status": {}})
     body = {"apiVersion": api_version, "kind": "Gadget", "metadata": {"name": "a"}} | fields

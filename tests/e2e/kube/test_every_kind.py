@@ -182,7 +182,7 @@ STATUS_ALONE = (
     *("validatingadmissionpolicies", "volumeattachments"),
 )
 """Kinds whose metadata stays as it is when their status is written."""
-KINDS = [one for one in served() if one.plural in BODIES.get(one.group, {})]
+KINDS = [resource for resource in served() if resource.plural in BODIES.get(resource.group, {})]
 _numbers = itertools.count()
 
 
@@ -190,9 +190,9 @@ def body(resource: Resource, namespace: str, label: str) -> dict[str, Any]:
     def filled(value: Any) -> Any:
         match value:
             case dict():
-                return {name: filled(one) for name, one in value.items()}
+                return {name: filled(child) for name, child in value.items()}
             case list():
-                return [filled(one) for one in value]
+                return [filled(item) for item in value]
             case str():
                 named = value.replace("{namespace}", namespace)
                 return named.replace("{number}", str(next(_numbers) % 250))
@@ -206,13 +206,15 @@ def has(found: Any, wanted: Any) -> bool:
     """Whether `found` contains all of `wanted`; extra fields are allowed."""
     match wanted:
         case dict():
-            return all(name in found and has(found[name], one) for name, one in wanted.items())
+            return all(name in found and has(found[name], value) for name, value in wanted.items())
         case list():
             return len(found) == len(wanted) and all(map(has, found, wanted))
     return bool(found == wanted)
 
 
-@pytest.mark.parametrize("resource", KINDS, ids=lambda one: f"{one.plural}.{one.api_version}")
+@pytest.mark.parametrize(
+    "resource", KINDS, ids=lambda resource: f"{resource.plural}.{resource.api_version}"
+)
 def test_an_object_is_created_read_updated_and_deleted(
     kube: KubeClient, namespace: str, resource: Resource
 ) -> None:
@@ -224,15 +226,15 @@ def test_an_object_is_created_read_updated_and_deleted(
     ours = {"labelSelector": f"made-by={namespace}"}
 
     made = [kube.create(here, body(resource, namespace, namespace)) for _ in range(2)]
-    one = f"{here}/{made[0]['metadata']['name']}"
+    object_path = f"{here}/{made[0]['metadata']['name']}"
     uid = made[0]["metadata"]["uid"]
-    assert kube.get(one)["metadata"]["uid"] == uid
+    assert kube.get(object_path)["metadata"]["uid"] == uid
     listed = kube.get(here, **ours)
     assert len(listed["items"]) == len(kube.get(everywhere, **ours)["items"]) == 2
 
-    patched = kube.patch(one, {"metadata": {"annotations": {"patched": "true"}}})
+    patched = kube.patch(object_path, {"metadata": {"annotations": {"patched": "true"}}})
     patched["metadata"]["annotations"]["updated"] = "true"
-    updated = kube.request("PUT", one, patched).json
+    updated = kube.request("PUT", object_path, patched).json
     assert updated["metadata"]["annotations"] == patched["metadata"]["annotations"]
     start = listed["metadata"]["resourceVersion"]
     with kube.watch(everywhere, resourceVersion=start, **ours) as events:
@@ -243,15 +245,15 @@ def test_an_object_is_created_read_updated_and_deleted(
     if any(part.name == "status" for part in resource.subresources):
         wanted = STATUSES.get(resource.plural, {"conditions": [CONDITION]})
         change = {"metadata": {"annotations": {"status": "patched"}}, "status": wanted}
-        found = kube.patch(f"{one}/status", change)
+        found = kube.patch(f"{object_path}/status", change)
         is_annotated = "status" in found["metadata"]["annotations"]
         assert is_annotated is (resource.plural not in STATUS_ALONE)
         assert has(found["status"], wanted), found["status"]
-        replaced = kube.request("PUT", f"{one}/status", found)
+        replaced = kube.request("PUT", f"{object_path}/status", found)
         assert replaced.code == 200, replaced.body
-        assert kube.get(f"{one}/status")["metadata"]["uid"] == uid
+        assert kube.get(f"{object_path}/status")["metadata"]["uid"] == uid
 
-    assert kube.request("DELETE", one).code == 200
+    assert kube.request("DELETE", object_path).code == 200
     assert kube.request("DELETE", here, **ours).code == 200
     assert all(left["metadata"]["finalizers"] for left in kube.get(here, **ours)["items"])
 
@@ -261,13 +263,13 @@ def test_an_event_is_selected_by_its_source_in_both_versions(
 ) -> None:
     path = f"/apis/events.k8s.io/v1/namespaces/{namespace}/events"
     old = f"/api/v1/namespaces/{namespace}/events"
-    resource = next(one for one in KINDS if one.group == "events.k8s.io")
+    resource = next(kind for kind in KINDS if kind.group == "events.k8s.io")
     made = kube.create(path, body(resource, namespace, namespace))
     assert len(kube.get(path, fieldSelector="reportingController=tests")["items"]) == 1
     assert len(kube.get(old, fieldSelector="source=tests")["items"]) == 1
     series = {"series": {"count": 2, "lastObservedTime": "2026-05-01T10:00:00.000000Z"}}
-    one = f"{path}/{made['metadata']['name']}"
-    found = kube.patch(one, series, kind="strategic-merge-patch+json")
+    event_path = f"{path}/{made['metadata']['name']}"
+    found = kube.patch(event_path, series, kind="strategic-merge-patch+json")
     assert found == made | series | {"metadata": found["metadata"]}
 
 
@@ -282,16 +284,16 @@ def test_each_csr_subresource_writes_its_own_fields(kube: KubeClient) -> None:
         "usages": ["digital signature", "server auth"],
     }
     made = kube.create(path, {"metadata": {"generateName": "asked-"}, "spec": spec})
-    one = f"{path}/{made['metadata']['name']}"
+    object_path = f"{path}/{made['metadata']['name']}"
     for part, kinds in (("approval", ["Seen", "Approved"]), ("status", ["Issued"])):
         for kind in kinds:
-            found = kube.get(f"{one}/{part}")
+            found = kube.get(f"{object_path}/{part}")
             found["metadata"].setdefault("annotations", {})[kind] = part
             conditions = found.setdefault("status", {}).setdefault("conditions", [])
             conditions.append({"type": kind, "status": "True", "reason": "Test"})
-            response = kube.request("PUT", f"{one}/{part}", found)
+            response = kube.request("PUT", f"{object_path}/{part}", found)
             assert response.code == 200, response.body
-    found = kube.get(one)
+    found = kube.get(object_path)
     assert [each["type"] for each in found["status"]["conditions"]] == [
         "Seen",
         "Approved",
@@ -305,7 +307,7 @@ def test_each_csr_subresource_writes_its_own_fields(kube: KubeClient) -> None:
     assert (
         kube.request("DELETE", path, fieldSelector="spec.signerName=example.com/nobody").code == 200
     )
-    assert kube.request("GET", one).code == 404
+    assert kube.request("GET", object_path).code == 404
 
 
 def test_a_review_has_no_table(kube: KubeClient) -> None:

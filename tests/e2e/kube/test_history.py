@@ -73,7 +73,7 @@ def test_a_deleted_object_keeps_its_history(store: str, api: KubeClient) -> None
     again = api.create(MAPS, body, fieldManager="author")
     api.create(MAPS, {"metadata": {"name": "ab"}})
 
-    versions = [int(one["metadata"]["resourceVersion"]) for one in (first, second, again)]
+    versions = [int(obj["metadata"]["resourceVersion"]) for obj in (first, second, again)]
     listed = revisions(run_command(store, "history", "cm", "a"))
     deleted = listed[1][0]
     assert versions[1] < deleted < versions[2]

@@ -216,27 +216,27 @@ def test_csr_creation_approval_and_signing_are_authorized(person: NewPerson) -> 
     assert changed["spec"] == csr["spec"]
 
     approved = changed | {"status": {"conditions": [{"type": "Approved", "status": "True"}]}}
-    one, why = f"{CERTIFICATES}/one", f'requests with signerName "{CLIENT_SIGNER}"'
+    csr_path, why = f"{CERTIFICATES}/one", f'requests with signerName "{CLIENT_SIGNER}"'
     assert f"not permitted to approve {why}" in requester.refused(
-        "PUT", f"{one}/approval", approved
+        "PUT", f"{csr_path}/approval", approved
     )
     signer = person("signer", [everything, signers("sign", CLIENT_SIGNER)])
     unprocessable = HTTPStatus.UNPROCESSABLE_ENTITY
-    added = signer.failed(unprocessable, "PUT", f"{one}/status", approved)
+    added = signer.failed(unprocessable, "PUT", f"{csr_path}/status", approved)
     assert 'updates may not add a condition of type "Approved"' in added
     approver = person("approver", [everything, signers("approve", "kubernetes.io/*")])
-    approved = approver.succeeded("PUT", f"{one}/approval", approved)
+    approved = approver.succeeded("PUT", f"{csr_path}/approval", approved)
     assert approved["status"]["conditions"][0]["lastUpdateTime"]
 
     approved["status"]["certificate"] = base64.b64encode(b"a certificate").decode()
-    no_certificate = signer.failed(unprocessable, "PUT", f"{one}/status", approved)
+    no_certificate = signer.failed(unprocessable, "PUT", f"{csr_path}/status", approved)
     assert "must contain at least one CERTIFICATE PEM block" in no_certificate
     approved["status"]["certificate"] = base64.b64encode(Authority.make().pair.certificate).decode()
-    assert f"not permitted to sign {why}" in approver.refused("PUT", f"{one}/status", approved)
-    signed = signer.succeeded("PUT", f"{one}/status", approved)
+    assert f"not permitted to sign {why}" in approver.refused("PUT", f"{csr_path}/status", approved)
+    signed = signer.succeeded("PUT", f"{csr_path}/status", approved)
     assert signed["status"] == approved["status"]
     signed["status"]["certificate"] = base64.b64encode(b"another").decode()
-    replaced = signer.failed(unprocessable, "PUT", f"{one}/status", signed)
+    replaced = signer.failed(unprocessable, "PUT", f"{csr_path}/status", signed)
     assert "updates may not modify existing certificate content" in replaced
 
 

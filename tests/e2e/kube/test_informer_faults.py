@@ -157,7 +157,7 @@ def test_informers_equal_the_store_under_restart_failover_and_compaction(world: 
         writer.finish()
     end = KubeClient(world.steady).create(MAPS, {"metadata": {"name": "end"}})
     wait_until(
-        lambda: all(one.revision >= version_of(end) for one in informers),
+        lambda: all(informer.revision >= version_of(end) for informer in informers),
         DEADLINE_S,
         "the informers did not reach the last write",
     )
@@ -180,7 +180,7 @@ def more_is_written(writers: Sequence[Writer]) -> None:
 
     def have_gone_on() -> bool:
         grown = zip(writers, before, strict=True)
-        return all(len(one.written) >= past + WRITES_BETWEEN_FAULTS for one, past in grown)
+        return all(len(writer.written) >= past + WRITES_BETWEEN_FAULTS for writer, past in grown)
 
     wait_until(have_gone_on, DEADLINE_S, "the writers do not resume")
 

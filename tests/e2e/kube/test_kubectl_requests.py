@@ -26,8 +26,8 @@ def test_recorded_requests_get_a_real_servers_responses(new_kube: str, name: str
     prepare(new_kube, name)
     with closing(Replay(new_kube)) as replay:
         wrong = [
-            f"kubectl {one.command}: {one.method} {one.path}: {difference}"
-            for one in kube_recording.read(recording_of(name))
-            for difference in replay.differences(one, DIFFERENCES)
+            f"kubectl {request.command}: {request.method} {request.path}: {difference}"
+            for request in kube_recording.read(recording_of(name))
+            for difference in replay.differences(request, DIFFERENCES)
         ]
     assert not wrong, "\n".join(wrong)

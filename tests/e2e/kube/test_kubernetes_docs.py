@@ -49,12 +49,16 @@ def test_the_documented_commands_run(tmp_path: Path) -> None:
     start, use, *_, looking_back = (
         text
         for text in (
-            one.text for one in blocks(ROOT / "docs/guides/kubernetes.md") if one.language == "sh"
+            block.text
+            for block in blocks(ROOT / "docs/guides/kubernetes.md")
+            if block.language == "sh"
         )
         if "kube-" not in text and "programs" not in text and "make " not in text
     )
     (create,) = (
-        one.text for one in blocks(ROOT / "docs/guides/control_plane.md") if one.language == "sh"
+        block.text
+        for block in blocks(ROOT / "docs/guides/control_plane.md")
+        if block.language == "sh"
     )
     port = free_base_port()
     start = start.replace("local up", f"local up -d --base-port {port}")

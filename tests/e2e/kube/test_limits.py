@@ -33,9 +33,9 @@ def test_a_priority_level_queues_or_rejects_requests_over_its_limit(tmp_path: Pa
             return http.client.HTTPSConnection(address, context=unverified(), timeout=60)
 
         def send(token: str) -> http.client.HTTPResponse:
-            with closing(connection()) as one:
-                one.request("POST", REVIEWS, "{}", {"Authorization": f"Bearer {token}"})
-                response = one.getresponse()
+            with closing(connection()) as opened:
+                opened.request("POST", REVIEWS, "{}", {"Authorization": f"Bearer {token}"})
+                response = opened.getresponse()
                 response.read()
                 return response
 

@@ -57,7 +57,10 @@ def test_killed_processes_are_restarted_with_their_port_and_data(directory: Path
     maps.create_namespaced_config_map("default", {"metadata": {"name": "kept"}})
 
     def listed() -> dict[str, dict[str, Any]]:
-        return {one["name"]: one for one in json.loads(local("ls", "--json", directory=directory))}
+        return {
+            process["name"]: process
+            for process in json.loads(local("ls", "--json", directory=directory))
+        }
 
     def is_served() -> bool:
         try:
@@ -66,13 +69,13 @@ def test_killed_processes_are_restarted_with_their_port_and_data(directory: Path
             return False
 
     before = listed()
-    assert {name: one["restarts"] for name, one in before.items()} == {"m1": 0, "kube": 0}
+    assert {name: process["restarts"] for name, process in before.items()} == {"m1": 0, "kube": 0}
     for number, name in enumerate(("kube", "m1", "kube"), 1):
         os.kill(listed()[name]["pid"], signal.SIGKILL)
         until(f"{name} is started again", lambda: sum(_restarts(listed())) == number)  # noqa: B023
         until("what was written is read", is_served)
     after = listed()
-    assert {name: one["restarts"] for name, one in after.items()} == {"m1": 1, "kube": 2}
+    assert {name: process["restarts"] for name, process in after.items()} == {"m1": 1, "kube": 2}
     assert after["m1"]["client_url"] == before["m1"]["client_url"]
     close_client(kube)
     assert local("stop", directory=directory) == "stopped: kube, m1\n"
@@ -80,7 +83,7 @@ def test_killed_processes_are_restarted_with_their_port_and_data(directory: Path
 
 
 def _restarts(listed: dict[str, dict[str, Any]]) -> list[int]:
-    return [one["restarts"] for one in listed.values()]
+    return [process["restarts"] for process in listed.values()]
 
 
 def _users_have_what_roles_give(kubectl: Kubectl) -> None:

@@ -26,9 +26,9 @@ def test_a_cluster_scoped_object_loses_its_namespace(kube: KubeClient, namespace
         kube.patch(path, body, kind=apply, fieldManager="m"),
     ]
     assert kube.request("DELETE", path).code == 200
-    for one in written:
-        assert one["metadata"]["name"] == namespace
-        assert "namespace" not in one["metadata"]
+    for obj in written:
+        assert obj["metadata"]["name"] == namespace
+        assert "namespace" not in obj["metadata"]
 
 
 def test_duplicate_owners_are_dropped_with_a_warning(kube: KubeClient, namespace: str) -> None:

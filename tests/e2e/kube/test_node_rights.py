@@ -110,7 +110,10 @@ def kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeClient]:
             ("GET", f"{HERE}/secrets/@-{use}", None)
             for use in ("env", "pull", "projected", "stage")
         ),
-        *(("GET", f"{HERE}/{one}/@", None) for one in ("pods", "configmaps", "serviceaccounts")),
+        *(
+            ("GET", f"{HERE}/{plural}/@", None)
+            for plural in ("pods", "configmaps", "serviceaccounts")
+        ),
         ("GET", f"{HERE}/secrets?fieldSelector=metadata.name=@-env", None),
         ("GET", f"{HERE}/persistentvolumeclaims/@-data", None),
         ("GET", "/api/v1/persistentvolumes/@", None),
@@ -132,14 +135,17 @@ def kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeClient]:
 def test_a_node_reaches_its_own_objects_only(
     kube: KubeClient, method: str, path: str, body: Any
 ) -> None:
-    own, other = (as_node(kube, method, path.replace("@", one), body) for one in ("n1", "n2"))
+    own, other = (as_node(kube, method, path.replace("@", node), body) for node in ("n1", "n2"))
     assert (own.code, other.code) == (200, 403), (own.body, other.body)
 
 
 @pytest.mark.parametrize(
     ("method", "path", "body", "why"),
     [
-        *(("GET", f"/api/v1/{one}", None, "cannot list") for one in ("secrets", "pods", "nodes")),
+        *(
+            ("GET", f"/api/v1/{plural}", None, "cannot list")
+            for plural in ("secrets", "pods", "nodes")
+        ),
         ("GET", f"{HERE}/secrets", None, "cannot list"),
         ("GET", "/api/v1/secrets?fieldSelector=metadata.name=n1-env", None, "cannot list"),
         ("GET", "/api/v1/pods?fieldSelector=spec.nodeName!=n1", None, "cannot list"),

@@ -64,7 +64,7 @@ def test_a_review_loses_the_managers_of_other_groups(kube: KubeClient) -> None:
     spec = {"user": "a", "nonResourceAttributes": {"verb": "get", "path": "/"}}
     review = {"metadata": {"managedFields": [EARLIER]}, "spec": spec}
     made = kube.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", review)
-    assert "earlier" not in [one["manager"] for one in made["metadata"]["managedFields"]]
+    assert "earlier" not in [entry["manager"] for entry in made["metadata"]["managedFields"]]
 
 
 def test_a_claim_template_has_the_defaults_of_a_claim(kube: KubeClient, namespace: str) -> None:
@@ -91,7 +91,7 @@ def test_a_replaced_list_keeps_elements_with_the_same_key(kube: KubeClient, name
     kube.patch(f"{pods}/a/status", {"status": {"conditions": [second]}})
     patch = {"status": {"conditions": [first, second, first, {"$patch": "replace"}]}}
     conditions = kube.patch(f"{pods}/a/status", patch, kind=STRATEGIC)["status"]["conditions"]
-    assert [one["type"] for one in conditions] == ["Ready", "Ready", "Initialized"]
+    assert [condition["type"] for condition in conditions] == ["Ready", "Ready", "Initialized"]
 
 
 def test_a_pods_claim_statuses_can_be_emptied_but_not_omitted(

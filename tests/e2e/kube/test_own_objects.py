@@ -26,7 +26,7 @@ def test_a_review_records_its_field_manager_except_for_rules_reviews(kube: KubeC
     question = {"spec": {"nonResourceAttributes": {"verb": "get", "path": "/"}}}
     owned = kube.create(f"{path}/selfsubjectaccessreviews", question)["metadata"]["managedFields"]
     attributes = {".": {}, "f:path": {}, "f:verb": {}}
-    assert [one["fieldsV1"] for one in owned] == [
+    assert [entry["fieldsV1"] for entry in owned] == [
         {"f:spec": {"f:nonResourceAttributes": attributes}}
     ]
     rules = kube.create(f"{path}/selfsubjectrulesreviews", {"spec": {"namespace": "default"}})

@@ -75,11 +75,11 @@ def measured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeClient]:
 
 
 def names(kube: KubeClient, path: str, **query: str) -> list[str]:
-    return [one["metadata"]["name"] for one in kube.get(API + path, **query)["items"]]
+    return [item["metadata"]["name"] for item in kube.get(API + path, **query)["items"]]
 
 
 def is_discovered(kube: KubeClient) -> bool:
-    return "metrics.k8s.io" in [one["name"] for one in kube.get("/apis")["groups"]]
+    return "metrics.k8s.io" in [group["name"] for group in kube.get("/apis")["groups"]]
 
 
 def test_usage_is_the_rate_between_two_scrapes(measured: KubeClient) -> None:

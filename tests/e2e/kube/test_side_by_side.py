@@ -85,20 +85,20 @@ def test_a_custom_resource_is_served_by_both_within_a_second_or_so(
 def test_a_custom_object_is_stored_in_one_version_and_served_in_each(
     servers: tuple[KubeClient, KubeClient], endpoints: str
 ) -> None:
-    one, _ = servers
+    server, _ = servers
     definition = json.loads(
         json.dumps(WIDGETS).replace("widget", "gauge").replace("Widget", "Gauge")
     )
     newer = definition["spec"]["versions"][0]
     definition["spec"]["versions"].append(newer | {"name": "v1beta1", "storage": False})
-    one.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    server.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
     paths = [f"/apis/example.com/{v}/namespaces/default/gauges" for v in ("v1", "v1beta1")]
     deadline = time.monotonic() + 30
-    while one.request("GET", paths[1]).code != 200:
+    while server.request("GET", paths[1]).code != 200:
         assert time.monotonic() < deadline, "the definition was never served"
-    made = one.create(paths[1], {"metadata": {"name": "g"}})
+    made = server.create(paths[1], {"metadata": {"name": "g"}})
     assert made["apiVersion"] == "example.com/v1beta1"
-    assert one.get(f"{paths[0]}/g")["apiVersion"] == "example.com/v1"
+    assert server.get(f"{paths[0]}/g")["apiVersion"] == "example.com/v1"
     with Client(endpoints) as client:
         stored = client.get("/registry/example.com/gauges/default/g")
     assert stored is not None
@@ -108,21 +108,23 @@ def test_a_custom_object_is_stored_in_one_version_and_served_in_each(
 def test_a_compacted_revision_is_reported_as_expired(
     servers: tuple[KubeClient, KubeClient], endpoints: str, tmp_path: Path
 ) -> None:
-    one, _ = servers
+    server, _ = servers
     for name in ("old", "older", "oldest"):
-        one.create(MAPS, {"metadata": {"name": name}})
-    page = one.get(MAPS, limit="2")
+        server.create(MAPS, {"metadata": {"name": name}})
+    page = server.get(MAPS, limit="2")
     for number in range(3):
-        one.patch(f"{MAPS}/old", {"data": {"x": str(number)}})
+        server.patch(f"{MAPS}/old", {"data": {"x": str(number)}})
     old = page["metadata"]["resourceVersion"]
     with Client(endpoints) as client:
-        client.compact(int(one.get(f"{MAPS}/old")["metadata"]["resourceVersion"]))
-    expired = one.request("GET", MAPS, **{"limit": "2", "continue": page["metadata"]["continue"]})
+        client.compact(int(server.get(f"{MAPS}/old")["metadata"]["resourceVersion"]))
+    expired = server.request(
+        "GET", MAPS, **{"limit": "2", "continue": page["metadata"]["continue"]}
+    )
     assert expired.code == 410
     assert expired.json["reason"] == "Expired"
-    rest = one.get(MAPS, **{"continue": expired.json["metadata"]["continue"]})
+    rest = server.get(MAPS, **{"continue": expired.json["metadata"]["continue"]})
     assert {item["metadata"]["name"] for item in page["items"] + rest["items"]} >= {"old", "oldest"}
-    exact = one.request("GET", MAPS, resourceVersion=old, resourceVersionMatch="Exact")
+    exact = server.request("GET", MAPS, resourceVersion=old, resourceVersionMatch="Exact")
     assert exact.json["message"] == "The resourceVersion for the provided list is too old."
     # A new server's watch window only has the changes since it started.
     with (
@@ -139,10 +141,10 @@ def test_a_compacted_revision_is_reported_as_expired(
 def test_a_new_server_feeds_a_watch_from_the_stores_history(
     servers: tuple[KubeClient, KubeClient], endpoints: str, tmp_path: Path
 ) -> None:
-    one, _ = servers
-    start = one.create(MAPS, {"metadata": {"name": "past"}})["metadata"]["resourceVersion"]
+    server, _ = servers
+    start = server.create(MAPS, {"metadata": {"name": "past"}})["metadata"]["resourceVersion"]
     for number in range(3):
-        one.patch(f"{MAPS}/past", {"data": {"x": str(number)}})
+        server.patch(f"{MAPS}/past", {"data": {"x": str(number)}})
     with (
         api_server(endpoints, tmp_path / "new.log") as url,
         KubeClient(url).watch(
@@ -150,6 +152,6 @@ def test_a_new_server_feeds_a_watch_from_the_stores_history(
         ) as events,
     ):
         seen = [next(events)["object"]["data"]["x"] for _ in range(3)]
-        one.patch(f"{MAPS}/past", {"data": {"x": "live"}})
+        server.patch(f"{MAPS}/past", {"data": {"x": "live"}})
         seen.append(next(events)["object"]["data"]["x"])
     assert seen == ["0", "1", "2", "live"]

@@ -27,7 +27,9 @@ def test_resize_and_ephemeral_containers_change_only_their_own_fields(
     debugger = {"spec": {"ephemeralContainers": [{"name": "debugger", "image": "tools:1"}]}}
     path, kind = f"{pods}/a/ephemeralcontainers", "strategic-merge-patch+json"
     debugged = kube.patch(path, debugger, kind=kind)
-    assert [one["name"] for one in debugged["spec"]["ephemeralContainers"]] == ["debugger"]
+    assert [container["name"] for container in debugged["spec"]["ephemeralContainers"]] == [
+        "debugger"
+    ]
     empty = {"spec": {"ephemeralContainers": [{"name": "other"}]}}
     refused = kube.request("PATCH", path, empty, headers=headers)
     assert refused.code == 422, refused.body
@@ -160,5 +162,5 @@ def test_an_apply_to_resize_conflicts_and_owns_like_any_apply(
     assert apply("/resize", "2", fieldManager="sizer").code == 409
     pod = apply("/resize", "2", fieldManager="sizer", force="true").json
     assert pod["spec"]["containers"][0]["resources"] == {"requests": {"cpu": "2"}}
-    owner = next(one for one in pod["metadata"]["managedFields"] if one["manager"] == "sizer")
+    owner = next(entry for entry in pod["metadata"]["managedFields"] if entry["manager"] == "sizer")
     assert (owner["operation"], owner["subresource"]) == ("Apply", "resize")

@@ -20,7 +20,7 @@ async def collected_children(world):
     await kube.until(lambda: len(kube.objects(CONFIG_MAPS)) == 2)
     await kube.api.delete(widget_ref("a"))
     await kube.until(
-        lambda: [one["metadata"]["name"] for one in kube.objects(CONFIG_MAPS)] == ["b"]
+        lambda: [obj["metadata"]["name"] for obj in kube.objects(CONFIG_MAPS)] == ["b"]
     )
 
 

@@ -39,7 +39,9 @@ class TrustsItsCache(WidgetController):
     def __init__(self, api, informers):
         super().__init__(api, informers)
         self.children = informers.store(CONFIG_MAPS)
-        self.children.add_index("widget", lambda one: one["metadata"].get("labels", {}).values())
+        self.children.add_index(
+            "widget", lambda child: child["metadata"].get("labels", {}).values()
+        )
 
     async def reconcile(self, key):
         if found := self.widgets.get(key):
@@ -84,8 +86,8 @@ async def one_child_each(controller, world, *, replicas=1):
         kube.start(partial(main, controller, kube.kubeconfig, elects=replicas > 1))
     for name in "ab":
         await kube.api.create(WIDGETS, widget(name))
-    await kube.until(lambda: all("status" in one for one in kube.objects(WIDGETS)), stable_for=3)
-    owners = sorted(one["metadata"]["labels"]["widget"] for one in kube.objects(CONFIG_MAPS))
+    await kube.until(lambda: all("status" in obj for obj in kube.objects(WIDGETS)), stable_for=3)
+    owners = sorted(child["metadata"]["labels"]["widget"] for child in kube.objects(CONFIG_MAPS))
     assert owners == ["a", "b"], f"the children belong to {owners}"
 
 

@@ -282,9 +282,9 @@ def test_the_api_server_survives_an_outage_of_the_store_while_it_probes_an_api_s
 
         def is_probed():
             return any(
-                one.get("status", {}).get("conditions")
-                for one in kube.objects(services)
-                if "service" in one["spec"]
+                service.get("status", {}).get("conditions")
+                for service in kube.objects(services)
+                if "service" in service["spec"]
             )
 
         await kube.api.create(services, {"metadata": {"name": "v1.a.example"}, "spec": spec})

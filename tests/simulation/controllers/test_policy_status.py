@@ -26,7 +26,7 @@ def matching(group, *resources, **spec):
 
 
 def checks(*expressions):
-    return [{"expression": one} for one in expressions]
+    return [{"expression": expression} for expression in expressions]
 
 
 PARAMS = {"apiVersion": "v1", "kind": "ConfigMap"}
@@ -92,8 +92,8 @@ def test_each_generation_of_a_policy_is_checked():
             await kube.until(is_checked)
             checked = kube.objects(POLICIES)[0]["status"]["typeChecking"]
             found = {
-                one["fieldRef"].removeprefix("spec.validations"): one["warning"]
-                for one in checked.get("expressionWarnings", ())
+                warning["fieldRef"].removeprefix("spec.validations"): warning["warning"]
+                for warning in checked.get("expressionWarnings", ())
             }
             assert list(found) == list(expected), found
             assert all(part in found[path] for path, part in expected.items()), found

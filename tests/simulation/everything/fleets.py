@@ -141,7 +141,9 @@ async def scale_up(fleet: Fleet) -> None:
     for host in fleet.hosts:
         if host not in running:
             lists = (fleet.hosts[:3], fleet.hosts, [*running, host])
-            fleet.enlist(host, fleet.rng.choice([one for one in lists if set(one) & set(running)]))
+            fleet.enlist(
+                host, fleet.rng.choice([peers for peers in lists if set(peers) & set(running)])
+            )
             host.start()
 
 

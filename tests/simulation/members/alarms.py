@@ -57,7 +57,9 @@ class Alarms:
         results: list[CallResult] = []
         for _ in range(_LAST_ATTEMPTS):
             # Prefer the leader: a learner refuses the request.
-            leader = next((one.id for one in machines if one.is_alive and one.leads), None)
+            leader = next(
+                (machine.id for machine in machines if machine.is_alive and machine.leads), None
+            )
             self._send(_DISARM, results.append, leader)
             sim.run(sim.now + _ATTEMPT_S)
             if isinstance(results[-1], bytes):

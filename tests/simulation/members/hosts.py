@@ -294,7 +294,9 @@ class Host(Machine):
             self._oracle.record("emptied member starts under its first ID")
             self._is_empty, self.birth = False, self._site.random.getrandbits(63)
             self.start()
-        elif (leader := next((one for one in responses if one.is_confirmed), None)) is None:
+        elif (
+            leader := next((response for response in responses if response.is_confirmed), None)
+        ) is None:
             self._restart_later()
         elif leader.holder:
             self._join(Join(CLUSTER, leader.holder, leader.membership))
@@ -385,7 +387,7 @@ class Host(Machine):
             (self.empty() if random.random() < 1 / 3 else self)._restart_later()
             return
         step = requester.step(responses, self._sim.now)
-        self._sim.log(self.id, "repair:", [one.verdict.value for one in responses], step)
+        self._sim.log(self.id, "repair:", [response.verdict.value for response in responses], step)
         match step:
             case Wait(pause_s, why):
                 self.waits_because = why

@@ -136,7 +136,7 @@ class Repairs:
     def verify(self) -> None:
         """Check that nobody has taken the place of a member that the operator removed."""
         hosts = self._site.hosts
-        leader = next((one for one in hosts.values() if one.is_alive and one.leads), None)
+        leader = next((host for host in hosts.values() if host.is_alive and host.leads), None)
         used = leader.node.member.cluster.applied.peer_urls.values() if leader else ()
         for member in sorted(self.removed_on_purpose & hosts.keys()):
             if hosts[member].urls in used:

@@ -102,13 +102,15 @@ class Replicas:
 
     def _wanted(self, present: Mapping[MemberId, rpc_pb2.Member]) -> Message:
         random, repairs = self._random, self._cluster.repairs
-        replicas = [one for one in sorted(present) if present[one].isReadReplica]
-        promotable = [one for one in replicas if not present[one].peerURLs[0].startswith(_FRAGILE)]
+        replicas = [member for member in sorted(present) if present[member].isReadReplica]
+        promotable = [
+            member for member in replicas if not present[member].peerURLs[0].startswith(_FRAGILE)
+        ]
         # The members that `Repairs` damages must stay voters, so that a healthy majority remains.
         demotable = [
-            one
-            for one in sorted(present)
-            if one not in replicas and not repairs.looks_after(present[one].peerURLs)
+            member
+            for member in sorted(present)
+            if member not in replicas and not repairs.looks_after(present[member].peerURLs)
         ]
         choice = random.random()
         if promotable and choice < 0.3:

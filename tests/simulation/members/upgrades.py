@@ -48,7 +48,9 @@ class Upgrades:
     def verify(self) -> None:
         """Check the version that a converged cluster has reached, and what was written before."""
         oracle, machines = self._cluster.oracle, self._cluster.machines
-        leader = next(one for one in machines.values() if one.is_alive and one.leads)
+        leader = next(
+            machine for machine in machines.values() if machine.is_alive and machine.leads
+        )
         version, members = leader.node.versions.version, leader.node.member.cluster.applied.members
         if self._is_held_back and self._last.id in members and version > FIRST_VERSION:
             oracle.fail("version_is_supported", f"it is {version}, in spite of {self._last.id}")
@@ -58,18 +60,18 @@ class Upgrades:
             oracle.fail("version_is_supported", f"a new kind at {used}, the rise at {raised}")
         if all(member in machines for member in members):
             present = [machines[member] for member in members]
-            is_new = all(one.founding_version for one in present)
-            common = min(one.versions.version_max for one in present)
+            is_new = all(machine.founding_version for machine in present)
+            common = min(machine.versions.version_max for machine in present)
             has_timer = self._kind == "rolling" and leader.versions.delay_s == 2.0
             if (is_new or has_timer) and version != common:
                 oracle.fail("convergence", f"the cluster version is {version}, not {common}")
         if version > FIRST_VERSION:
             oracle.record("version raised")
-        for one in (machines[member] for member in members if member in machines):
-            if one.node.member.machine.backend.has_checksums and not one.founding_version:
+        for machine in (machines[member] for member in members if member in machines):
+            if machine.node.member.machine.backend.has_checksums and not machine.founding_version:
                 oracle.record("checksums gained")
                 if version < CHECKSUMS:
-                    oracle.fail("version_is_supported", f"{one.id} has checksums at {version}")
+                    oracle.fail("version_is_supported", f"{machine.id} has checksums at {version}")
 
     def _replace_a_release(self) -> None:
         if self._cluster.is_quiet:
@@ -77,11 +79,11 @@ class Upgrades:
         random = self._random
         self._sim.after(random.uniform(1.0, 5.0), self._replace_a_release)
         running = [
-            one
-            for one in self._cluster.machines.values()
-            if one.is_alive and not (self._is_held_back and one is self._last)
+            machine
+            for machine in self._cluster.machines.values()
+            if machine.is_alive and not (self._is_held_back and machine is self._last)
         ]
-        older = [one for one in running if one.versions.version_max < NEWEST_VERSION]
+        older = [machine for machine in running if machine.versions.version_max < NEWEST_VERSION]
         if older and random.random() < 0.85:
             machine = random.choice(older)
             version = random.choice((machine.versions.version_max + 1, NEWEST_VERSION))
@@ -100,7 +102,7 @@ class Upgrades:
             return
         random, machines = self._random, self._cluster.machines.values()
         self._sim.after(random.uniform(0.3, 2.0), self._request)
-        leader = next((one for one in machines if one.is_alive and one.leads), None)
+        leader = next((machine for machine in machines if machine.is_alive and machine.leads), None)
         if leader is None or leader.node.versions.version == NEWEST_VERSION:
             return
 

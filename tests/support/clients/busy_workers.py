@@ -83,9 +83,9 @@ class BusyWorkers(ConsistencyTest):
     def blocking(self, worker: str, action: Action, seed: int) -> None:
         def act(client: Client) -> None:
             inside = client.namespace(self.prefix)
-            one = Worker(inside, action, process=1, seed=seed, record=self._count)
-            one.stopping.set()  # no pauses
-            one.attempt()
+            worker = Worker(inside, action, process=1, seed=seed, record=self._count)
+            worker.stopping.set()  # no pauses
+            worker.attempt()
 
         self.begin(worker, act)
 
@@ -93,9 +93,9 @@ class BusyWorkers(ConsistencyTest):
     def with_asyncio(self, worker: str, action: Action, seed: int) -> None:
         async def act(client: AsyncClient) -> None:
             inside = client.namespace(self.prefix)
-            one = AsyncWorker(inside, action, process=2, seed=seed, record=self._count)
-            one.stopping.set()
-            await one.attempt()
+            worker = AsyncWorker(inside, action, process=2, seed=seed, record=self._count)
+            worker.stopping.set()
+            await worker.attempt()
 
         self.begin_async(worker, act)
 

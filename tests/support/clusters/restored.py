@@ -28,7 +28,9 @@ def restored_kvstore(
             data_dir=member.data_dir,
             wal_dir=None,
             name=member.name,
-            initial_cluster=",".join(f"{one.name}={one.peer_url}" for one in cluster.members),
+            initial_cluster=",".join(
+                f"{member.name}={member.peer_url}" for member in cluster.members
+            ),
             token=cluster.directory.name,
             advertised_peer_urls=member.peer_url,
             skips_hash_check=False,

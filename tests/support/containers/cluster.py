@@ -64,8 +64,8 @@ class Cluster:
 
     def create(self, kind: str, name: str, spec: dict[str, Any], version: str = "v1") -> None:
         metadata = {"name": name, "labels": {"app": name}}
-        one = {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
-        self.kubectl("apply -f -", input=json.dumps(one))
+        manifest = {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
+        self.kubectl("apply -f -", input=json.dumps(manifest))
 
     def run(self, name: str, port: int = 0, **volume: Any) -> None:
         """Start a pod of the image `name`, with a Service, and by default a claim at /data."""

@@ -31,7 +31,10 @@ def program(name: str, place: str = "") -> Layer:
     """Return a layer with an installed program, by default in /bin, and its libraries."""
     need(name)
     path = Path(shutil.which(name) or "")
-    return {place or f"bin/{name}": path, **{one[1:]: Path(one) for one in libraries_of(path)}}
+    return {
+        place or f"bin/{name}": path,
+        **{library[1:]: Path(library) for library in libraries_of(path)},
+    }
 
 
 def base() -> Layer:
@@ -39,7 +42,7 @@ def base() -> Layer:
     busybox = program("busybox")
     tools = subprocess.check_output(["busybox", "--list"], text=True).split()
     return {
-        **{f"bin/{one}": (tarfile.SYMTYPE, "busybox") for one in tools},
+        **{f"bin/{tool}": (tarfile.SYMTYPE, "busybox") for tool in tools},
         **busybox,
         "etc/passwd": b"root:x:0:0::/root:\napp:x:70:71::/home/app:\n",
         "etc/group": b"root:x:0:\napp:x:71:\nstaff:x:50:app\n",
@@ -76,9 +79,9 @@ def archive(
         media_type = f"application/vnd.oci.image.{kind}"
         return {"mediaType": media_type, "digest": f"sha256:{digest}", "size": len(data)}
 
-    parts = [blob("layer.v1.tar", _tar(one)) for one in layers]
+    parts = [blob("layer.v1.tar", _tar(layer)) for layer in layers]
     image = {"os": "linux", "architecture": machine or architecture(), "config": config}
-    image["rootfs"] = {"type": "layers", "diff_ids": [one["digest"] for one in parts]}
+    image["rootfs"] = {"type": "layers", "diff_ids": [part["digest"] for part in parts]}
     manifest = {"schemaVersion": 2, "config": blob("config.v1+json", image), "layers": parts}
     index = {"schemaVersion": 2, "manifests": [blob("manifest.v1+json", manifest)]}
     if has_index:

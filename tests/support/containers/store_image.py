@@ -23,8 +23,8 @@ def store_image(path: Path) -> Path:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     python, library = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib"))
     files = {f"{_PACKAGES}/kvstore": ROOT / "kvstore"}
-    for one in _installed(project["dependencies"]):
-        for file in one.files or ():
+    for package in _installed(project["dependencies"]):
+        for file in package.files or ():
             if ".." not in file.parts and (found := Path(file.locate())).exists():
                 files[f"{_PACKAGES}/{file}"] = found
     metadata = "Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n".format(**project)
@@ -36,18 +36,20 @@ def store_image(path: Path) -> Path:
         text = f"#!{python}\nfrom {module} import {function}\nraise SystemExit({function}())\n"
         made[f"bin/{name}"] = text.encode()
     extensions = [
-        one for one in (*files.values(), *library.glob("lib-dynload/*")) if one.suffix == ".so"
+        path for path in (*files.values(), *library.glob("lib-dynload/*")) if path.suffix == ".so"
     ]
-    system = {python, *(one for one in library.iterdir() if not one.name.startswith(_UNUSED))}
-    system |= {Path(one) for program in (python, *extensions) for one in libraries_of(program)}
-    files |= {os.path.normpath(one)[1:]: one for one in system}
+    system = {python, *(path for path in library.iterdir() if not path.name.startswith(_UNUSED))}
+    system |= {
+        Path(needed) for program in (python, *extensions) for needed in libraries_of(program)
+    }
+    files |= {os.path.normpath(path)[1:]: path for path in system}
     environment = ["PATH=/bin", f"PYTHONPATH=/{_PACKAGES}"]
     return archive(path, files, made, Entrypoint=["kvstored"], Env=environment)
 
 
 def _installed(requirements: Iterable[str]) -> Iterable[Distribution]:
-    for one in map(Requirement, requirements):
-        if one.marker is None or one.marker.evaluate({"extra": ""}):
-            found = distribution(one.name)
+    for requirement in map(Requirement, requirements):
+        if requirement.marker is None or requirement.marker.evaluate({"extra": ""}):
+            found = distribution(requirement.name)
             yield found
             yield from _installed(found.requires or ())

@@ -15,7 +15,7 @@ class FollowingCollector(GarbageCollector):
             return followed
 
         super().__init__(environment, discover)
-        self._resources = {(one.group, one.plural): one for one in followed}
+        self._resources = {(resource.group, resource.plural): resource for resource in followed}
         for resource in followed:
             environment.informers.store(resource)
             environment.informers.subscribe(

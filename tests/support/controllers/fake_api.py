@@ -95,14 +95,14 @@ class FakeApi:
     ) -> ObjectList:
         selector = parse_label_selector(labels)
         items = [
-            copy.deepcopy(one)
-            for one in self.objects(resource)
-            if (not namespace or string_at(one, "metadata", "namespace") == namespace)
-            and selector.matches(member(one, "metadata", "labels") or {})
+            copy.deepcopy(obj)
+            for obj in self.objects(resource)
+            if (not namespace or string_at(obj, "metadata", "namespace") == namespace)
+            and selector.matches(member(obj, "metadata", "labels") or {})
         ]
-        for path, _, value in (one.partition("=") for one in fields.split(",") if one):
+        for path, _, value in (term.partition("=") for term in fields.split(",") if term):
             assert path.replace(".", "").isalpha(), "the fake has only equality for fields"
-            items = [one for one in items if string_at(one, *path.split(".")) == value]
+            items = [obj for obj in items if string_at(obj, *path.split(".")) == value]
         return ObjectList(items, str(self.version))
 
     async def watch(
@@ -179,9 +179,9 @@ class FakeApi:
         self._respond({}, is_lost=is_lost)
 
     async def delete_collection(self, resource: Resource, namespace: str) -> None:
-        for one in self.objects(resource):
-            if string_at(one, "metadata", "namespace") == namespace:
-                await self.delete(ref_to(resource, one))
+        for obj in self.objects(resource):
+            if string_at(obj, "metadata", "namespace") == namespace:
+                await self.delete(ref_to(resource, obj))
 
     # --- direct access for tests
 

@@ -75,7 +75,7 @@ class QuietApi:
     def stop(self) -> None:
         """End all watches."""
         with self._lock:
-            for watcher in (one for some in self._watchers.values() for one in some):
+            for watcher in (watcher for some in self._watchers.values() for watcher in some):
                 watcher.put(_STOP)
 
 

@@ -73,18 +73,18 @@ def drawn_state(seed: int) -> State:
     rng = _StableRandom(seed)
     nodes = [_node(rng, f"n{number}") for number in range(3 + rng.below(5))]
     placed = [
-        _pod(rng, f"{one['metadata']['name']}-{number}", one["metadata"]["name"])
-        for one in nodes
+        _pod(rng, f"{node['metadata']['name']}-{number}", node["metadata"]["name"])
+        for node in nodes
         for number in range(rng.below(5))
     ]
-    for second, one in enumerate(placed):
-        one["spec"]["priority"] = rng.one((0, 0, 10, -5))
-        one["status"] = {"startTime": f"2026-01-01T00:00:{second:02}Z"}
+    for second, obj in enumerate(placed):
+        obj["spec"]["priority"] = rng.one((0, 0, 10, -5))
+        obj["status"] = {"startTime": f"2026-01-01T00:00:{second:02}Z"}
     state = State(nodes, placed, _pod(rng, f"pod-{seed}"))
     state.pod["spec"]["priority"] = rng.one((0, 5, 100))
     with release.serve(release.Release(33)):  # that of the recording
-        for one in (*placed, state.pod):
-            compare_label_keys(one)  # as an API server does on admission
+        for obj in (*placed, state.pod):
+            compare_label_keys(obj)  # as an API server does on admission
     return state
 
 

@@ -76,33 +76,33 @@ class LateInformers:
 
     def relist(self) -> None:
         """Fill every store with the current objects, as at startup."""
-        for one in self._followed.values():
-            changes = one.store.replace(self._api.objects(one.resource))
-            one.seen = len(self._api.collection(one.resource).log)
-            self._notify(one, changes)
+        for followed in self._followed.values():
+            changes = followed.store.replace(self._api.objects(followed.resource))
+            followed.seen = len(self._api.collection(followed.resource).log)
+            self._notify(followed, changes)
 
     def behind(self) -> list[_Followed]:
         """Return the resources that have undelivered events."""
         return [
-            one
-            for one in self._followed.values()
-            if one.seen < len(self._api.collection(one.resource).log)
+            followed
+            for followed in self._followed.values()
+            if followed.seen < len(self._api.collection(followed.resource).log)
         ]
 
-    def deliver(self, one: _Followed) -> None:
+    def deliver(self, followed: _Followed) -> None:
         """Deliver one event to a store."""
-        _, event = self._api.collection(one.resource).log[one.seen]
-        one.seen += 1
+        _, event = self._api.collection(followed.resource).log[followed.seen]
+        followed.seen += 1
         if event.type is WatchEventType.DELETED:
-            change = one.store.remove(key_of(event.object))
+            change = followed.store.remove(key_of(event.object))
         else:
-            change = one.store.put(event.object)
+            change = followed.store.put(event.object)
         if change is not None:
-            self._notify(one, [change])
+            self._notify(followed, [change])
 
-    def _notify(self, one: _Followed, changes: Sequence[Change]) -> None:
+    def _notify(self, followed: _Followed, changes: Sequence[Change]) -> None:
         for change in changes:
-            for handler in one.handlers:
+            for handler in followed.handlers:
                 handler(change)
 
 
@@ -178,7 +178,11 @@ class World:
                 pass
             if between():
                 continue
-            due = [at for one in self.controllers if (at := one.queue.next_due()) is not None]
+            due = [
+                at
+                for controller in self.controllers
+                if (at := controller.queue.next_due()) is not None
+            ]
             if not due or min(due) > self.clock.now + within_s:
                 return
             self.clock.now = max(min(due), self.clock.now)

@@ -14,7 +14,7 @@ import yaml
 from kvstore_kube.kube_api.catalogue import BUILT_IN
 
 OBJECTS = Path(__file__).parents[2] / "conformance" / "kube_answers" / "objects.yaml"
-_PATHS = {(one.api_version, one.kind): one for one in BUILT_IN}
+_PATHS = {(resource.api_version, resource.kind): resource for resource in BUILT_IN}
 _CHOSEN = frozenset(
     {
         *("uid", "creationTimestamp", "resourceVersion", "time", "lastTransitionTime"),
@@ -130,13 +130,13 @@ def masked(value: Any) -> Any:
     causes are removed.
     """
     if isinstance(value, dict):
-        shown = {k: masked(one) for k, one in value.items() if k not in _CHOSEN}
+        shown = {k: masked(child) for k, child in value.items() if k not in _CHOSEN}
         causes = shown.get("causes")
         if isinstance(causes, list):
-            shown["causes"] = [one for at, one in enumerate(causes) if one not in causes[:at]]
+            shown["causes"] = [cause for at, cause in enumerate(causes) if cause not in causes[:at]]
         return shown
     if isinstance(value, list):
-        return [masked(one) for one in value]
+        return [masked(item) for item in value]
     if isinstance(value, str):
         for pattern, shown in _MASKS:
             value = pattern.sub(shown, value)
@@ -149,7 +149,7 @@ def differences(expected: Any, got: Any, path: str = "") -> Iterator[str]:
         for key in expected.keys() | got.keys():
             yield from differences(expected.get(key), got.get(key), f"{path}.{key}")
     elif isinstance(expected, list) and isinstance(got, list) and len(expected) == len(got):
-        for index, (one, other) in enumerate(zip(expected, got, strict=True)):
-            yield from differences(one, other, f"{path}[{index}]")
+        for index, (wanted, other) in enumerate(zip(expected, got, strict=True)):
+            yield from differences(wanted, other, f"{path}[{index}]")
     elif expected != got:
         yield f"{path}: expected {expected!r}, got {got!r}"

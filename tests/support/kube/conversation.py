@@ -70,10 +70,10 @@ def _at(value: Any, path: str) -> Any:
 def _shown(result: Any, kept: dict[str, str]) -> Any:
     """Return a response without the parts that differ between servers or runs."""
     if isinstance(result, dict):
-        named = {name: one for name, one in masked(result).items() if name != "managedFields"}
-        return {name: _shown(one, kept) for name, one in named.items()}
+        named = {name: value for name, value in masked(result).items() if name != "managedFields"}
+        return {name: _shown(value, kept) for name, value in named.items()}
     if isinstance(result, list):
-        return [_shown(one, kept) for one in result]
+        return [_shown(item, kept) for item in result]
     if isinstance(result, str):
         for name, value in kept.items():
             result = result.replace(value, f"${name}")

@@ -33,9 +33,9 @@ def examples() -> JsonObject:
 def resource_of(name: str) -> Resource:
     version = examples()[name].get("version")
     return next(
-        one
-        for one in BUILT_IN
-        if one.plural == name.partition("-")[0] and version in (None, one.version)
+        resource
+        for resource in BUILT_IN
+        if resource.plural == name.partition("-")[0] and version in (None, resource.version)
     )
 
 
@@ -46,7 +46,7 @@ def example(name: str, *changes: Changes, with_status: bool = False) -> JsonObje
     obj.pop("version", None)
     if not with_status:
         obj.pop("status", None)
-    for path, value in (change for one in changes for change in one.items()):
+    for path, value in (change for group in changes for change in group.items()):
         *parents, last = (int(step) if step.isdecimal() else step for step in path.split("."))
         owner: Any = obj
         for step in parents:

@@ -124,7 +124,7 @@ class Guards:
 
     def _make_namespaces(self) -> None:
         namespaces = self._listed["namespaces"]
-        for name, has in itertools.chain(*(one.items() for one in namespaces.values())):
+        for name, has in itertools.chain(*(group.items() for group in namespaces.values())):
             labels = has.get("labels", {})
             self._made("/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
             path = f"/api/v1/namespaces/{name}"

@@ -124,7 +124,7 @@ def is_ready(pod: Any) -> bool:
     """Whether a pod is ready and not terminating."""
     conditions = pod.status.conditions or []
     return pod.metadata.deletion_timestamp is None and any(
-        one.type == "Ready" and one.status == "True" for one in conditions
+        condition.type == "Ready" and condition.status == "True" for condition in conditions
     )
 
 

@@ -159,7 +159,7 @@ def serving(proxy: Proxy) -> Iterator[str]:
 
 def write(path: Path, recorded: list[Recorded]) -> None:
     """Write a recording."""
-    text = "".join(json.dumps(asdict(one)) + "\n" for one in recorded)
+    text = "".join(json.dumps(asdict(exchange)) + "\n" for exchange in recorded)
     path.write_bytes(gzip.compress(text.encode(), 9, mtime=0))
 
 
@@ -182,34 +182,36 @@ class Replay:
         """Close the connection."""
         self._connection.close()
 
-    def differences(self, one: Recorded, known: Container[str] = ()) -> list[str]:
+    def differences(self, recorded: Recorded, known: Container[str] = ()) -> list[str]:
         """Replay a request; return how the response differs, except for `known` differences.
 
         A GET is retried for a while, since the client may have waited for that state with a watch.
         """
-        found = self._differences(one, known)
-        while found and one.method == "GET" and self._retry_budget_s > 0:
+        found = self._differences(recorded, known)
+        while found and recorded.method == "GET" and self._retry_budget_s > 0:
             self._retry_budget_s -= _PAUSE_S
             time.sleep(_PAUSE_S)
-            found = self._differences(one, known)
+            found = self._differences(recorded, known)
         return found
 
-    def _differences(self, one: Recorded, known: Container[str]) -> list[str]:
-        path = self._of_now(one.path.encode()).decode()
-        body = self._of_now(base64.b64decode(one.body))
-        self._connection.request(one.method, path, body or None, one.headers | _AUTHORIZATION)
+    def _differences(self, recorded: Recorded, known: Container[str]) -> list[str]:
+        path = self._of_now(recorded.path.encode()).decode()
+        body = self._of_now(base64.b64decode(recorded.body))
+        self._connection.request(
+            recorded.method, path, body or None, recorded.headers | _AUTHORIZATION
+        )
         response = self._connection.getresponse()
         payload = response.read()
-        found = _object(payload) if one.answer is not None else None
-        self._learn(one.answer, found)
-        then = {"code": one.code, "answer": _normalized(one.answer)}
+        found = _object(payload) if recorded.answer is not None else None
+        self._learn(recorded.answer, found)
+        then = {"code": recorded.code, "answer": _normalized(recorded.answer)}
         last = path.partition("?")[0].rpartition("/")[2]
         return [
             difference
             for difference in differences(
                 then, {"code": response.status, "answer": _normalized(found)}
             )
-            if f"{one.method} {last} {difference.partition(':')[0]}" not in known
+            if f"{recorded.method} {last} {difference.partition(':')[0]}" not in known
         ]
 
     def _of_now(self, text: bytes) -> bytes:
@@ -234,26 +236,27 @@ def _normalized(value: Any) -> Any:
     """Return a response without server-assigned or time-dependent values."""
     if isinstance(value, dict):
         shown = {
-            masked(k): _normalized(masked(one)) for k, one in value.items() if k not in _CHOSEN
+            masked(k): _normalized(masked(child)) for k, child in value.items() if k not in _CHOSEN
         }
         for name, arranged in _ARRANGED.items():
             if shown.get(name):
                 shown[name] = arranged(shown[name])
         return shown
     if isinstance(value, list):
-        return [_normalized(one) for one in value]
+        return [_normalized(item) for item in value]
     return _CELLS.sub("x", value) if isinstance(value, str) else value
 
 
 def of_clients(managed: list[Any]) -> list[Any]:
     """Return managedFields in a stable order, without the flow control manager's entries."""
-    kept = [one for one in managed if not one["manager"].startswith("api-priority")]
+    kept = [entry for entry in managed if not entry["manager"].startswith("api-priority")]
     return sorted(kept, key=json.dumps)
 
 
 def _undescribed(columns: list[Any]) -> list[Any]:
     return [
-        {name: one for name, one in column.items() if name != "description"} for column in columns
+        {name: value for name, value in column.items() if name != "description"}
+        for column in columns
     ]
 
 

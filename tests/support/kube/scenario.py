@@ -48,9 +48,9 @@ def a_claim_keeps_what_a_pod_wrote(cluster: NodesCluster) -> None:
 
         until("the claim is bound", lambda: bool(volume()))
         there = place or str(cluster.directory / "kube" / "volumes" / volume())
-        one = _pod(name, ["sh", "-c", command.format(there)], volumes=volumes)
-        one["spec"]["containers"][0]["volumeMounts"] = [{"name": "notes", "mountPath": there}]
-        core.create_namespaced_pod(NAMESPACE, one)
+        pod = _pod(name, ["sh", "-c", command.format(there)], volumes=volumes)
+        pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "notes", "mountPath": there}]
+        core.create_namespaced_pod(NAMESPACE, pod)
         until(f"{name} is done", lambda name=name: _phase(cluster, name) == "Succeeded")  # type: ignore[misc]
         output = core.read_namespaced_pod_log(name, NAMESPACE)
         core.delete_namespaced_pod(name, NAMESPACE)
@@ -118,7 +118,7 @@ def _dns_resolves_the_service(cluster: NodesCluster, pod: str) -> None:
     question = dns.message.make_query("web.default.svc.cluster.local.", "A")
     where, port = cluster.addresses.dns, dns_port()
     found = dns.query.udp(question, where, port=port, timeout=30)
-    assert [one.to_text() for one in found.answer[0]] == [address]
+    assert [record.to_text() for record in found.answer[0]] == [address]
     if can_mount() and port == DNS_PORT:
         code = "import socket; print(socket.gethostbyname('web'))"
         assert cluster.run(pod, "python3", "-c", code) == (f"{address}\n", 0)
@@ -148,7 +148,9 @@ def _roll_out(cluster: NodesCluster, version: str, victim: str) -> None:
     until(f"version {version} is out, after the end of {victim or 'nothing'}", is_done)
     until("the old pods are gone", lambda: len(cluster.pods("app")) == 3)
     environments = [pod.spec.containers[0].env for pod in cluster.pods("app")]
-    values = {one.value for env in environments for one in env if one.name == "VERSION"}
+    values = {
+        variable.value for env in environments for variable in env if variable.name == "VERSION"
+    }
     assert values == {version}
 
 

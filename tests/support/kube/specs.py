@@ -159,7 +159,7 @@ class Replay:
 
     def _send(self, step: Any) -> tuple[int, list[str], Any]:
         method, _, path = self._ours(step["do"]).partition(" ")
-        headers = {name: self._ours(one) for name, one in step.get("headers", {}).items()}
+        headers = {name: self._ours(value) for name, value in step.get("headers", {}).items()}
         headers = self._headers | {"Content-Type": "application/json"} | headers
         body = self._ours(step.get("body", ""))
         self._connection.request(method, path, body.encode() or None, headers)
@@ -217,15 +217,15 @@ def value_of(text: str) -> Any:
 def _normalized(value: Any) -> Any:
     """Return a response without the parts that differ between any two servers."""
     if isinstance(value, dict):
-        kept = {name: one for name, one in value.items() if name not in _UNLIKE}
-        shown = {name: _normalized(one) for name, one in masked(kept).items()}
+        kept = {name: child for name, child in value.items() if name not in _UNLIKE}
+        shown = {name: _normalized(child) for name, child in masked(kept).items()}
         if managed := shown.get("managedFields"):
             shown["managedFields"] = of_clients(managed)
         if shown.get("kind") == "APIResourceList":  # custom resources are listed in any order
             shown["resources"] = sorted(shown["resources"], key=itemgetter("name"))
         return shown
     if isinstance(value, list):
-        return [_normalized(one) for one in value]
+        return [_normalized(item) for item in value]
     if isinstance(value, str):
         head, errors, details = _TIME.sub("TIME", value).partition("errors:\n")
         return head + errors + "\n".join(sorted(details.split("\n")))  # Go lists them in any order

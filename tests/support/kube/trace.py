@@ -11,8 +11,8 @@ from tests.support.kube.nodes import NAMESPACE, NodesCluster, until
 from tests.support.readme import ROOT, blocks
 
 PAGE = ROOT / "docs/guides/control_plane.md"
-TRACE = next(one.text for one in blocks(PAGE) if one.language == "text")
-CONTROLLER = next(one.text for one in blocks(PAGE) if one.language == "python")
+TRACE = next(block.text for block in blocks(PAGE) if block.language == "text")
+CONTROLLER = next(block.text for block in blocks(PAGE) if block.language == "python")
 NAME = "traced"
 DEPLOYMENT: dict[str, Any] = {
     "metadata": {"name": NAME, "labels": {"app": NAME}},
@@ -92,7 +92,7 @@ def _line(what: str, kind: str, value: Any) -> str:
 def _writer(value: Any) -> str:
     """Return the field manager that wrote the status."""
     fields = value.metadata.managed_fields
-    managers = [one.manager for one in fields if one.subresource == "status"]
+    managers = [entry.manager for entry in fields if entry.subresource == "status"]
     return str(managers[-1]).removeprefix("kube-")
 
 

@@ -53,7 +53,7 @@ class RepairLab(MemberLab):
     def check_replaced(self, host: Host, voters: int = 3) -> Host:
         self.elapse(3.0)
         membership = self.membership
-        (member,) = [one for one, urls in membership.peer_urls.items() if urls == host.urls]
+        (member,) = [member for member, urls in membership.peer_urls.items() if urls == host.urls]
         assert host.id in membership.removed
         assert member in membership.voters
         assert len(membership.voters) == voters

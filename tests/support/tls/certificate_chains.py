@@ -48,7 +48,7 @@ class Issued:
     def files(self, directory: Path, trusted: Sequence["Issued"], crl: bytes = b"") -> TlsFiles:
         """Write the files of a member that has this certificate."""
         directory.mkdir(exist_ok=True)
-        certificate, key, cas, revoked = (directory / one for one in ("pem", "key", "ca", "crl"))
+        certificate, key, cas, revoked = (directory / name for name in ("pem", "key", "ca", "crl"))
         self.pair.write(certificate, key)
         certificate.write_bytes(self.chain)
         cas.write_bytes(b"".join(ca.pem for ca in trusted))
@@ -70,7 +70,9 @@ def issue(
 ) -> Issued:
     """Return a certificate without key identifiers; `names` are common names between slashes."""
     key = key or ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, one) for one in names.split("/")])
+    subject = x509.Name(
+        [x509.NameAttribute(NameOID.COMMON_NAME, name) for name in names.split("/")]
+    )
     now = datetime.datetime.now(datetime.UTC)
     builder = x509.CertificateBuilder(
         issuer_name=by.pair.certificate.subject if by else subject,

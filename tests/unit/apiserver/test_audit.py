@@ -45,7 +45,9 @@ def policy(*rules: dict[str, Any], **fields: Any) -> Policy:
 )
 def test_a_rule_selects_requests(rule: dict[str, Any], matched: list[Action]) -> None:
     decide = policy({"level": "Metadata", **rule}).decide
-    assert [one for one in (LOG, NODES, HEALTH) if decide(BOB, one).level != "None"] == matched
+    assert [
+        request for request in (LOG, NODES, HEALTH) if decide(BOB, request).level != "None"
+    ] == matched
 
 
 def test_the_first_rule_decides_and_inherits_the_omissions() -> None:
@@ -99,7 +101,7 @@ def test_rotation_keeps_the_newest_logs(
         clock.now += 2 * 86_400 * (number == 3)
         file.write(b"%d\n" % number)
     file.close()
-    old = [gzip.decompress(one.read_bytes()) for one in sorted(tmp_path.glob("audit-*.log.gz"))]
+    old = [gzip.decompress(file.read_bytes()) for file in sorted(tmp_path.glob("audit-*.log.gz"))]
     assert b"".join([*old, (tmp_path / "audit.log").read_bytes()]).replace(b"\n", b"") == kept
-    assert {one.stat().st_mode & 0o777 for one in tmp_path.iterdir() if one != other} == {0o600}
+    assert {file.stat().st_mode & 0o777 for file in tmp_path.iterdir() if file != other} == {0o600}
     assert other.exists()

@@ -29,7 +29,7 @@ def test_changing_one_crd_does_not_rebuild_the_schemas_of_others() -> None:
     def served_after(plural: str, **version: Any) -> list[Any]:
         rights.put(f"{PREFIX}/{plural}", definition(plural, **version))
         asyncio.run(custom.refresh())
-        return [context.resources.find("x.example", "v1", one) for one in ("first", "second")]
+        return [context.resources.find("x.example", "v1", plural) for plural in ("first", "second")]
 
     served_after("first")
     first, second = served_after("second")
@@ -50,7 +50,7 @@ def test_watches_end_when_the_spec_of_their_crd_changes() -> None:
         watchers = [context.cache.watch(prefix, after=None) for prefix in prefixes]
         rights.put(f"{PREFIX}/first", changed)
         asyncio.run(custom.refresh())
-        return [one is not None and one.has_ended for one in watchers]
+        return [watcher is not None and watcher.has_ended for watcher in watchers]
 
     first = definition("first")
     assert have_ended_after(first) == [False, False]

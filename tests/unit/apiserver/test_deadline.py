@@ -28,8 +28,8 @@ PODS = "/api/v1/namespaces/a/pods"
         (f"{PODS}/log", {}, 60),
         (PODS, {"watch": "1", "timeout": "nonsense"}, None),
         *(
-            (f"{PODS}/p/{one}", {}, None)
-            for one in ("log", "exec", "attach", "portforward", "proxy")
+            (f"{PODS}/p/{subresource}", {}, None)
+            for subresource in ("log", "exec", "attach", "portforward", "proxy")
         ),
     ],
 )

@@ -72,7 +72,7 @@ def test_a_seed_decides_which_requests_are_hit() -> None:
 
 
 def test_the_command_line_offers_every_kind_and_field() -> None:
-    parameters = {one.name: one for one in add.params}
+    parameters = {parameter.name: parameter for parameter in add.params}
     assert list(parameters["kind"].type.choices) == list(fault_rules.KINDS)
     assert parameters.keys() - {"kubeconfig"} == set(Spec.__struct_fields__)
 
@@ -82,7 +82,9 @@ def found(states: list[dict[str, Any]], client: Client = BOB) -> list[tuple[list
     for revision, state in enumerate(states):
         obj = {"metadata": {"resourceVersion": str(revision)}, **state}
         seen.written(TARGET, client, obj, is_create=not revision)
-    return [(one["fields"], one["count"]) for loop in seen.found(3) for one in loop["writers"]]
+    return [
+        (writer["fields"], writer["count"]) for loop in seen.found(3) for writer in loop["writers"]
+    ]
 
 
 def test_only_the_same_change_again_and_again_is_a_loop() -> None:

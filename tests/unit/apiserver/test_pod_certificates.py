@@ -31,7 +31,7 @@ SPEC = {
     "signerName": "a.io/s",
     "maxExpirationSeconds": 2 * HOUR,
     "stubPKCS10Request": base64.b64encode(STUB).decode(),
-} | {f"{one}{part}": "a" for one in ("pod", "serviceAccount", "node") for part in ("Name", "UID")}
+} | {f"{kind}{part}": "a" for kind in ("pod", "serviceAccount", "node") for part in ("Name", "UID")}
 
 
 def call(plural: str, user: User = LOOPBACK_USER) -> RegistryCall:
@@ -43,7 +43,7 @@ def call(plural: str, user: User = LOOPBACK_USER) -> RegistryCall:
 def certificate(
     start: int = NOW, end: int = NOW + HOUR, key: Ed25519PrivateKey = KEY, *, is_ca: bool = False
 ) -> str:
-    first, last = (datetime.fromtimestamp(one, UTC) for one in (start, end))
+    first, last = (datetime.fromtimestamp(moment, UTC) for moment in (start, end))
     builder = x509.CertificateBuilder(NAME, NAME, key.public_key(), 1, first, last)
     builder = builder.add_extension(x509.BasicConstraints(is_ca, None), critical=True)
     return builder.sign(KEY, None).public_bytes(Encoding.PEM).decode()
@@ -61,11 +61,11 @@ def issued(start: int = NOW, end: int = NOW + HOUR, key: Ed25519PrivateKey = KEY
 
 
 async def decision_errors(status: Any, before: Any = None, user: User = LOOPBACK_USER) -> str:
-    one = call("podcertificaterequests", user)
-    strategy = strategy_of(one.resource)
-    assert await strategy.create_errors(one, {"spec": SPEC}) == []
+    made = call("podcertificaterequests", user)
+    strategy = strategy_of(made.resource)
+    assert await strategy.create_errors(made, {"spec": SPEC}) == []
     new, old = ({"spec": SPEC, "status": side or {}} for side in (status, before))
-    return aggregate(await strategy.update_errors(one, new, old))
+    return aggregate(await strategy.update_errors(made, new, old))
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ async def decision_errors(status: Any, before: Any = None, user: User = LOOPBACK
         (issued() | {"certificateChain": "text"}, "must contain at least one certificate"),
         (issued() | {"conditions": []}, "status is immutable unless transitioning"),
     ],
-    ids=lambda one: one if isinstance(one, str) else "",
+    ids=lambda value: value if isinstance(value, str) else "",
 )
 async def test_an_issued_certificate_fits_its_request(status: Any, problem: str) -> None:
     assert problem in await decision_errors(status)
@@ -103,16 +103,16 @@ async def test_only_the_signer_decides_and_only_once() -> None:
     ids=["valid", "name", "leaf", "twice", "empty"],
 )
 async def test_a_bundle_has_distinct_authorities(name: str, anchors: str, problem: str) -> None:
-    one = call("clustertrustbundles")
+    made = call("clustertrustbundles")
     bundle = {"metadata": {"name": name}, "spec": {"signerName": "a.io/s", "trustBundle": anchors}}
-    assert problem in aggregate(await strategy_of(one.resource).create_errors(one, bundle))
+    assert problem in aggregate(await strategy_of(made.resource).create_errors(made, bundle))
 
 
 async def test_a_bundle_for_a_signer_needs_the_right_to_attest() -> None:
-    one = call("clustertrustbundles", User("eve", ()))
-    attributes = one.attributes(Operation.CREATE, {"spec": {"signerName": "a.io/s"}})
+    made = call("clustertrustbundles", User("eve", ()))
+    attributes = made.attributes(Operation.CREATE, {"spec": {"signerName": "a.io/s"}})
     with pytest.raises(ApiError, match="not permitted to attest"):
-        await CertificateRequests(one.context.rbac).validate(attributes)
+        await CertificateRequests(made.context.rbac).validate(attributes)
 
 
 MOUNTS = [{"projected": {"sources": [{"podCertificate": {"signerName": "a.io/s"}}]}}]
@@ -144,7 +144,7 @@ async def test_a_node_requests_only_what_its_pods_mount(asked: Any, pod: Any, pr
     verbs = ["request-serviceaccounts-podcertificate-signer"]
     rights.role("r", {"verbs": verbs, "apiGroups": ["*"], "resources": ["granted.io:s"]})
     rights.bind("r", {"kind": "Group", "name": "system:nodes"})
-    one = call("podcertificaterequests", user)
-    attributes = replace(one.attributes(Operation.CREATE, {"spec": SPEC | asked}), namespace="n")
+    made = call("podcertificaterequests", user)
+    attributes = replace(made.attributes(Operation.CREATE, {"spec": SPEC | asked}), namespace="n")
     with pytest.raises(ApiError, match=problem) if problem else nullcontext():
         await NodeCertificateRequests(context, rights.rbac).validate(attributes)

@@ -13,7 +13,7 @@ def test_match_label_keys_are_merged_into_affinity_selectors() -> None:
     """Schedulers only read the selectors."""
     wish = {"weight": 1, "podAffinityTerm": term(mismatchLabelKeys=["release"])}
     silent = {"topologyKey": "zone", "matchLabelKeys": ["release"]}
-    one = pod(
+    admitted = pod(
         "p",
         labels={"app": "web", "release": "2"},
         affinity={
@@ -26,8 +26,8 @@ def test_match_label_keys_are_merged_into_affinity_selectors() -> None:
             }
         },
     )
-    compare_label_keys(one)
-    affinity = one["spec"]["affinity"]["podAntiAffinity"]
+    compare_label_keys(admitted)
+    affinity = admitted["spec"]["affinity"]["podAntiAffinity"]
     required, nothing = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
     (preferred,) = affinity["preferredDuringSchedulingIgnoredDuringExecution"]
     release = {"key": "release", "values": ["2"]}

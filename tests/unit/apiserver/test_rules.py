@@ -51,4 +51,4 @@ async def test_a_large_object_is_validated_in_a_thread(
         widgets, widget | {"text": "b" * length}, widget | {"text": ""}, subresource=""
     )
     assert [len(fits), len(broken)] == [0, 1]
-    assert [one is not threading.main_thread() for one in threads] == [is_aside] * 2
+    assert [thread is not threading.main_thread() for thread in threads] == [is_aside] * 2

@@ -72,7 +72,7 @@ def test_a_value_that_cannot_be_decoded_does_not_stop_the_repair(
         await context.store.create(context.key(SERVICES, "default", "web"), b"k8s\0")
         async with asyncio.TaskGroup() as tasks:
             running = [
-                tasks.create_task(one.run()) for one in (context.cache, ServiceRepair(context))
+                tasks.create_task(part.run()) for part in (context.cache, ServiceRepair(context))
             ]
             await asyncio.sleep(2.5 * ROUND_S)
             for task in running:

@@ -39,7 +39,7 @@ def test_keys_that_are_not_utf_8_are_skipped() -> None:
         for key in (b"/r/a\xfe", b"/r/a\xff", b"/r/b", b"/r/\xff"):
             await client.put(key, "v")
         page = await store.list("/r/", "/r0", limit=1)
-        assert [one.key for one in page.items] == ["/r/b"]
+        assert [entry.key for entry in page.items] == ["/r/b"]
         last = await store.list("/r/b\0", "/r0", limit=1)
         assert (last.items, last.remaining) == ((), 0)
         async with store.watch("/r/", start_revision=1) as watch:

@@ -66,7 +66,7 @@ def test_a_cluster_without_a_record_gets_new_defaults_in_all_copies_of_a_templat
         },
         TEMPLATE: {"template": {"spec": {"hostnameOverride": "of-1-34"}}},
     }
-    store = FakeStore({key: json.dumps(one).encode() for key, one in objects.items()})
+    store = FakeStore({key: json.dumps(obj).encode() for key, obj in objects.items()})
     store[NAMESPACE] = b"{}"
     assert store.start() == 33
     owner, revision, later = (json.loads(store[key]) for key in objects)

@@ -61,7 +61,7 @@ def test_a_range_yields_the_existing_keys_in_order(
 ) -> None:
     cache, model, _ = filled(steps)
     wanted = sorted((key, at) for key, at in model.items() if key.startswith(prefix))
-    assert [(one.key, one.revision) for one in cache.range(prefix)] == wanted
+    assert [(entry.key, entry.revision) for entry in cache.range(prefix)] == wanted
     assert cache.count(prefix) == len(wanted)
 
 
@@ -74,7 +74,7 @@ def test_a_watch_in_the_window_receives_every_later_change_once(
     watcher = cache.watch(prefix, after=after)
     assert watcher is not None
     cache._apply(batch(99, change(99, f"{prefix}new", is_delete=False)))
-    received = [(one.revision, one.entry.key) for one in asyncio.run(watcher.take(0))]
+    received = [(event.revision, event.entry.key) for event in asyncio.run(watcher.take(0))]
     wanted = [(at, key) for at, key in happened if key.startswith(prefix) and at > after]
     assert received == [*wanted, (99, f"{prefix}new")]
 
@@ -85,7 +85,7 @@ def test_a_watch_from_before_the_window_is_refused(monkeypatch: pytest.MonkeyPat
     assert cache.watch("/r/a/", after=3) is None
     watcher = cache.watch("/r/a/", after=4)
     assert watcher is not None
-    assert [one.revision for one in asyncio.run(watcher.take(0))] == [5, 6, 7]
+    assert [event.revision for event in asyncio.run(watcher.take(0))] == [5, 6, 7]
 
 
 def test_a_slow_watcher_is_terminated_and_removed(
@@ -170,7 +170,7 @@ def test_an_indexed_watcher_receives_changes_that_have_or_had_its_value(
         before[name] = node
     cache.unwatch(watcher)
     cache._apply(batch(99, change(99, "/r/a/x", is_delete=True)))
-    assert [one.revision for one in asyncio.run(watcher.take(0))] == wanted
+    assert [event.revision for event in asyncio.run(watcher.take(0))] == wanted
 
 
 def one_change(revision: int) -> Change:
@@ -192,10 +192,10 @@ async def test_changes_are_sent_directly_until_one_has_to_be_queued() -> None:
     await asyncio.sleep(0)
     for revision in range(2, 7):
         watcher.offer(one_change(revision))
-    assert [one.revision for one in await taking] == [4, 5, 6]
+    assert [event.revision for event in await taking] == [4, 5, 6]
     assert sent == [2, 3]
     watcher.offer(one_change(7))  # no reader is waiting, so it is queued
-    assert [one.revision for one in await watcher.take(0, send)] == [7]
+    assert [event.revision for event in await watcher.take(0, send)] == [7]
 
 
 async def test_a_change_that_arrives_at_the_timeout_is_returned() -> None:
@@ -206,7 +206,7 @@ async def test_a_change_that_arrives_at_the_timeout_is_returned() -> None:
     await asyncio.sleep(0)  # its timeout has fired, but it has not resumed yet
     assert not taking.done()
     watcher.offer(one_change(2))
-    assert [one.revision for one in await taking] == [2]
+    assert [event.revision for event in await taking] == [2]
 
 
 async def test_progress_is_requested_later_if_it_may_overtake_events() -> None:

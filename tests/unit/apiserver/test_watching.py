@@ -66,8 +66,8 @@ async def watch_changes(cache: WatchCache, clients: Sequence[Client], *batches: 
         await asyncio.sleep(0)
     for batch in batches:
         cache._apply(batch)
-    for one in reading:
-        one.cancel()
+    for task in reading:
+        task.cancel()
     await asyncio.gather(*reading, return_exceptions=True)
 
 

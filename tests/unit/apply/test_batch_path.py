@@ -100,7 +100,7 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
             pass
         result = applying.commit()
         view = machine.store.peek()
-        outcomes = [with_body(one, view) for one in joined(result.batches[0][1])]
+        outcomes = [with_body(outcome, view) for outcome in joined(result.batches[0][1])]
         view.close()
         seen.append((outcomes, with_previous(result.changes), result.counts))
     return seen
@@ -175,7 +175,9 @@ RUNS = st.one_of(
         IDENTITIES,
         st.one_of(st.lists(SIMPLE_PUTS, max_size=3), st.lists(REQUESTS, max_size=3)),
     ),
-    st.one_of(AUTH_CHANGES.map(lambda step: [by(ROOT, step)]), SIMPLE_PUTS.map(lambda one: [one])),
+    st.one_of(
+        AUTH_CHANGES.map(lambda step: [by(ROOT, step)]), SIMPLE_PUTS.map(lambda step: [step])
+    ),
 )
 
 
@@ -200,8 +202,8 @@ def test_each_part_of_a_plan_needs_the_same_permission_as_on_the_slow_path(key: 
     ]
     txns = [
         rpc_pb2.TxnRequest(compare=[{"key": key}], success=[put]),
-        *(rpc_pb2.TxnRequest(success=[one]) for one in operations),
-        *(rpc_pb2.TxnRequest(success=[put], failure=[one]) for one in operations),
+        *(rpc_pb2.TxnRequest(success=[operation]) for operation in operations),
+        *(rpc_pb2.TxnRequest(success=[put], failure=[operation]) for operation in operations),
     ]
     leased = step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=b"leased", lease=GRANTED))
     simple = step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=key, value=b"x"))
@@ -344,7 +346,9 @@ def test_reads_beyond_the_budget_of_an_apply_transaction_are_deferred() -> None:
     entry = encode_entry([batch_of(BatchId(MemberId(7), 1, 1), batch)])
     list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
 
-    replies = [one for one in joined(applying.commit().batches[0][1]) if isinstance(one, Reply)]
+    replies = [
+        outcome for outcome in joined(applying.commit().batches[0][1]) if isinstance(outcome, Reply)
+    ]
 
     assert [bool(reply.parts) for reply in replies] == [False] * 6 + [True] * 3
     view = machine.store.peek()

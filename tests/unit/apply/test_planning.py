@@ -134,7 +134,7 @@ def test_a_put_has_the_quota_cost_of_a_transaction_that_holds_it(put: rpc_pb2.Pu
 
 def reads_of(*keys: bytes, serializable: bool = False) -> list[rpc_pb2.RequestOp]:
     ranges = [rpc_pb2.RangeRequest(key=key, serializable=serializable) for key in keys]
-    return [rpc_pb2.RequestOp(request_range=one) for one in ranges]
+    return [rpc_pb2.RequestOp(request_range=request) for request in ranges]
 
 
 @pytest.mark.parametrize(

@@ -43,9 +43,9 @@ def apply(request: TxnRequest, *, is_awaited: bool) -> tuple[Outcome, Work, int]
 
 def test_nothing_is_read_for_a_response_without_a_waiting_client() -> None:
     everything = RequestOp(request_range=RangeRequest(key=b"k", range_end=b"l"))
-    one = RequestOp(request_range=RangeRequest(key=b"k01"))
+    single = RequestOp(request_range=RangeRequest(key=b"k01"))
     delete = DeleteRangeRequest(key=b"k10", range_end=b"l", prev_kv=True)
-    request = TxnRequest(success=[PUT, everything, one, RequestOp(request_delete_range=delete)])
+    request = TxnRequest(success=[PUT, everything, single, RequestOp(request_delete_range=delete)])
 
     outcome, work, crc = apply(request, is_awaited=False)
 

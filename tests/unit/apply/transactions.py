@@ -55,7 +55,11 @@ def changed_key(operation: rpc_pb2.RequestOp) -> bytes:
 def changing_each_key_once(branch: list[rpc_pb2.RequestOp]) -> list[rpc_pb2.RequestOp]:
     """Drop repeated changes of a key, which validation would refuse."""
     first = {changed_key(operation): operation for operation in reversed(branch)}
-    return [one for one in branch if not changed_key(one) or first[changed_key(one)] is one]
+    return [
+        operation
+        for operation in branch
+        if not changed_key(operation) or first[changed_key(operation)] is operation
+    ]
 
 
 BRANCHES = st.lists(OPERATIONS, max_size=4).map(changing_each_key_once)
@@ -70,7 +74,9 @@ def planned(draw: st.DrawFn) -> rpc_pb2.TxnRequest:
         failure=draw(BRANCHES),
     )
     if draw(st.booleans()):  # the failure branch that Kubernetes sends, or a variant of it
-        reads = [rpc_pb2.RequestOp(request_range={"key": one.key}) for one in request.compare]
+        reads = [
+            rpc_pb2.RequestOp(request_range={"key": compare.key}) for compare in request.compare
+        ]
         place = draw(st.integers(0, 2 * len(reads)))
         reads[place : place + draw(st.integers(0, 1))] = draw(st.lists(OPERATIONS, max_size=1))
         del request.failure[:]

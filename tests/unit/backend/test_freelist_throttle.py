@@ -47,12 +47,12 @@ class Filled:
     def free(self) -> tuple[int, int]:
         """Return the number of reusable free pages, and the number of all free pages."""
         path = self.backend.directory / DATA_FILE
-        meta = max(read_metas(path), key=lambda one: one.txn_id)
+        meta = max(read_metas(path), key=lambda meta: meta.txn_id)
         oldest = min(self.pins)
         with path.open("rb") as file:
             lists = list(free_lists(file.fileno(), meta))
-            assert [one.txn_id for one in lists] == sorted(one.txn_id for one in lists)
-            in_reach = sum(one.pages for one in lists if one.txn_id < oldest)
+            assert [freed.txn_id for freed in lists] == sorted(freed.txn_id for freed in lists)
+            in_reach = sum(freed.pages for freed in lists if freed.txn_id < oldest)
             return in_reach, len(free_pages(file.fileno(), meta))
 
 

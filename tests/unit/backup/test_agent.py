@@ -83,7 +83,13 @@ def test_retries_repeat_one_piece_and_the_backlog_follows_in_small_ones() -> Non
     assert len([name for name in lab.target.stored.keys() - before if "/changes/" in name]) == 1
     lab.target.fault = ""
     lab.elapse(6.0)
-    assert max(one.end.index - one.first + 1 for one in listings(lab.target)[0].all_changes()) == 5
+    assert (
+        max(
+            changes.end.index - changes.first + 1
+            for changes in listings(lab.target)[0].all_changes()
+        )
+        == 5
+    )
     assert restored(lab.archive).store.revision == 41
 
 

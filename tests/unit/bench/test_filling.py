@@ -18,5 +18,5 @@ def test_every_key_is_put_once_and_no_request_is_too_large(name: str) -> None:
         assert isinstance(request, rpc_pb2.TxnRequest)
         assert request.success
         assert len(call.body) < TXN_BYTES + 5000
-        found += [one.request_put.key for one in request.success]
+        found += [operation.request_put.key for operation in request.success]
     assert found == [workload.key(number) for number in range(1234)]

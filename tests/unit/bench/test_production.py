@@ -72,7 +72,7 @@ def test_a_row_has_the_median_and_the_range_of_the_rounds_ratios(tmp_path: Path)
 def test_a_goal_is_met_only_in_all_rounds_and_at_the_full_rate(
     tmp_path: Path, ours: list[tuple[int, float]], verdict: str
 ) -> None:
-    pairs = [(measured(200, 100), measured(*one)) for one in ours]
+    pairs = [(measured(200, 100), measured(*figures)) for figures in ours]
     results, row = results_of(tmp_path, {rounds.MIX_200: pairs}), ROWS["cpu-200"]
     assert row.verdict(results) == verdict
     assert bool(missed_goals(results, [row])) == (verdict != "met")
@@ -134,7 +134,7 @@ def test_a_soak_reports_steady_growth_but_not_a_warm_up_or_a_spike(name: str) ->
 
 def test_the_intervals_of_a_soak_cover_every_tick_once() -> None:
     samples = [sample(cpu_s=number, is_last=number == 5) for number in range(6)]
-    found = [[one.cpu_s for one in interval] for interval in soak.intervals(samples, 2)]
+    found = [[sample.cpu_s for sample in interval] for interval in soak.intervals(samples, 2)]
     assert found == [[0, 1, 2], [2, 3, 4], [4, 5]]
     assert [soak.interval_s(seconds) for seconds in (6, 60, 1500, 3600)] == [1, 10, 20, 60]
 

@@ -50,7 +50,7 @@ def test_p99_is_computed_over_all_rounds(tmp_path: Path) -> None:
     file = results_file(tmp_path)
     rounds = [counted([1000] * 950 + [1_000_000] * slow) for slow in (50, 0, 0)]
     lines = [json.loads(line) for line in file.read_text().splitlines()]
-    text = [json.dumps(line | {"latencies": one}) for one in rounds for line in lines]
+    text = [json.dumps(line | {"latencies": latencies}) for latencies in rounds for line in lines]
     file.write_text("\n".join(text))
     cell, results = ("put", 256), load_results(file)
     assert results.of(cell, OURS)["p99_ms"] == pytest.approx(1000, rel=0.02)

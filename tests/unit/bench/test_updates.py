@@ -24,8 +24,9 @@ class Store:
         request = request_of(call)
         assert isinstance(request, rpc_pb2.TxnRequest)
         equal = [
-            self.revisions.get(one.key, 7) == one.mod_revision and one.HasField("mod_revision")
-            for one in request.compare
+            self.revisions.get(compare.key, 7) == compare.mod_revision
+            and compare.HasField("mod_revision")
+            for compare in request.compare
         ]
         response = rpc_pb2.TxnResponse(succeeded=all(equal))
         if response.succeeded:

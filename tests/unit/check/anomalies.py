@@ -458,9 +458,9 @@ def stale_register(random: Random, history: History) -> History | None:
         (index, place, old)
         for index, place, key, _ in _reads(history)
         if len(history.operations[index].fields["ops"]) == 1
-        for (one, k1, old), (other, k2, _) in permutations(written, 2)
+        for (earlier, k1, old), (other, k2, _) in permutations(written, 2)
         if k1 == k2 == key
-        and one.returned < other.invoked
+        and earlier.returned < other.invoked
         and other.returned < history.operations[index].invoked
     ]
     if not places:

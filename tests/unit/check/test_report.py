@@ -63,7 +63,7 @@ def test_without_any_revisions_other_writers_may_explain_a_compare() -> None:
     assert check(tried).verdict is Verdict.HOLDS
     backward = history(*compared(0, 0), *compared(90, 1), *compared(57, 2))
     assert check(backward).verdict is Verdict.VIOLATED
-    many = history(*(one for n in range(300) for one in compared(7 * n, n)))
+    many = history(*(operation for n in range(300) for operation in compared(7 * n, n)))
     assert check(many, budget=Budget(steps=5000)).verdict is not Verdict.VIOLATED
 
 

@@ -176,9 +176,9 @@ def test_a_previous_value_may_be_gone_after_a_compaction() -> None:
 
 def test_without_a_replay_watches_are_compared_with_each_other() -> None:
     whole = Watch(name="w", client="b", key="\0", range_end="\0", start_revision=2)
-    one = replace(whole, responses=(response(*ALL),))
+    complete = replace(whole, responses=(response(*ALL),))
     other = replace(whole, name="v", responses=(response(*ALL[:2], *ALL[3:]),))
-    assert "Reliable" in broken(History(watches=(one, other), is_complete=False))
+    assert "Reliable" in broken(History(watches=(complete, other), is_complete=False))
 
 
 def test_an_acknowledged_put_must_be_reported_even_without_a_replay() -> None:

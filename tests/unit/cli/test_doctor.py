@@ -32,7 +32,7 @@ GOOD = MemberReport(endpoint="a:1", raft_index=9, used_bytes=1, quota_bytes=10)
 
 
 def bad(found: Sequence[Finding]) -> list[str]:
-    return [one.check for one in found if one.grade is Grade.BAD]
+    return [finding.check for finding in found if finding.grade is Grade.BAD]
 
 
 @pytest.mark.parametrize(
@@ -89,15 +89,15 @@ def test_healthy_members_have_no_bad_findings() -> None:
 def test_each_member_problem_is_reported(member: MemberReport, check: str) -> None:
     found = findings.members([GOOD, member])
     assert bad(found) == [check]
-    assert all(one.fix for one in found if one.grade is Grade.BAD)
+    assert all(finding.fix for finding in found if finding.grade is Grade.BAD)
 
 
 @pytest.mark.slow
 def test_the_machine_checks_are_reported_as_json() -> None:
     ended = CliRunner().invoke(doctor, ["--no-members", "--json"])
     found = json.loads(ended.stdout)
-    assert [one["check"] for one in found] == ["disk", "space", "loop", "clock", "files"]
-    assert ended.exit_code == any(one["grade"] == "bad" for one in found)
+    assert [finding["check"] for finding in found] == ["disk", "space", "loop", "clock", "files"]
+    assert ended.exit_code == any(finding["grade"] == "bad" for finding in found)
 
 
 @pytest.mark.slow
@@ -164,7 +164,7 @@ def test_the_cluster_version_is_compared_with_what_the_members_support(
 ) -> None:
     members = tuple(zip("ab", supported, strict=True))
     seen = MemberReport(endpoint="a:1", cluster_version=version, versions_supported=members)
-    (found,) = [one for one in findings.members([GOOD, seen]) if one.check == "version"]
+    (found,) = [finding for finding in findings.members([GOOD, seen]) if finding.check == "version"]
     assert found.grade is grade
     assert words in found.text
 
@@ -176,8 +176,8 @@ def test_a_repair_is_reported_once_and_is_bad_while_it_waits() -> None:
         'kvstore_member_repair{member="b2",state="catching_up"} 1.0\n'
     )
     report = MemberReport(endpoint="a:1", repairs=findings.repairs_in(metrics))
-    found = [one for one in findings.members([report, report]) if one.check == "repair"]
-    assert [(one.grade, one.text.split()[1]) for one in found] == [
+    found = [finding for finding in findings.members([report, report]) if finding.check == "repair"]
+    assert [(finding.grade, finding.text.split()[1]) for finding in found] == [
         (Grade.BAD, "a1"),
         (Grade.NOTE, "b2"),
     ]
@@ -189,9 +189,9 @@ def test_files_that_repairs_set_aside_are_reported(tmp_path: Path, copies: int, 
     for number in range(copies):
         (tmp_path / "member" / "set-aside" / str(number)).mkdir(parents=True)
     result = CliRunner().invoke(doctor, ["--no-members", "--json", "--data-dir", str(tmp_path)])
-    assert [one["grade"] for one in json.loads(result.stdout) if one["check"] == "repair"] == [
-        grade
-    ]
+    assert [
+        finding["grade"] for finding in json.loads(result.stdout) if finding["check"] == "repair"
+    ] == [grade]
 
 
 def test_a_keyspace_that_is_marked_as_damaged_is_bad(tmp_path: Path) -> None:
@@ -212,7 +212,7 @@ def test_a_member_without_a_leader_is_diagnosed_though_the_login_fails(
     monkeypatch.setattr(Session, "exchange", exchange)
     monkeypatch.setattr(command, "_metrics", lambda *_: metrics)
     report = command._probe(Session(settings_from({"endpoints": "a:1"})), "a:1")
-    assert [one.text for one in findings.members([report])] == [
+    assert [finding.text for finding in findings.members([report])] == [
         "a:1 has no leader",
         "member a1 has lost its data, and waits to be replaced",
     ]
@@ -266,6 +266,6 @@ def test_the_backup_is_graded(metrics: list[str], expected: list[tuple[Grade, st
         MemberReport(endpoint=f"m{number}", backup=findings.backup_in(text))
         for number, text in enumerate(metrics)
     ]
-    found = [one for one in findings.members(seen) if one.check == "backup"]
-    for one, (grade, words) in zip(found, expected, strict=True):
-        assert (one.grade, words in one.text) == (grade, True), one
+    found = [finding for finding in findings.members(seen) if finding.check == "backup"]
+    for finding, (grade, words) in zip(found, expected, strict=True):
+        assert (finding.grade, words in finding.text) == (grade, True), finding

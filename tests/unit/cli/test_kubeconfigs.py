@@ -53,7 +53,7 @@ def run_command(directory: Path, *flags: str, code: int = 0) -> str:
 
 
 def names(path: Path, section: str) -> list[str]:
-    return [one["name"] for one in yaml.safe_load(path.read_bytes())[section]]
+    return [entry["name"] for entry in yaml.safe_load(path.read_bytes())[section]]
 
 
 def test_merge_then_remove_restores_the_file(own: Path, tmp_path: Path) -> None:

@@ -193,7 +193,7 @@ def test_a_malformed_endpoint_is_rejected(text: str) -> None:
 
 
 def test_blanks_in_a_list_of_endpoints_are_ignored() -> None:
-    parsed = [Endpoint.parse(one, tls=False) for one in split_endpoints("a:1, b:2 ,, ")]
+    parsed = [Endpoint.parse(text, tls=False) for text in split_endpoints("a:1, b:2 ,, ")]
     assert [endpoint.target for endpoint in parsed] == ["a:1", "b:2"]
 
 

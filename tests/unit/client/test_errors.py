@@ -23,7 +23,9 @@ def instance_of(kind: type[KvstoreError]) -> KvstoreError:
     if not inspect.isfunction(kind.__init__):
         return kind("text")
     parameters = inspect.signature(kind).parameters.values()
-    return kind(**{one.name: ARGUMENTS.get(one.annotation, 7) for one in parameters})
+    return kind(
+        **{parameter.name: ARGUMENTS.get(parameter.annotation, 7) for parameter in parameters}
+    )
 
 
 @pytest.mark.parametrize("kind", sorted(CLASSES, key=str), ids=lambda kind: kind.__name__)

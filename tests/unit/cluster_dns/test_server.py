@@ -56,16 +56,18 @@ ZONE = zone_of(SERVICES, SLICES, DOMAIN)
 
 @pytest.fixture
 async def server() -> AsyncIterator[DnsServer]:
-    one = DnsServer(lambda: ZONE, address="127.0.0.1", port=0)
-    await one.start()
-    yield one
-    await one.stop()
+    started = DnsServer(lambda: ZONE, address="127.0.0.1", port=0)
+    await started.start()
+    yield started
+    await started.stop()
 
 
 async def resolve(server: DnsServer, name: str, kind: str) -> tuple[str, list[str]]:
     query = dns.message.make_query(name, kind)
     found = await dns.asyncquery.udp(query, "127.0.0.1", port=server.port, timeout=30)
-    texts = [f"{rrset.name.to_text()} {one.to_text()}" for rrset in found.answer for one in rrset]
+    texts = [
+        f"{rrset.name.to_text()} {record.to_text()}" for rrset in found.answer for record in rrset
+    ]
     return dns.rcode.to_text(found.rcode()), sorted(texts)
 
 
@@ -104,7 +106,7 @@ async def test_records_follow_the_specification(
 ) -> None:
     code, found = await resolve(server, f"{name}.{DOMAIN}", kind)
     assert code == "NOERROR"
-    assert [one.replace(f".{DOMAIN}", "") for one in found] == expected
+    assert [text.replace(f".{DOMAIN}", "") for text in found] == expected
 
 
 async def test_ptr_records_and_the_schema_version_are_served(server: DnsServer) -> None:

@@ -61,9 +61,9 @@ def pruned(value: Any) -> Any:
     """Return `value` without the empty structs that Go writes."""
     if isinstance(value, dict):
         return {
-            key: found for key, one in value.items() if (found := pruned(one)) not in ({}, None)
+            key: found for key, child in value.items() if (found := pruned(child)) not in ({}, None)
         }
-    return [pruned(one) for one in value] if isinstance(value, list) else value
+    return [pruned(item) for item in value] if isinstance(value, list) else value
 
 
 def shown(values: list[bytes]) -> list[list[str]]:
@@ -83,7 +83,7 @@ def stored(kind: Kind, content: dict[str, Any]) -> bytes:
     return sealed(Envelope(kind.api_version, kind.kind, encode(content, schema)))
 
 
-@pytest.mark.parametrize(("kind", "content"), OBJECTS, ids=lambda one: getattr(one, "kind", ""))
+@pytest.mark.parametrize(("kind", "content"), OBJECTS, ids=lambda value: getattr(value, "kind", ""))
 def test_a_stored_object_is_shown_as_it_was_written(kind: Kind, content: dict[str, Any]) -> None:
     ((found, yaml),) = shown([stored(kind, content)])
     expected = {"apiVersion": kind.api_version, "kind": kind.kind, **content}

@@ -110,7 +110,9 @@ class Lab(World):
 
     @property
     def reasons(self) -> dict[str, str]:
-        return {one["reason"]: one["message"] for one in self.status["conditions"]}
+        return {
+            condition["reason"]: condition["message"] for condition in self.status["conditions"]
+        }
 
 
 @pytest.fixture
@@ -216,7 +218,7 @@ def test_a_failing_metric_lets_the_others_scale_only_up(
     lab.metrics["queue"] = items
     assert lab.autoscale(QUEUE, CPU) == replicas
     assert lab.recorder.events[0][1] == "FailedGetExternalMetric"
-    assert [one["type"] for one in lab.status["currentMetrics"]] == ["", "Resource"]
+    assert [metric["type"] for metric in lab.status["currentMetrics"]] == ["", "Resource"]
 
 
 def test_a_missing_request_is_named(lab: Lab) -> None:

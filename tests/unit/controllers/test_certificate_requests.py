@@ -63,7 +63,7 @@ def decided(kind: str) -> JsonObject:
 def status_of(csr: JsonObject, *, decision: str = "Approved") -> JsonObject:
     """Return a CSR's status after it is approved or denied."""
     authority = CertificateAuthority(CA.certificate, CA.key)
-    with World(lambda one: [CertificateSigningController(one, authority)]) as world:
+    with World(lambda environment: [CertificateSigningController(environment, authority)]) as world:
         world.api.put(CERTIFICATE_REQUESTS, csr | {"status": decided(decision)})
         world.settle()
         return dict(world.api.objects(CERTIFICATE_REQUESTS)[0]["status"])
@@ -130,7 +130,7 @@ def test_a_ca_key_must_match_its_certificate() -> None:
     ],
 )
 def test_old_csrs_are_deleted(status: JsonObject, left_s: float | None) -> None:
-    with World(lambda one: [CertificateCleaner(one)]) as world:
+    with World(lambda environment: [CertificateCleaner(environment)]) as world:
         assert timestamp(world.clock.now) == timestamp(1.7e9)
         csr = request("example.com/me", ["any"]) | {"status": status}
         world.api.put(CERTIFICATE_REQUESTS, csr)

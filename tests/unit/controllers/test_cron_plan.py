@@ -48,25 +48,25 @@ def test_an_invalid_schedule_is_rejected(bad: str) -> None:
 
 
 def test_only_the_latest_missed_run_is_started() -> None:
-    one = cron_job("*/10 * * * *")
-    found = due(one, schedule_of(one), now=unix("2026-01-01T00:35:00Z"))
+    cron = cron_job("*/10 * * * *")
+    found = due(cron, schedule_of(cron), now=unix("2026-01-01T00:35:00Z"))
     assert (found.at, found.missed) == (unix("2026-01-01T00:30:00Z"), 3)
     assert found.next_at == unix("2026-01-01T00:40:00Z")
-    one["status"] = {"lastScheduleTime": "2026-01-01T00:30:00Z"}
-    assert due(one, schedule_of(one), now=unix("2026-01-01T00:35:00Z")).at is None
-    long = due(one, schedule_of(one), now=unix("2026-02-01T00:35:00Z"))
+    cron["status"] = {"lastScheduleTime": "2026-01-01T00:30:00Z"}
+    assert due(cron, schedule_of(cron), now=unix("2026-01-01T00:35:00Z")).at is None
+    long = due(cron, schedule_of(cron), now=unix("2026-02-01T00:35:00Z"))
     assert (long.at, long.missed) == (unix("2026-02-01T00:30:00Z"), 101)
 
 
 def test_a_run_past_its_starting_deadline_is_skipped() -> None:
-    one = cron_job("0 * * * *", startingDeadlineSeconds=60)
-    assert due(one, schedule_of(one), now=unix("2026-01-01T01:00:59Z")).at is not None
-    assert due(one, schedule_of(one), now=unix("2026-01-01T01:05:00Z")).at is None
+    cron = cron_job("0 * * * *", startingDeadlineSeconds=60)
+    assert due(cron, schedule_of(cron), now=unix("2026-01-01T01:00:59Z")).at is not None
+    assert due(cron, schedule_of(cron), now=unix("2026-01-01T01:05:00Z")).at is None
 
 
 def test_the_job_name_is_deterministic() -> None:
-    one = cron_job("@hourly", jobTemplate={"spec": {"completions": 2}})
-    made = job_of(one, unix("2026-01-01T01:00:00Z"), UTC)
+    cron = cron_job("@hourly", jobTemplate={"spec": {"completions": 2}})
+    made = job_of(cron, unix("2026-01-01T01:00:00Z"), UTC)
     assert made["metadata"]["name"] == f"tidy-{int(unix('2026-01-01T01:00:00Z')) // 60}"
     stamp = "batch.kubernetes.io/cronjob-scheduled-timestamp"
     assert made["metadata"]["annotations"][stamp] == "2026-01-01T01:00:00Z"

@@ -67,8 +67,8 @@ def owned_pods(world: World, owner: JsonObject, api_version: str, kind: str, cou
             "labels": {"app": "web"},
             "ownerReferences": [reference],
         }
-        one = world.api.put(PODS, {"metadata": metadata, "spec": {"nodeName": "n1"}})
-        set_pod_status(world, one, "Running", ready=True)
+        stored = world.api.put(PODS, {"metadata": metadata, "spec": {"nodeName": "n1"}})
+        set_pod_status(world, stored, "Running", ready=True)
 
 
 @pytest.mark.parametrize("spec", [{"maxUnavailable": 1}, {"minAvailable": "60%"}])

@@ -45,4 +45,4 @@ def test_foreground_deletion_also_deletes_dependents_that_do_not_block() -> None
         world.api.put(REPLICA_SETS, owner)
         world.settle()
         assert world.api.objects(REPLICA_SETS), "the owner still waits"
-        assert [one["metadata"]["name"] for one in world.api.objects(CONFIG_MAPS)] == ["held"]
+        assert [obj["metadata"]["name"] for obj in world.api.objects(CONFIG_MAPS)] == ["held"]

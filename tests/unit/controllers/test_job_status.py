@@ -27,7 +27,7 @@ def test_a_job_that_has_met_its_success_criteria_completes_even_after_its_deadli
 
 def test_a_job_that_fails_while_it_is_suspended_has_a_start_time() -> None:
     status = next_status("jobs-suspended", {"status.failed": 7})
-    assert "Failed" in [one["type"] for one in status["conditions"]]
+    assert "Failed" in [condition["type"] for condition in status["conditions"]]
 
 
 def test_indexes_beyond_reduced_completions_are_dropped() -> None:

@@ -50,7 +50,7 @@ async def test_only_old_requests_are_deleted() -> None:
         await api.create(POD_CERTIFICATE_REQUESTS, {"metadata": {"namespace": "n", "name": name}})
         api.clock.now += REQUEST_KEPT_S - 1
     await settle(PodCertificateCleaner(environment_of(api)))
-    assert [one["metadata"]["name"] for one in api.objects(POD_CERTIFICATE_REQUESTS)] == ["new"]
+    assert [obj["metadata"]["name"] for obj in api.objects(POD_CERTIFICATE_REQUESTS)] == ["new"]
 
 
 async def test_a_new_ca_replaces_the_old_one_and_an_edit_is_undone() -> None:

@@ -9,11 +9,11 @@ from tests.support.controllers.world import World, set_pod_status
 def test_the_oldest_terminated_pods_above_the_threshold_are_deleted() -> None:
     with World(lambda environment: [PodGcController(environment, kept_max=2)]) as world:
         for number, phase in enumerate(["Running", "Failed", "Succeeded", "Succeeded", "Failed"]):
-            one = world.api.put(PODS, pod(f"p{number}", nodeName="n1"))
-            set_pod_status(world, one, phase, ready=False)
+            stored = world.api.put(PODS, pod(f"p{number}", nodeName="n1"))
+            set_pod_status(world, stored, phase, ready=False)
             world.elapse(10)
         world.settle()
-        names = [one["metadata"]["name"] for one in world.api.objects(PODS)]
+        names = [obj["metadata"]["name"] for obj in world.api.objects(PODS)]
         assert names == ["p0", "p3", "p4"]
 
 
@@ -26,9 +26,9 @@ def test_a_terminating_pod_without_a_node_fails_and_is_deleted() -> None:
         (pod("waiting"), {}),
     ]
     with World(lambda environment: [PodGcController(environment)]) as world:
-        for one, metadata in pods:
-            one["metadata"] |= metadata
-            world.api.put(PODS, one | {"status": {"phase": "Pending"}})
+        for obj, metadata in pods:
+            obj["metadata"] |= metadata
+            world.api.put(PODS, obj | {"status": {"phase": "Pending"}})
         world.settle()
-        left = {one["metadata"]["name"]: one["status"]["phase"] for one in world.api.objects(PODS)}
+        left = {obj["metadata"]["name"]: obj["status"]["phase"] for obj in world.api.objects(PODS)}
         assert left == {"bound": "Pending", "held": "Failed", "waiting": "Pending"}

@@ -33,8 +33,11 @@ def pod(number: int, *, ready: bool = True, revision: str = "db-old") -> JsonObj
     }
 
 
-def ended(one: JsonObject, *pods: JsonObject) -> list[int | None]:
-    return [ordinal_of(one, gone) for gone in plan(one, pods, VERSIONS, now=2e9).delete]
+def ended(stateful_set: JsonObject, *pods: JsonObject) -> list[int | None]:
+    return [
+        ordinal_of(stateful_set, gone)
+        for gone in plan(stateful_set, pods, VERSIONS, now=2e9).delete
+    ]
 
 
 def test_a_new_pod_waits_for_its_deleted_claim_to_go() -> None:
@@ -43,11 +46,11 @@ def test_a_new_pod_waits_for_its_deleted_claim_to_go() -> None:
 
 
 def test_a_new_template_reaches_a_broken_pod_of_a_parallel_set() -> None:
-    one = owner("Parallel", 2)
+    stateful_set = owner("Parallel", 2)
     broken = pod(0, ready=False)
-    assert ended(one, broken, pod(1)) == [1]
-    assert ended(one, broken, pod(1, ready=False, revision="db-new")) == []
-    assert ended(one, broken, pod(1, revision="db-new")) == [0]
+    assert ended(stateful_set, broken, pod(1)) == [1]
+    assert ended(stateful_set, broken, pod(1, ready=False, revision="db-new")) == []
+    assert ended(stateful_set, broken, pod(1, revision="db-new")) == [0]
 
 
 @pytest.mark.parametrize(

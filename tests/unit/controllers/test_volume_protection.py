@@ -39,4 +39,4 @@ async def test_only_an_unused_class_is_released() -> None:
         await asyncio.sleep(0)
     running.cancel()
     await asyncio.wait([running])
-    assert [one["metadata"]["name"] for one in api.objects(VOLUME_ATTRIBUTES_CLASSES)] == ["a"]
+    assert [obj["metadata"]["name"] for obj in api.objects(VOLUME_ATTRIBUTES_CLASSES)] == ["a"]

@@ -46,7 +46,7 @@ def test_a_folder_lists_its_direct_children(keys: set[bytes], folder: bytes, beg
 @pytest.mark.slow
 @given(st.sets(NAMES), st.lists(st.builds(KeyRange, NAMES, st.none() | NAMES), max_size=4))
 def test_a_listing_reads_only_the_allowed_ranges(keys: set[bytes], allowed: list[KeyRange]) -> None:
-    readable = sorted(key for key in keys if any(key in one for one in allowed))
+    readable = sorted(key for key in keys if any(key in interval for interval in allowed))
     wanted = [key[: key.find(b"/") + 1] or key for key in readable]
     found = [child.name for child in children(Keys(keys), b"", b"", allowed)]  # type: ignore[arg-type]
     assert found == list(dict.fromkeys(wanted))

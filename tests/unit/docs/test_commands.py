@@ -77,7 +77,7 @@ def usage_error(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
         except click.ClickException as error:
             return error.format_message()
         known = dict(walk(PROGRAMS[name])).values()
-        is_known = all(one in known or isinstance(one, click.Group) for one in found)
+        is_known = all(part in known or isinstance(part, click.Group) for part in found)
         return "" if is_known else "no such command"
 
     return why

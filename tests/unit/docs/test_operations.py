@@ -17,7 +17,9 @@ from tests.support.readme import ROOT, blocks
 
 def unit() -> str:
     (text,) = (
-        one.text for one in blocks(ROOT / "docs/guides/operations.md") if one.language == "ini"
+        block.text
+        for block in blocks(ROOT / "docs/guides/operations.md")
+        if block.language == "ini"
     )
     return text
 

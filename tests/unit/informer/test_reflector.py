@@ -83,7 +83,7 @@ async def test_a_watch_resumes_where_the_last_one_ended() -> None:
     )
     store, received = await follow(api)
     assert api.calls == ["list", "watch 5", "watch 9", "watch 10"]
-    assert [one["metadata"]["name"] for one in store.all()] == ["b"]
+    assert [obj["metadata"]["name"] for obj in store.all()] == ["b"]
     assert len(received) == 3
 
 
@@ -95,7 +95,7 @@ async def test_an_expired_watch_relists_and_reports_missed_changes() -> None:
     )
     store, received = await follow(api)
     assert api.calls == ["list", "watch 5", "list", "watch 9"]
-    assert [one["metadata"]["name"] for one in store.all()] == ["b"]
+    assert [obj["metadata"]["name"] for obj in store.all()] == ["b"]
     gone = [change for change in received if change.new is None]
     assert [change.object["metadata"]["name"] for change in gone] == ["a"]
 

@@ -31,10 +31,10 @@ def test_indexed_lookups_equal_a_full_scan(
     services: list[tuple[str, dict[str, str]]], pods: list[tuple[str, dict[str, str]]]
 ) -> None:
     all_services, all_pods = Store(), Store()
-    for number, one in enumerate(services):
-        all_services.put(_object("service", number, *one))
-    for number, one in enumerate(pods):
-        all_pods.put(_object("pod", number, *one))
+    for number, service in enumerate(services):
+        all_services.put(_object("service", number, *service))
+    for number, pod in enumerate(pods):
+        all_pods.put(_object("pod", number, *pod))
 
     def is_behind(service: dict[str, Any], pod: dict[str, Any]) -> bool:
         is_near = service["metadata"]["namespace"] == pod["metadata"]["namespace"]

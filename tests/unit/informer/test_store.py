@@ -26,7 +26,7 @@ OPERATIONS = st.lists(
 @given(OPERATIONS)
 def test_an_index_equals_a_search_of_all_objects(operations: list[tuple[str, str, str]]) -> None:
     store = Store()
-    store.add_index("color", lambda one: [one["color"]])
+    store.add_index("color", lambda obj: [obj["color"]])
     model: dict[str, JsonObject] = {}
     for version, (operation, name, color) in enumerate(operations):
         value = thing(name, version, color)

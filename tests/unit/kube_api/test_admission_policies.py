@@ -43,10 +43,10 @@ def policy(*validations: dict[str, Any], **spec: Any) -> dict[str, Any]:
     }
 
 
-def verdict(one: dict[str, Any], *, params: Any = None, request: Request = REQUEST) -> Verdict:
+def verdict(checked: dict[str, Any], *, params: Any = None, request: Request = REQUEST) -> Verdict:
     inputs = inputs_of(request, lambda attributes: (attributes["verb"] == "get", ""))
     namespace = {"metadata": {"labels": {"team": "a"}}}
-    return evaluate(one, inputs | {"namespaceObject": namespace, "params": params})
+    return evaluate(checked, inputs | {"namespaceObject": namespace, "params": params})
 
 
 @pytest.mark.parametrize(
@@ -185,8 +185,8 @@ def test_a_policy_is_checked_when_it_is_created(spec: Any, problem: str | None) 
     found = policy({"expression": "true"})
     found["spec"] = {k: v for k, v in (found["spec"] | spec).items() if v is not None}
     found |= {"apiVersion": POLICIES.api_version, "kind": POLICIES.kind}
-    errors = [str(one) for one in create_errors(POLICIES.gvk, defaulted(POLICIES.gvk, found))]
-    assert (errors == []) if problem is None else any(problem in one for one in errors), errors
+    errors = [str(error) for error in create_errors(POLICIES.gvk, defaulted(POLICIES.gvk, found))]
+    assert (errors == []) if problem is None else any(problem in error for error in errors), errors
 
 
 @pytest.mark.parametrize(
@@ -200,8 +200,8 @@ def test_a_policy_is_checked_when_it_is_created(spec: Any, problem: str | None) 
 )
 def test_a_binding_is_checked_when_it_is_created(spec: Any, problem: str | None) -> None:
     found = {"spec": {"policyName": "few", "validationActions": ["Deny"]} | spec}
-    errors = [str(one) for one in create_errors(BINDINGS.gvk, found)]
-    assert (errors == []) if problem is None else any(problem in one for one in errors), errors
+    errors = [str(error) for error in create_errors(BINDINGS.gvk, found)]
+    assert (errors == []) if problem is None else any(problem in error for error in errors), errors
 
 
 @pytest.mark.parametrize(

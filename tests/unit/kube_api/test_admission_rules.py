@@ -23,7 +23,7 @@ DEPLOYMENTS = BY_PLURAL["apps", "v1", "deployments"]
 
 
 def pod(*containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    named = [{"name": f"c{at}", **one} for at, one in enumerate(containers)]
+    named = [{"name": f"c{at}", **container} for at, container in enumerate(containers)]
     return {"metadata": {"name": "p"}, "spec": {"containers": named, **spec}}
 
 
@@ -40,7 +40,7 @@ def test_containers_get_default_requests_and_limits() -> None:
     limits.set_defaults(
         found, [limit_range(default={"cpu": "2"}, defaultRequest={"cpu": "1", "memory": "1Gi"})]
     )
-    first, second = (one["resources"] for one in found["spec"]["containers"])
+    first, second = (container["resources"] for container in found["spec"]["containers"])
     assert first == {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2"}}
     assert second == {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "1"}}
     assert found["metadata"]["annotations"]["kubernetes.io/limit-ranger"] == (
@@ -89,7 +89,7 @@ def test_an_exceeded_quota_reports_requested_used_and_limited() -> None:
 
 
 def test_usage_has_the_names_that_quotas_limit() -> None:
-    used = {name: str(one) for name, one in quotas.usage(PODS, pod(needs(cpu="1"))).items()}
+    used = {name: str(amount) for name, amount in quotas.usage(PODS, pod(needs(cpu="1"))).items()}
     assert used == {
         "count/pods": "1", "pods": "1", "cpu": "1", "requests.cpu": "1", "limits.cpu": "1",
     }  # fmt: skip

@@ -5,7 +5,11 @@ from kvstore_kube.kube_api.catalogue import BUILT_IN, BY_PLURAL
 
 def test_resources_of_a_group_have_different_urls_and_short_names() -> None:
     assert len(BY_PLURAL) == len(BUILT_IN)
-    short = [(one.group, one.version, name) for one in BUILT_IN for name in one.short_names]
+    short = [
+        (resource.group, resource.version, name)
+        for resource in BUILT_IN
+        for name in resource.short_names
+    ]
     assert len(short) == len(set(short))
 
 

@@ -25,7 +25,7 @@ def struct(**properties: Any) -> dict[str, Any]:
 
 def refusal(spec: dict[str, Any]) -> str:
     errors = rule_definition_errors(struct(spec=spec), "")
-    return "\n".join(str(one).removeprefix(".properties[spec].") for one in errors)
+    return "\n".join(str(error).removeprefix(".properties[spec].") for error in errors)
 
 
 def validated(spec: dict[str, Any], value: Any, old: Any = ABSENT) -> rules.RuleRun:
@@ -36,7 +36,7 @@ def validated(spec: dict[str, Any], value: Any, old: Any = ABSENT) -> rules.Rule
 
 
 def violations(spec: dict[str, Any], value: Any, old: Any = ABSENT) -> list[str]:
-    return [str(one) for one in validated(spec, value, old).errors]
+    return [str(error) for error in validated(spec, value, old).errors]
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_a_violation_has_the_path_and_the_reason_of_its_rule() -> None:
 
 def test_a_violation_in_an_unchanged_value_is_only_a_warning() -> None:
     run = validated(struct(a=ruled(NUMBER, "self > 1"), b=NUMBER), {"a": 1, "b": 2}, {"a": 1})
-    assert (run.errors, [one.path for one in run.ratcheted]) == ([], ["spec.a"])
+    assert (run.errors, [error.path for error in run.ratcheted]) == ([], ["spec.a"])
 
 
 def test_a_stored_rule_that_does_not_compile_refuses_only_changes() -> None:

@@ -91,7 +91,9 @@ def widget(**spec: Any) -> dict[str, Any]:
 def wrong(version: CustomResource, old: Any = None, **spec: Any) -> str:
     obj, _ = custom_decoded(widget(**spec), version)
     before = None if old is None else custom_decoded(widget(**old), version)[0]
-    return aggregate([one for one in custom_errors(obj, version, before) if one.path != "<nil>"])
+    return aggregate(
+        [error for error in custom_errors(obj, version, before) if error.path != "<nil>"]
+    )
 
 
 def test_a_crd_defines_a_resource(version: CustomResource) -> None:
@@ -465,7 +467,9 @@ def test_an_invalid_definition_is_refused_with_the_reason(
 def test_a_definition_is_established_once_and_keeps_the_time() -> None:
     first = established(crd(), [], NOW)
     assert first["status"]["storedVersions"] == ["v1"]
-    assert [(one["type"], one["status"]) for one in first["status"]["conditions"]] == [
+    assert [
+        (condition["type"], condition["status"]) for condition in first["status"]["conditions"]
+    ] == [
         ("NamesAccepted", "True"),
         ("Established", "True"),
     ]

@@ -47,7 +47,7 @@ def wrong(schema: dict[str, Any], value: Any) -> str:
 )
 def test_formats(name: str, valid: list[str], invalid: list[str]) -> None:
     schema = TEXT | {"format": name}
-    assert [one for one in valid + invalid if wrong(schema, one) != "[]"] == invalid
+    assert [value for value in valid + invalid if wrong(schema, value) != "[]"] == invalid
 
 
 @pytest.mark.parametrize(

@@ -103,8 +103,8 @@ def test_a_time_has_a_year_of_four_digits_and_the_zero_time_is_null(
     sent: str, kept: str | None
 ) -> None:
     body = {"metadata": {"name": "a", "managedFields": [{"time": sent}]}}
-    for one in (body, protobuf.decode(protobuf.encode(body, SCHEMA), SCHEMA)):
-        made = read(CONFIG_MAPS, one)[0]["metadata"]["managedFields"][0]
+    for received in (body, protobuf.decode(protobuf.encode(body, SCHEMA), SCHEMA)):
+        made = read(CONFIG_MAPS, received)[0]["metadata"]["managedFields"][0]
         assert made.get("time") == kept
 
 

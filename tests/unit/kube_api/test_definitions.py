@@ -146,7 +146,7 @@ def test_an_established_definition_keeps_its_names_if_it_asks_for_taken_ones() -
     second = with_spec(crd(PAIR), names=names) | {"metadata": {"name": "others.example.com"}}
     second = with_spec(established(second, [first], NOW), names=names | {"shortNames": ["wd"]})
     second = established(second, [first], NOW)
-    reasons = [one["reason"] for one in second["status"]["conditions"]]
+    reasons = [condition["reason"] for condition in second["status"]["conditions"]]
     assert reasons == ["ShortNamesConflict", "InitialNamesAccepted"]
     assert custom_resources(second)[0].short_names == ()
 

@@ -6,8 +6,8 @@ from kvstore_kube.kube_api.default_levels import objects
 from kvstore_kube.kube_api.flow_control import RequestAttributes, levels, schemas
 
 MADE = list(objects())
-SCHEMAS = schemas(one for one in MADE if one["kind"] == "FlowSchema")
-LEVELS = levels(one for one in MADE if one["kind"] == "PriorityLevelConfiguration")
+SCHEMAS = schemas(obj for obj in MADE if obj["kind"] == "FlowSchema")
+LEVELS = levels(obj for obj in MADE if obj["kind"] == "PriorityLevelConfiguration")
 AUTHENTICATED = ("system:authenticated",)
 ACCOUNTS = ("system:serviceaccounts", *AUTHENTICATED)
 
@@ -66,13 +66,15 @@ def request(
 def test_the_first_matching_schema_decides_the_flow(
     request_: RequestAttributes, schema: str, flow: str
 ) -> None:
-    found = next(one for one in SCHEMAS if one.matches(request_))
+    found = next(schema for schema in SCHEMAS if schema.matches(request_))
     assert (found.name, found.flow(request_)) == (schema, (schema, flow))
 
 
 def test_levels_divide_the_seats_by_their_shares() -> None:
     total = sum(level.shares for level in LEVELS.values() if not level.is_exempt)
-    places = {name: one.seats(600, total) for name, one in LEVELS.items() if not one.is_exempt}
+    places = {
+        name: level.seats(600, total) for name, level in LEVELS.items() if not level.is_exempt
+    }
     assert places == {
         "catch-all": 13,
         "global-default": 49,

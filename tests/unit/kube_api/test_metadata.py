@@ -61,7 +61,7 @@ def test_a_generated_name_is_truncated_to_fit_its_suffix() -> None:
 
 
 def test_a_token_lives_from_ten_minutes_to_2_to_the_32_seconds() -> None:
-    assert [names.token_lifetime(one) for one in (599, 600, 2**32, 2**32 + 1)] == [
+    assert [names.token_lifetime(seconds) for seconds in (599, 600, 2**32, 2**32 + 1)] == [
         ["may not specify a duration less than 10 minutes"],
         [],
         [],

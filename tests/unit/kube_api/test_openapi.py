@@ -26,7 +26,7 @@ def dangling(text: str, prefix: str, schemas: dict[str, object]) -> set[str]:
 
 
 def test_patch_advertises_field_validation_and_patch_types() -> None:
-    deployments = next(one for one in served() if one.plural == "deployments")
+    deployments = next(resource for resource in served() if resource.plural == "deployments")
     custom = Resource(group="example.com", version="v1", kind="Widget", plural="widgets")
     document = document_v3([deployments, custom], {"widgets": {"type": "object"}})
     built_in = document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
@@ -41,7 +41,7 @@ def test_patch_advertises_field_validation_and_patch_types() -> None:
 
 def test_fields_keep_their_descriptions_and_types() -> None:
     """A v3 `$ref` cannot have siblings, so it is wrapped in allOf to keep the description."""
-    deployments = next(one for one in served() if one.plural == "deployments")
+    deployments = next(resource for resource in served() if resource.plural == "deployments")
     schemas = document_v3([deployments])["components"]["schemas"]
     spec = schemas["io.k8s.api.apps.v1.Deployment"]["properties"]["spec"]
     assert spec["description"] == "Specification of the desired behavior of the Deployment."
@@ -104,14 +104,16 @@ def test_version_2_is_the_same_in_protobuf() -> None:
     document = document_v2()
     parts = fields(encoded(document))
     assert parts[1] == [b"2.0"]
-    definitions = [fields(one) for one in fields(parts[9][0])[1]]
-    assert [one[1][0].decode() for one in definitions] == list(document["definitions"])
-    schemas = {one[1][0].decode(): fields(one[2][0]) for one in definitions}
+    definitions = [fields(encoded) for encoded in fields(parts[9][0])[1]]
+    assert [named[1][0].decode() for named in definitions] == list(document["definitions"])
+    schemas = {named[1][0].decode(): fields(named[2][0]) for named in definitions}
     pod = schemas["io.k8s.api.core.v1.PodSpec"]
-    properties = {fields(one)[1][0]: fields(fields(one)[2][0]) for one in fields(pod[25][0])[1]}
+    properties = {
+        fields(named)[1][0]: fields(fields(named)[2][0]) for named in fields(pod[25][0])[1]
+    }
     containers = properties[b"containers"]
     assert fields(containers[22][0])[1] == [b"array"]
-    extensions = {fields(one)[1][0]: fields(fields(one)[2][0])[2] for one in containers[31]}
+    extensions = {fields(named)[1][0]: fields(fields(named)[2][0])[2] for named in containers[31]}
     assert extensions[b"x-kubernetes-patch-merge-key"] == [b'"name"\n']
 
 
@@ -141,7 +143,7 @@ def fields(message: bytes) -> dict[int, list[bytes]]:
 
 
 def test_v3_has_lists_subresource_kinds_and_defaults() -> None:
-    pods = [one for one in served() if one.plural == "pods"]
+    pods = [resource for resource in served() if resource.plural == "pods"]
     schemas = document_v3(pods)["components"]["schemas"]
     assert {"io.k8s.api.core.v1.PodList", "io.k8s.api.policy.v1.Eviction"} < schemas.keys()
     port = schemas["io.k8s.api.core.v1.ContainerPort"]["properties"]

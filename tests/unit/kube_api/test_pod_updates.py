@@ -21,7 +21,7 @@ def wrong(subresource: str, old: dict[str, Any], new: dict[str, Any]) -> str:
 
 def ephemeral(*containers: dict[str, Any]) -> dict[str, Any]:
     pulled = {"imagePullPolicy": "Always"}
-    return {"ephemeralContainers": [pulled | one for one in containers]}
+    return {"ephemeralContainers": [pulled | container for container in containers]}
 
 
 def resized(cpu: str, **change: Any) -> dict[str, Any]:

@@ -21,9 +21,9 @@ PODS = catalogue.BY_PLURAL["", "v1", "pods"]
 def served(chosen: Release) -> set[str]:
     with release.serve(chosen):
         return {
-            f"{one.group}/{one.version}/{one.plural}{part}"
-            for one in catalogue.served()
-            for part in ("", *(f"/{sub.name}" for sub in one.subresources))
+            f"{resource.group}/{resource.version}/{resource.plural}{part}"
+            for resource in catalogue.served()
+            for part in ("", *(f"/{sub.name}" for sub in resource.subresources))
         }
 
 
@@ -79,7 +79,7 @@ def test_bootstrap_objects_are_those_of_the_release(name: str, minors: list[int]
     for minor in release.MINORS:
         with release.serve(Release(minor)):
             objects = [*default_roles.objects_of_controllers(), *default_levels.objects()]
-        assert any(one["metadata"]["name"] == name for one in objects) == (minor in minors)
+        assert any(obj["metadata"]["name"] == name for obj in objects) == (minor in minors)
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,9 @@ def test_tables_have_the_columns_of_the_release(
     minor: int, plural: str, obj: dict[str, object], cells: list[object]
 ) -> None:
     with release.serve(Release(minor)):
-        printer = printer_of(next(one for one in catalogue.served() if one.plural == plural))
+        printer = printer_of(
+            next(resource for resource in catalogue.served() if resource.plural == plural)
+        )
         assert printer.cells(obj, datetime(2026, 1, 1, tzinfo=UTC))[1:] == cells
 
 

@@ -193,7 +193,7 @@ def test_the_columns_of_a_custom_kind_are_found_by_paths() -> None:
         ["w", 3, "True", "60m"],
         ["v", None, None, None],
     ]
-    assert [one["priority"] for one in found["columnDefinitions"]] == [0, 0, 1, 0]
+    assert [column["priority"] for column in found["columnDefinitions"]] == [0, 0, 1, 0]
 
 
 @pytest.mark.parametrize(

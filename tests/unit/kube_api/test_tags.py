@@ -15,7 +15,7 @@ from kvstore_kube.kube_api.tags.gates import drop_disabled, field_gates
 from kvstore_kube.kube_api.tags.rules import rules_of
 from kvstore_kube.kube_api.tags.validation import KNOWN, with_declared
 
-KINDS = {one.kind: one.gvk for one in reversed(BUILT_IN)}
+KINDS = {resource.kind: resource.gvk for resource in reversed(BUILT_IN)}
 
 
 @pytest.mark.parametrize("minor", release.MINORS)

@@ -19,7 +19,7 @@ OWNER = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
 
 
 def resource(plural: str) -> Resource:
-    return next(one for one in served() if one.plural == plural)
+    return next(resource for resource in served() if resource.plural == plural)
 
 
 def complete(plural: str, **body: Any) -> dict[str, Any]:

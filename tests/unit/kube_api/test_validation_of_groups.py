@@ -16,8 +16,8 @@ SUSPENDED = {"status.conditions": [{"type": "Suspended", "status": "True"}]}
 @pytest.mark.parametrize("minor", [33, 37])
 def test_every_example_is_accepted_with_its_status(minor: int) -> None:
     with release.serve(release.Release(minor)):
-        kinds = {one.gvk for one in served()}
-        for name in (one for one in examples() if resource_of(one).gvk in kinds):
+        kinds = {resource.gvk for resource in served()}
+        for name in (name for name in examples() if resource_of(name).gvk in kinds):
             for operation in ("create", "update", "status", "progress"):
                 assert errors_of(name, operation, {}) == [], (name, operation)
 
@@ -92,7 +92,7 @@ def test_a_default_that_a_stored_object_lacks_is_no_change_of_an_immutable_field
 
 
 def test_a_stored_job_that_both_succeeded_and_failed_can_finish() -> None:
-    both = [{"type": one, "status": "True"} for one in ("SuccessCriteriaMet", "FailureTarget")]
+    both = [{"type": kind, "status": "True"} for kind in ("SuccessCriteriaMet", "FailureTarget")]
     failed = {"status.conditions": [*both, {"type": "Failed", "status": "True"}]}
     stored = {"status.conditions": both, "status.completionTime": None}
     assert errors_of("jobs", "progress", failed, stored) == []

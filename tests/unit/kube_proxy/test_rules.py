@@ -33,9 +33,9 @@ def slices(*endpoints: JsonObject) -> list[JsonObject]:
     ]
 
 
-def made(one: JsonObject, *endpoints: JsonObject, machine: str = "") -> dict[Frontend, Rule]:
+def made(exposed: JsonObject, *endpoints: JsonObject, machine: str = "") -> dict[Frontend, Rule]:
     node = {"node_name": "n1", "node_addresses": ["127.0.0.1"], "machine": machine}
-    return rules([one], slices(*endpoints), **node)
+    return rules([exposed], slices(*endpoints), **node)
 
 
 CLUSTER_IP = Frontend("10.0.0.1", 80, "TCP")
@@ -57,8 +57,8 @@ def test_a_service_without_endpoints_has_a_rule_without_backends() -> None:
 
 
 def test_a_node_port_with_local_policy_uses_only_local_endpoints() -> None:
-    one = service(type="NodePort", externalTrafficPolicy="Local", port={"nodePort": 30080})
-    found = made(one, endpoint("a", "n1"), endpoint("b", "n2"))
+    node_port = service(type="NodePort", externalTrafficPolicy="Local", port={"nodePort": 30080})
+    found = made(node_port, endpoint("a", "n1"), endpoint("b", "n2"))
     assert found[Frontend("127.0.0.1", 30080, "TCP")].backends == (Backend("a", 8080),)
     assert found[CLUSTER_IP].backends == (Backend("a", 8080), Backend("b", 8080))
 
@@ -82,17 +82,17 @@ def test_a_node_on_a_shared_network_leaves_a_local_service_to_the_node_with_the_
 
 
 def test_a_load_balancer_ip_is_proxied_unless_its_ip_mode_is_proxy() -> None:
-    one = service(type="LoadBalancer")
+    balancer = service(type="LoadBalancer")
     ingress = [{"ip": "192.0.2.5"}, {"ip": "192.0.2.6", "ipMode": "Proxy"}, {"hostname": "lb"}]
-    one["status"] = {"loadBalancer": {"ingress": ingress}}
-    found = made(one, endpoint("a"))
+    balancer["status"] = {"loadBalancer": {"ingress": ingress}}
+    found = made(balancer, endpoint("a"))
     assert set(found) == {CLUSTER_IP, Frontend("192.0.2.5", 80, "TCP")}
 
 
 def test_a_service_of_another_proxy_is_ignored() -> None:
-    one = service()
-    one["metadata"]["labels"] = {"service.kubernetes.io/service-proxy-name": "mesh"}
-    assert made(one, endpoint("a")) == {}
+    meshed = service()
+    meshed["metadata"]["labels"] = {"service.kubernetes.io/service-proxy-name": "mesh"}
+    assert made(meshed, endpoint("a")) == {}
 
 
 def test_headless_and_external_name_services_have_no_frontend() -> None:
@@ -107,7 +107,7 @@ def test_session_affinity_holds_until_the_backend_is_removed() -> None:
     first = balancer.order(rule, "client", 0)[0]
     balancer.chosen(rule, "client", first, 0)
     assert all(balancer.order(rule, "client", now)[0] == first for now in (1, 30, 59))
-    rest = Rule("s", tuple(one for one in backends if one != first), affinity_s=60)
+    rest = Rule("s", tuple(backend for backend in backends if backend != first), affinity_s=60)
     assert balancer.order(rest, "client", 1)[0] != first
 
 
@@ -126,8 +126,8 @@ def test_of_the_loopback_ports_only_the_api_servers_stays_an_endpoint(address: s
 
 
 def test_a_load_balancer_cannot_capture_a_loopback_port() -> None:
-    one = service() | {"status": {"loadBalancer": {"ingress": [{"ip": "127.0.0.1"}]}}}
-    assert set(without_loopback(made(one), 6443)) == {CLUSTER_IP}
+    balancer = service() | {"status": {"loadBalancer": {"ingress": [{"ip": "127.0.0.1"}]}}}
+    assert set(without_loopback(made(balancer), 6443)) == {CLUSTER_IP}
 
 
 def test_prefer_same_node_falls_back_to_other_nodes() -> None:

@@ -18,9 +18,9 @@ def test_existing_chains_are_not_rewritten() -> None:
 
 def test_a_remaining_endpoint_keeps_its_affinity_set() -> None:
     both, _ = compiled({WEB: Rule("web", (A, B), affinity_s=60)})
-    one, _ = compiled({WEB: Rule("web", (A,), affinity_s=60)})
-    assert set(one.sets) < set(both.sets)
-    gone = cleanup("t", both.names - one.names)
+    single, _ = compiled({WEB: Rule("web", (A,), affinity_s=60)})
+    assert set(single.sets) < set(both.sets)
+    gone = cleanup("t", both.names - single.names)
     assert gone.count("delete set") == 1
     assert gone.index("delete chain") < gone.index("delete set"), "sets are in use by chains"
 

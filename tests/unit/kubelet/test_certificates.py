@@ -45,7 +45,7 @@ async def test_a_trust_bundle_source_has_each_selected_certificate_once(
 ) -> None:
     api = FakeApi(SettableClock())
     for name, signer, anchors in (("a", "a.io/s", "2"), ("b", "a.io/s", "21"), ("c", "", "3")):
-        text = f"comment\n{certificates_text(one.encode() for one in anchors).decode()}"
+        text = f"comment\n{certificates_text(anchor.encode() for anchor in anchors).decode()}"
         metadata = {"name": name, "labels": {"is": name}}
         spec = {"signerName": signer, "trustBundle": text}
         api.put(CLUSTER_TRUST_BUNDLES, {"metadata": metadata, "spec": spec})
@@ -89,7 +89,7 @@ class Node:
             await self.files()
 
     def pending(self) -> list[JsonObject]:
-        return [one for one in self.api.objects(POD_CERTIFICATE_REQUESTS) if not one.get("status")]
+        return [obj for obj in self.api.objects(POD_CERTIFICATE_REQUESTS) if not obj.get("status")]
 
     def decide(self, outcome: str, der: bytes = b"leaf") -> None:
         (request,), now = self.pending(), self.api.clock.unix()

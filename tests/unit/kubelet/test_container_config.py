@@ -33,8 +33,8 @@ def facts(**more: Any) -> PodFacts:
         "uid": "u",
         "labels": {"app": "web", "tier": 'a"b'},
     }
-    one = {"metadata": metadata, "spec": {"nodeName": "n1", "serviceAccountName": "robot"}}
-    return PodFacts(one, "127.20.1.2", "127.20.1.1", **more)
+    pod = {"metadata": metadata, "spec": {"nodeName": "n1", "serviceAccountName": "robot"}}
+    return PodFacts(pod, "127.20.1.2", "127.20.1.1", **more)
 
 
 def env_of(*entries: JsonObject, **more: Any) -> dict[str, str]:
@@ -144,9 +144,9 @@ def test_missing_sources_are_reported_unless_optional() -> None:
 def test_a_pod_can_override_the_hostname_variable() -> None:
     container = {"command": ["x"], "env": [{"name": "HOSTNAME", "value": "mine"}]}
     assert container_config(container, IMAGE, facts(), Sources()).env["HOSTNAME"] == "mine"
-    one = facts()
-    one.pod["metadata"]["name"] = "a" * 62 + "-long"
-    assert container_config({}, IMAGE, one, Sources()).env["HOSTNAME"] == "a" * 62
+    long_named = facts()
+    long_named.pod["metadata"]["name"] = "a" * 62 + "-long"
+    assert container_config({}, IMAGE, long_named, Sources()).env["HOSTNAME"] == "a" * 62
 
 
 def test_services_of_the_namespace_are_variables() -> None:
@@ -179,11 +179,11 @@ def test_a_mount_of_an_unknown_volume_and_a_sub_path_that_leaves_it_are_refused(
 def test_a_sub_path_expression_cannot_escape_its_volume(value: str, why: str) -> None:
     mount = {"name": "v", "mountPath": "/data", "subPathExpr": "$(WHERE)"}
     env = [{"name": "WHERE", "value": value}]
-    one = {"volumeMounts": [mount], "env": env}
+    container = {"volumeMounts": [mount], "env": env}
     with pytest.raises(CannotStart, match=why):
-        container_config(one, IMAGE, facts(mounts={"v": "/vol"}), Sources())
+        container_config(container, IMAGE, facts(mounts={"v": "/vol"}), Sources())
     env[0]["value"] = "logs"
-    found = container_config(one, IMAGE, facts(mounts={"v": "/vol"}), Sources())
+    found = container_config(container, IMAGE, facts(mounts={"v": "/vol"}), Sources())
     assert found.mounts["/data"] == "/vol/logs"
 
 
@@ -229,8 +229,10 @@ def test_local_images_are_loaded_and_unknown_ones_fail_to_pull(
 
 
 def test_without_privileges_volumes_are_mounted_in_a_user_namespace() -> None:
-    one = {"volumeMounts": [{"name": "v", "mountPath": "relative", "readOnly": True}]}
-    found = container_config(one, IMAGE, facts(mounts={"v": "/vol"}, can_mount=False), Sources())
+    container = {"volumeMounts": [{"name": "v", "mountPath": "relative", "readOnly": True}]}
+    found = container_config(
+        container, IMAGE, facts(mounts={"v": "/vol"}, can_mount=False), Sources()
+    )
     assert (found.mounts, found.read_only) == ({"/relative": "/vol"}, ["/relative"])
     assert found.has_user_namespace
 

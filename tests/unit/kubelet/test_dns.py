@@ -46,8 +46,8 @@ def test_dns_config_extends_or_replaces_the_defaults() -> None:
 
 
 def test_the_hosts_file_has_the_pod_names_and_host_aliases() -> None:
-    one = pod(subdomain="db", hostAliases=[{"ip": "192.0.2.9", "hostnames": ["old", "older"]}])
-    assert hosts_of(one, "10.1.1.2", "cluster.local", "the machine's").splitlines() == [
+    aliased = pod(subdomain="db", hostAliases=[{"ip": "192.0.2.9", "hostnames": ["old", "older"]}])
+    assert hosts_of(aliased, "10.1.1.2", "cluster.local", "the machine's").splitlines() == [
         "# Kubernetes-managed hosts file.",
         "127.0.0.1\tlocalhost",
         "::1\tlocalhost",
@@ -59,8 +59,8 @@ def test_the_hosts_file_has_the_pod_names_and_host_aliases() -> None:
 
 
 def test_a_pod_with_its_own_network_gets_no_loopback_server():
-    one, stub = pod(dnsPolicy="Default"), read("nameserver 127.0.0.53\nsearch example.org")
-    found = resolver_of(one, "10.0.0.10", "c", stub, has_network=True)
+    default, stub = pod(dnsPolicy="Default"), read("nameserver 127.0.0.53\nsearch example.org")
+    found = resolver_of(default, "10.0.0.10", "c", stub, has_network=True)
     assert found == Resolver(["10.0.0.10"], ["example.org"], [])
-    assert resolver_of(one, "10.0.0.10", "c", stub) is None
-    assert resolver_of(one, "10.0.0.10", "c", MACHINE, has_network=True) is None
+    assert resolver_of(default, "10.0.0.10", "c", stub) is None
+    assert resolver_of(default, "10.0.0.10", "c", MACHINE, has_network=True) is None

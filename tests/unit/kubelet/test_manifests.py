@@ -15,11 +15,11 @@ spec:
 
 
 def test_a_static_pod_is_identified_by_its_file_and_pinned_to_its_node() -> None:
-    one = static_pod(TEXT, "/m/web.yaml", "n1")
-    assert (one["metadata"]["namespace"], one["metadata"]["name"]) == ("default", "web-n1")
-    assert one["spec"]["nodeName"] == "n1"
-    assert {"operator": "Exists", "effect": "NoExecute"} in one["spec"]["tolerations"]
-    uid = one["metadata"]["uid"]
+    static = static_pod(TEXT, "/m/web.yaml", "n1")
+    assert (static["metadata"]["namespace"], static["metadata"]["name"]) == ("default", "web-n1")
+    assert static["spec"]["nodeName"] == "n1"
+    assert {"operator": "Exists", "effect": "NoExecute"} in static["spec"]["tolerations"]
+    uid = static["metadata"]["uid"]
     assert static_pod(TEXT, "/m/web.yaml", "n1")["metadata"]["uid"] == uid
     for other in (
         static_pod(TEXT + b"\n", "/m/web.yaml", "n1"),
@@ -32,8 +32,8 @@ def test_a_static_pod_is_identified_by_its_file_and_pinned_to_its_node() -> None
 def test_a_manifest_is_read_as_editors_save_it() -> None:
     text = TEXT.decode().replace("{name: web}\n", "{name: web, annotations: {owner: Zo\u00eb}}\n")
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
-        one = static_pod(text.replace("\n", "\r\n").encode(encoding), "/m/web.yaml", "n1")
-        assert one["metadata"]["annotations"]["owner"] == "Zo\u00eb"
+        static = static_pod(text.replace("\n", "\r\n").encode(encoding), "/m/web.yaml", "n1")
+        assert static["metadata"]["annotations"]["owner"] == "Zo\u00eb"
 
 
 def test_unquoted_dates_and_times_are_strings() -> None:
@@ -61,10 +61,10 @@ def test_an_invalid_manifest_reports_the_reason(text: bytes, why: str) -> None:
 
 
 def test_mirrors_follow_the_pods() -> None:
-    one = static_pod(TEXT, "/m/web.yaml", "n1")
-    pods = {"default/web-n1": one}
-    mirror = mirror_of(one, node("n1"))
-    assert plan_mirrors(pods, []) == ([one], [])
+    static = static_pod(TEXT, "/m/web.yaml", "n1")
+    pods = {"default/web-n1": static}
+    mirror = mirror_of(static, node("n1"))
+    assert plan_mirrors(pods, []) == ([static], [])
     assert plan_mirrors(pods, [mirror]) == ([], [])
     assert plan_mirrors({}, [mirror]) == ([], [mirror])
 
@@ -74,5 +74,5 @@ def test_mirrors_follow_the_pods() -> None:
     is_deleted = {**mirror, "metadata": {**mirror["metadata"], "deletionTimestamp": "x"}}
     assert plan_mirrors(pods, [is_deleted]) == ([], [is_deleted])
 
-    is_ending = {**one, "metadata": {**one["metadata"], "deletionTimestamp": "x"}}
+    is_ending = {**static, "metadata": {**static["metadata"], "deletionTimestamp": "x"}}
     assert plan_mirrors({"default/web-n1": is_ending}, []) == ([], [])

@@ -60,7 +60,7 @@ class Node:
         self.pulls = Pulls(environment, self.store, ["127.0.0.1"])
 
     async def get(self, image: str, policy: str = "Always", secrets: str = "right") -> StoredImage:
-        spec = {"imagePullSecrets": [{"name": one} for one in secrets.split()]}
+        spec = {"imagePullSecrets": [{"name": name} for name in secrets.split()]}
         pod = {"metadata": {"uid": "u", "namespace": "default"}, "spec": spec}
         while True:
             try:
@@ -80,7 +80,7 @@ def node(tmp_path: Path, registry: Registry) -> Node:
 
 
 def files(image: StoredImage) -> list[str]:
-    return sorted(one.name for one in image.directory.glob("rootfs/*"))
+    return sorted(path.name for path in image.directory.glob("rootfs/*"))
 
 
 def test_names_are_completed_as_by_docker() -> None:
@@ -192,10 +192,10 @@ def test_users_are_not_looked_up_outside_the_image(tmp_path: Path) -> None:
 async def test_the_clean_up_keeps_what_is_used_loaded_or_recent(
     node: Node, registry: Registry, tmp_path: Path
 ) -> None:
-    used, idle = [await node.get(registry.push(one, {one: b""})) for one in ("used", "idle")]
+    used, idle = [await node.get(registry.push(name, {name: b""})) for name in ("used", "idle")]
     replaced, loaded = [
-        await sources.load_archive(node.store, archive(tmp_path / one, {one: b""}), "own")
-        for one in "ab"
+        await sources.load_archive(node.store, archive(tmp_path / name, {name: b""}), "own")
+        for name in "ab"
     ]
     (used.directory / "users/run").symlink_to(tmp_path)
     (idle.directory / "users/run").symlink_to(tmp_path / "ended")
@@ -206,7 +206,7 @@ async def test_the_clean_up_keeps_what_is_used_loaded_or_recent(
         (2 * UNUSED_S_MAX, [used, loaded]),
     ):
         node.store.clean_up(time.time() + age_s)
-        assert set(node.store.directory.glob("[ud]*/*")) == {one.directory for one in kept}
+        assert set(node.store.directory.glob("[ud]*/*")) == {image.directory for image in kept}
     assert await node.get("own") == loaded
 
 
@@ -356,7 +356,7 @@ async def test_a_gzipped_docker_archive_is_loaded_under_all_its_tags(tmp_path):
     await tools.run("skopeo", "copy", "--additional-tag=web:2", *places, directory=tmp_path)
     await tools.run("gzip", "web.tar", directory=tmp_path)
     await sources.load_archive(store := ImageStore(tmp_path), tmp_path / "web.tar.gz")
-    assert [files(store.find(parse(one))) for one in ("web:1", "web:2")] == [["a"], ["a"]]
+    assert [files(store.find(parse(name))) for name in ("web:1", "web:2")] == [["a"], ["a"]]
     assert (tmp_path / "web.tar.gz").exists()
 
 
@@ -371,7 +371,7 @@ async def test_an_oci_archive_is_loaded_under_all_its_tags_if_they_name_one_imag
     await add("a", "web:1")
     await add("a", "web:2")
     await sources.load_archive(store := ImageStore(tmp_path), tmp_path / "web.tar")
-    assert [files(store.find(parse(one))) for one in ("web:1", "web:2")] == [["a"], ["a"]]
+    assert [files(store.find(parse(name))) for name in ("web:1", "web:2")] == [["a"], ["a"]]
     await add("b", "web:3")
     with pytest.raises(tools.ImageError, match="found 2 images"):
         await sources.load_archive(store, tmp_path / "web.tar")

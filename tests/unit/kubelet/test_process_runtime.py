@@ -49,7 +49,7 @@ def _machine_setting() -> str:
 
 
 def _missing(*paths: str) -> bool:
-    return not any(Path(one).exists() for one in paths)
+    return not any(Path(path).exists() for path in paths)
 
 
 class Container:
@@ -87,9 +87,9 @@ class Container:
 @pytest.fixture
 async def running(tmp_path: Path) -> AsyncIterator[Container]:
     deep = tmp_path / ("deep" * 25)  # longer than a Unix socket path may be
-    one = Container(deep)
-    yield one
-    await one.close()
+    container = Container(deep)
+    yield container
+    await container.close()
 
 
 class Output:
@@ -371,9 +371,9 @@ async def test_a_host_path_volume_shows_the_host_file_that_another_mount_hides(
 @pytest.mark.needs("root")  # only a privileged kubelet shows other files
 async def test_image_volumes_are_private_directories(running: Container, tmp_path: Path) -> None:
     shared, mounted = tmp_path / "shared", tmp_path / "mounted"
-    for one in (shared, mounted):
-        one.mkdir()
-        (one / "of-the-machine").touch()
+    for folder in (shared, mounted):
+        folder.mkdir()
+        (folder / "of-the-machine").touch()
     shared.chmod(0o1777)
     (running.runtime._directory(CONTAINER) / "volumes" / "0").mkdir(parents=True)  # a failed start
     await running.start(
@@ -386,7 +386,7 @@ async def test_image_volumes_are_private_directories(running: Container, tmp_pat
         line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)
     ]
     assert b"".join(captured).decode() == (f"{mounted}:\nof-the-machine\n\n{shared}:\nown\n1777\n")
-    assert [one.name for one in shared.iterdir()] == ["of-the-machine"]
+    assert [path.name for path in shared.iterdir()] == ["of-the-machine"]
 
 
 @pytest.mark.needs("root")  # only a privileged kubelet shows other files
@@ -430,11 +430,16 @@ async def test_only_the_last_two_runs_of_a_container_are_kept(
     running: Container,
 ) -> None:
     for attempt in range(4):
-        one = CONTAINER._replace(attempt=attempt)
-        running.runtime.start(one, ContainerConfig(["true"], {"PATH": "/usr/bin:/bin"}, "/"))
+        container = CONTAINER._replace(attempt=attempt)
+        running.runtime.start(container, ContainerConfig(["true"], {"PATH": "/usr/bin:/bin"}, "/"))
         await running.until(Phase.EXITED)
     logs = [CONTAINER._replace(attempt=attempt) for attempt in range(4)]
-    assert [running.runtime.log_path(one).exists() for one in logs] == [False, False, True, True]
+    assert [running.runtime.log_path(container).exists() for container in logs] == [
+        False,
+        False,
+        True,
+        True,
+    ]
 
 
 @pytest.mark.needs("root")  # only a privileged kubelet shows other files
@@ -444,7 +449,7 @@ async def test_a_read_only_root_filesystem_leaves_only_volumes_writable(
     volume, seen = tmp_path / "volume", f"/kvstore-{os.getpid()}"
     volume.mkdir()
     places = [f"{seen}/file", f"{tmp_path}/file", f"/kvstore-file-{os.getpid()}"]
-    script = "; ".join(f"(touch {one}) 2>/dev/null && echo {one}" for one in places)
+    script = "; ".join(f"(touch {place}) 2>/dev/null && echo {place}" for place in places)
     await running.start(
         *("sh", "-c", f"{script}; grep NoNewPrivs /proc/self/status; echo > /dev/null"),
         mounts={seen: str(volume)},

@@ -76,9 +76,9 @@ async def test_stdin_and_output_work_in_every_subprotocol(url: str, protocol: st
             await socket.send_bytes(b"\x00\xff said\n")
         received = [message.data async for message in socket]
     if "base64" in protocol:
-        stdout, status = ((int(one[0]), base64.b64decode(one[1:])) for one in received)
+        stdout, status = ((int(message[0]), base64.b64decode(message[1:])) for message in received)
     else:
-        stdout, status = ((one[0], one[1:]) for one in received)
+        stdout, status = ((message[0], message[1:]) for message in received)
     assert stdout == (Channel.STDOUT, b"\xff said\n")
     assert status[0] == Channel.ERROR
     if protocol.startswith("v"):

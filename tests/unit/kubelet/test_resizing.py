@@ -28,7 +28,7 @@ class ResizingRuntime(HookedRuntime):
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         found = super().runs(pod_uid)
         return [
-            replace(one, resources=json.dumps(self.given.get(one.id, ONE_CPU))) for one in found
+            replace(run, resources=json.dumps(self.given.get(run.id, ONE_CPU))) for run in found
         ]
 
     async def resize(self, container: ContainerId, resources: JsonObject) -> str | None:
@@ -41,14 +41,17 @@ class ResizingRuntime(HookedRuntime):
 @pytest.fixture
 async def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Machine]:
     monkeypatch.setattr(pod_worker, "_CONFIG_RETRY_S", 0.01)
-    one = Machine(tmp_path)
-    one.runtime, one.node = ResizingRuntime(tmp_path), {"status": {"allocatable": {"cpu": "3"}}}
+    started = Machine(tmp_path)
+    started.runtime, started.node = (
+        ResizingRuntime(tmp_path),
+        {"status": {"allocatable": {"cpu": "3"}}},
+    )
     for pod in (placed("web"), placed("other")):
         pod["spec"]["containers"][0]["resources"] = ONE_CPU
-        one.api.put(PODS, pod)
-    await one.until_running("web", "other")
-    async with one.running():
-        yield one
+        started.api.put(PODS, pod)
+    await started.until_running("web", "other")
+    async with started.running():
+        yield started
 
 
 async def resize(machine: Machine, name: str, cpu: str) -> None:
@@ -60,9 +63,11 @@ def shown(machine: Machine) -> list[str]:
     """Return the allocated CPU, the CPU in effect, and the resize conditions."""
     status = machine.status("web")
     (container,) = status["containerStatuses"]
-    conditions = [f"{one['type']} {one.get('reason')}" for one in status["conditions"]]
+    conditions = [
+        f"{condition['type']} {condition.get('reason')}" for condition in status["conditions"]
+    ]
     amounts = container["allocatedResources"]["cpu"], container["resources"]["requests"]["cpu"]
-    return [*amounts, *(one for one in conditions if "Resize" in one)]
+    return [*amounts, *(condition for condition in conditions if "Resize" in condition)]
 
 
 async def test_a_resize_is_deferred_until_other_pods_leave_room(machine: Machine) -> None:

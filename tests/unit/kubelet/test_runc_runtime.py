@@ -71,7 +71,7 @@ class Pod:
         return self.run(name).id
 
     def run(self, name: str = "c") -> Run:
-        return next(one for one in self.runtime.runs() if one.id.name == name)
+        return next(run for run in self.runtime.runs() if run.id.name == name)
 
     async def ended(self) -> Run:
         await _until(lambda: self.run().phase is Phase.EXITED)
@@ -84,17 +84,17 @@ class Pod:
 
 @pytest.fixture
 async def pod(tmp_path: Path, image: StoredImage) -> AsyncIterator[Pod]:
-    yield (one := Pod(tmp_path, image))
-    one.runtime.end_all()
-    for shim in one.runtime._shims.values():
+    yield (started := Pod(tmp_path, image))
+    started.runtime.end_all()
+    for shim in started.runtime._shims.values():
         shim.wait()
-    one.runtime.forget("uid")
-    one.runtime._remover.shutdown()
+    started.runtime.forget("uid")
+    started.runtime._remover.shutdown()
     assert traces(tmp_path) == []
 
 
 def traces(directory: Path) -> list[object]:
-    mounts = [one for one in Path("/proc/mounts").read_text().split() if f"{directory}/" in one]
+    mounts = [word for word in Path("/proc/mounts").read_text().split() if f"{directory}/" in word]
     return [*mounts, *directory.glob("*/pods/*"), *directory.glob("*/trash/*")]
 
 
@@ -122,7 +122,7 @@ async def test_a_container_has_its_images_user_and_its_own_files(pod: Pod) -> No
 async def test_the_containers_of_a_pod_share_an_ipc_namespace(pod: Pod) -> None:
     await pod.start()
     await pod.start("other", securityContext={"privileged": True})
-    first, second = [await pod.sh("stat -Lc %i /proc/self/ns/ipc", one) for one in ("c", "other")]
+    first, second = [await pod.sh("stat -Lc %i /proc/self/ns/ipc", name) for name in ("c", "other")]
     assert int(first) == int(second) != os.stat("/proc/self/ns/ipc").st_ino  # noqa: PTH116
 
 

@@ -48,7 +48,7 @@ def test_sysctl_names_may_use_dots_or_slashes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("one", "why"),
+    ("given", "why"),
     [
         (pod(), ""),
         (pod("net.ipv4.tcp_syncookies", "kernel/shm_rmid_forced"), ""),
@@ -57,7 +57,7 @@ def test_sysctl_names_may_use_dots_or_slashes() -> None:
         (pod("kernel.shm_rmid_forced", hostIPC=True), "not allowed with host ipc enabled"),
     ],
 )
-def test_an_unsafe_sysctl_is_forbidden(one: JsonObject, why: str) -> None:
-    found = why_forbidden(one)
+def test_an_unsafe_sysctl_is_forbidden(given: JsonObject, why: str) -> None:
+    found = why_forbidden(given)
     assert found.endswith(why)
     assert bool(found) is bool(why)

@@ -131,7 +131,7 @@ def test_fs_group_can_access_the_volumes(tmp_path: Path) -> None:
         found = prepared(secret, tmp_path / "2", pod=pod)
         key = (found / "key").stat()
         assert (key.st_gid, key.st_mode & 0o7777) == (4321, 0o440)
-    assert len([one for one in found.iterdir() if one.name.startswith("..generation")]) == 1
+    assert len([path for path in found.iterdir() if path.name.startswith("..generation")]) == 1
 
 
 @pytest.mark.needs("root")  # only a privileged kubelet gives files to groups
@@ -145,7 +145,7 @@ def test_fs_group_is_applied_to_a_local_volume_once(tmp_path: Path) -> None:
     pod: JsonObject = {"spec": {"securityContext": {"fsGroup": 4321}}}
     volume = {"local": {"path": str(disk)}}
     assert prepared(volume, tmp_path / "pod", pod=pod) == disk
-    assert [(one.stat().st_gid, one.stat().st_mode & 0o7777) for one in (disk, file)] == [
+    assert [(path.stat().st_gid, path.stat().st_mode & 0o7777) for path in (disk, file)] == [
         (4321, 0o2775),
         (4321, 0o660),
     ]

@@ -161,8 +161,8 @@ def test_ignore_value_may_keep_the_value_of_an_unapplied_put(store: Store) -> No
     assert done is not None
     admitted = list(filter(None, (store.admit(OperationKind.PUT, keeps) for _ in range(200))))
     assert 10 < len(admitted) < 100
-    for one in (done, *admitted):
-        one(0, [])
+    for finish in (done, *admitted):
+        finish(0, [])
     assert all(store.admit(OperationKind.PUT, keeps) for _ in range(200))
 
 

@@ -197,7 +197,9 @@ def test_a_lease_that_cannot_expire_for_lack_of_space_is_logged_and_expires_late
     alone.fill_disk()
     lab.elapse(9.0)
     assert lab.value(alone, b"k") == b"v"
-    logged = [vars(one)["lease"] for one in caplog.records if "expired lease" in one.getMessage()]
+    logged = [
+        vars(record)["lease"] for record in caplog.records if "expired lease" in record.getMessage()
+    ]
     assert logged == ["0000000000000abc"]
     alone.free_disk()
     lab.elapse(4.0)

@@ -51,10 +51,10 @@ class RealKeyspaces(LmdbKeyspaces):
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[MemberLab]:
     keyspaces = RealKeyspaces(tmp_path)
-    one = MemberLab(1, LIMITS, keyspaces=lambda _: keyspaces)  # type: ignore[arg-type, return-value]
-    one.leader().publish_name()
-    one.put(one.leader(), b"k", VALUE)
-    yield one
+    started = MemberLab(1, LIMITS, keyspaces=lambda _: keyspaces)  # type: ignore[arg-type, return-value]
+    started.leader().publish_name()
+    started.put(started.leader(), b"k", VALUE)
+    yield started
     keyspaces.kill()
 
 

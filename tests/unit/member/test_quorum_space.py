@@ -28,7 +28,7 @@ class Cluster:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, members: int = 3) -> None:
         self.lab = MemberLab(members)
         self.leader = self.lab.leader()
-        self.followers = [one for one in self.lab.machines if one is not self.leader]
+        self.followers = [machine for machine in self.lab.machines if machine is not self.leader]
         self._left: dict[object, int] = {}
 
         def spare_bytes(backend: SimBackend) -> int:
@@ -41,7 +41,7 @@ class Cluster:
         monkeypatch.setattr(SimBackend, "has_space", has_space)
 
     def leave(self, size: int, *machines: Machine, wait_s: float = 1.5) -> None:
-        self._left = {one.node.member.machine.backend: size for one in machines}
+        self._left = {machine.node.member.machine.backend: size for machine in machines}
         self.lab.elapse(wait_s)
 
     def refuses(self, machine: Machine, request: rpc_pb2.PutRequest = PUT) -> bool:
@@ -89,7 +89,7 @@ def test_puts_count_before_the_followers_have_applied_them(cluster: Cluster) -> 
         cluster.lab.submit(cluster.leader, "KV/Put", put, results)
         cluster.lab.elapse(0.1)
     cluster.lab.elapse(1.0)
-    refusals = [one.text for one in results if isinstance(one, Status)]
+    refusals = [result.text for result in results if isinstance(result, Status)]
     assert (len(results), refusals) == (5, [SpaceExceeded.message] * 2)
 
 
@@ -98,10 +98,10 @@ def test_a_forwarded_put_is_refused_and_the_delete_in_its_batch_is_not(
 ) -> None:
     lab = MemberLab(5)
     leader = lab.leader()
-    origin, *others = (one for one in lab.machines if one is not leader)
+    origin, *others = (machine for machine in lab.machines if machine is not leader)
     member = origin.node.member
     monkeypatch.setattr(SimBackend, "spare_bytes", 0)
-    full = [one.node.member.machine.backend for one in others]
+    full = [machine.node.member.machine.backend for machine in others]
     monkeypatch.setattr(SimBackend, "has_space", lambda backend, *_, **__: backend not in full)
     lab.elapse(1.5)
     outcomes: list[Outcome] = []

@@ -73,7 +73,9 @@ def test_only_an_empty_directory_may_name_a_restored_cluster_by_its_flags() -> N
         replace(empty, cluster_id=ClusterId(CLUSTER + 1)),
     ]
     assert lab.send(lab.leader(), empty).verdict is Verdict.ABSENT
-    assert {lab.send(lab.leader(), one).verdict for one in others} == {Verdict.OTHER_CLUSTER}
+    assert {lab.send(lab.leader(), request).verdict for request in others} == {
+        Verdict.OTHER_CLUSTER
+    }
 
 
 def test_an_old_disk_image_is_noticed_and_replaced() -> None:

@@ -80,7 +80,7 @@ def test_the_timer_runs_from_the_upgrade_of_the_last_member() -> None:
     asked = versions_pb2.ClusterVersionStatusRequest()
     status = lab.call(lab.leader(), "/kvstorepb.ClusterVersion/Status", asked, Response)
     assert isinstance(status, Response)
-    assert (status.version, [one.name for one in status.members]) == (1, ["m1", "m2", "m3"])
+    assert (status.version, [member.name for member in status.members]) == (1, ["m1", "m2", "m3"])
     assert 0 < status.rises_in <= 3
     lab.elapse(3.0)
     assert versions(lab) == {NEWEST_VERSION}

@@ -161,7 +161,7 @@ def test_a_sort_of_several_runs_keeps_ties_in_the_order_of_keys(
         for number in range(5000):
             writer.put(b"%04d" % number, b"%d" % (number * 7 % 10), 0)
     descending = order == SortOrder.DESCEND
-    expected = sorted(keyspace.live(), key=lambda one: one.value, reverse=descending)
+    expected = sorted(keyspace.live(), key=lambda kv: kv.value, reverse=descending)
 
     found = keyspace.live(sort_order=order, sort_target=SortTarget.VALUE, limit=limit)
 

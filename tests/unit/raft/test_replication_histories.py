@@ -285,11 +285,13 @@ def let_only_overtaking_messages_through(lab: Lab, *, periods: int) -> None:
         lab.advance(1)
         for follower in (2, 3):
             queue = lab.queue(1, follower)
-            for message in [one for one in queue if wire.may_overtake(one)]:
+            for message in [queued for queued in queue if wire.may_overtake(queued)]:
                 queue.remove(message)
                 lab[follower].engine.receive(ONE, message)
             lab.advance(follower)
-            assert all(isinstance(wire.decode(one), wire.Ack) for one in lab.queue(follower, 1))
+            assert all(
+                isinstance(wire.decode(queued), wire.Ack) for queued in lab.queue(follower, 1)
+            )
             lab.flow(follower, 1)
 
 

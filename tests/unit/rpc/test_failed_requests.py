@@ -69,7 +69,7 @@ def run(directory: Path, test: Callable[[HotPath], Awaitable[None]]) -> None:
         await member.start()
         try:
             puts = [rpc_pb2.PutRequest(key=b"%06d" % n, value=b"v" * 100) for n in range(KEYS)]
-            await member.calls(KV + "Put", [one.SerializeToString() for one in puts])
+            await member.calls(KV + "Put", [put.SerializeToString() for put in puts])
             await test(member)
             assert member.member.failure is None
             assert member.member.keyspace.readers == 0
@@ -95,8 +95,8 @@ def test_any_exception_in_a_handler_fails_its_request(
                 (failed,) = await member.calls(KV + rpc, [raw])
             what = f"{rpc} with a broken {name}"
             assert status(failed) == Code.INTERNAL, what
-            causes = [one for one in caplog.records if one.levelno >= logging.ERROR]
-            assert [one.exc_info is not None for one in causes] == [True], what
+            causes = [record for record in caplog.records if record.levelno >= logging.ERROR]
+            assert [record.exc_info is not None for record in causes] == [True], what
             (again,) = await member.calls(KV + rpc, [raw])
             assert status(again) == Code.OK, what
 

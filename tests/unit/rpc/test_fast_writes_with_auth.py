@@ -79,7 +79,7 @@ def test_a_lack_of_space_refuses_only_the_writes_that_do_not_fit(
 
         responses = await member.calls(path, messages)
 
-        assert {one.refusal for one in responses[::2]} == {SpaceExceeded().message}
-        assert all(one.message for one in responses[1::2])
+        assert {response.refusal for response in responses[::2]} == {SpaceExceeded().message}
+        assert all(response.message for response in responses[1::2])
 
     run(test)

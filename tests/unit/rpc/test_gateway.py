@@ -89,7 +89,7 @@ class World:
         return result
 
     def tally(self, path: str) -> Tally:
-        (found,) = (tally for one, _, tally in self.tallies.items() if one == path)
+        (found,) = (tally for method, _, tally in self.tallies.items() if method == path)
         return found
 
 

@@ -26,4 +26,4 @@ def test_list_includes_the_overall_server() -> None:
     response = send("List").message
     assert response is not None
     statuses = health_pb2.HealthListResponse.FromString(response).statuses
-    assert {name: one.status for name, one in statuses.items()} == {"": 1}
+    assert {name: response.status for name, response in statuses.items()} == {"": 1}

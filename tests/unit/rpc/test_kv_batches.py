@@ -104,7 +104,7 @@ def test_batched_transactions_match_the_slow_path(run: Run) -> None:
         path = "/etcdserverpb.KV/Txn"
         before = member.member.machine.store.revision
         requests = [swap(0, reads=True), swap(5, reads=True), swap(1, reads=False)]
-        together = await member.calls(path, [one.SerializeToString() for one in requests])
+        together = await member.calls(path, [request.SerializeToString() for request in requests])
         replies = [rpc_pb2.TxnResponse.FromString(response.message) for response in together]
         assert [reply.succeeded for reply in replies] == [True, False, True]
         assert [reply.header.revision - before for reply in replies] == [1, 1, 2]
@@ -112,10 +112,10 @@ def test_batched_transactions_match_the_slow_path(run: Run) -> None:
         assert (read.response_range.count, read.response_range.kvs[0].value) == (1, b"v0")
 
         late = [swap(0, reads=True), swap(9, reads=False)]
-        together = await member.calls(path, [one.SerializeToString() for one in late])
+        together = await member.calls(path, [request.SerializeToString() for request in late])
         late[0].success.add().request_range.key = b"x"  # a different shape with the same outcome
         late[1].success.add().request_range.key = b"x"
-        apart = await member.calls(path, [one.SerializeToString() for one in late])
+        apart = await member.calls(path, [request.SerializeToString() for request in late])
         assert [response.message for response in together] == [
             response.message for response in apart
         ]

@@ -185,9 +185,9 @@ def writes_of(operations: Sequence[RequestOp]) -> Writes:
     """A naive model of the overlap check, which compares every put with all earlier writes."""
     puts: set[bytes] = set()
     deletes = [
-        (one.request_delete_range.key, one.request_delete_range.range_end)
-        for one in operations
-        if one.HasField("request_delete_range")
+        (operation.request_delete_range.key, operation.request_delete_range.range_end)
+        for operation in operations
+        if operation.HasField("request_delete_range")
     ]
 
     def add_put(key: bytes) -> None:
@@ -197,15 +197,18 @@ def writes_of(operations: Sequence[RequestOp]) -> Writes:
             raise DuplicateKey
         puts.add(key)
 
-    for one in operations:
-        if one.HasField("request_txn"):
-            then, otherwise = writes_of(one.request_txn.success), writes_of(one.request_txn.failure)
+    for operation in operations:
+        if operation.HasField("request_txn"):
+            then, otherwise = (
+                writes_of(operation.request_txn.success),
+                writes_of(operation.request_txn.failure),
+            )
             for key in then[0] | otherwise[0]:
                 add_put(key)
             deletes += then[1] + otherwise[1]
-    for one in operations:
-        if one.HasField("request_put"):
-            add_put(one.request_put.key)
+    for operation in operations:
+        if operation.HasField("request_put"):
+            add_put(operation.request_put.key)
     return puts, deletes
 
 

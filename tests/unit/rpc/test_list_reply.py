@@ -31,7 +31,7 @@ def run(tmp_path: Path) -> Run:
             await member.start()
             try:
                 puts = [rpc_pb2.PutRequest(key=b"%06d" % n, value=VALUE) for n in range(KEYS)]
-                await member.calls(PUT, [one.SerializeToString() for one in puts])
+                await member.calls(PUT, [put.SerializeToString() for put in puts])
                 await test(member)
             finally:
                 await member.close()
@@ -160,7 +160,7 @@ def test_while_no_reader_is_free_long_lists_wait_and_short_ones_are_served(
 
     async def test(member: HotPath) -> None:
         held = member.member.keyspace.open_view()
-        requests = [one.SerializeToString() for one in (EVERYTHING, EVERYTHING, few)]
+        requests = [request.SerializeToString() for request in (EVERYTHING, EVERYTHING, few)]
         member.socket.received.clear()
         member.connection.data_received(member.requests(RANGE, requests))
         await until(lambda: len(member._open_streams) == 2)
@@ -172,7 +172,9 @@ def test_while_no_reader_is_free_long_lists_wait_and_short_ones_are_served(
         member.member.keyspace.close(held)
         member.scheduler.end_round()
         long = member._responses(await member.round(b"")).values()
-        assert [rpc_pb2.RangeResponse.FromString(one.message).count for one in long] == [KEYS] * 2
+        assert [rpc_pb2.RangeResponse.FromString(reply.message).count for reply in long] == [
+            KEYS
+        ] * 2
 
     run(test)
 
@@ -183,7 +185,7 @@ def test_more_short_lists_than_there_are_readers_are_all_served(run: Run) -> Non
 
     async def test(member: HotPath) -> None:
         responses = await member.calls(RANGE, [few.SerializeToString()] * 3200)
-        assert {rpc_pb2.RangeResponse.FromString(one.message).count for one in responses} == {2}
+        assert {rpc_pb2.RangeResponse.FromString(reply.message).count for reply in responses} == {2}
 
     run(test)
 
@@ -242,7 +244,9 @@ def test_counting_many_keys_does_not_block_other_requests(
     key = rpc_pb2.RangeRequest(key=b"000001", serializable=True)
 
     async def test(member: HotPath) -> None:
-        requests = [member.requests(RANGE, [one.SerializeToString()]) for one in (page, key)]
+        requests = [
+            member.requests(RANGE, [request.SerializeToString()]) for request in (page, key)
+        ]
         responses = [*member._responses(await member.round(b"".join(requests))).values()]
         found = [rpc_pb2.RangeResponse.FromString(response.message) for response in responses]
         # The response to the later request arrives first.

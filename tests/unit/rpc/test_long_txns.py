@@ -50,7 +50,7 @@ def run(directory: Path, test: Test, *, keys: int = KEYS, value: bytes = b"v") -
         await member.start()
         try:
             puts = [PutRequest(key=b"k%05d" % n, value=value) for n in range(keys)]
-            await member.calls(KV + "Put", [one.SerializeToString() for one in puts])
+            await member.calls(KV + "Put", [put.SerializeToString() for put in puts])
             await test(member)
             assert member.member.keyspace.readers == 0
         finally:
@@ -132,8 +132,8 @@ def test_the_responses_of_one_batch_share_a_reader(
 
     async def test(member: MeteredMember) -> None:
         results = await member.calls(KV + "Txn", [request.SerializeToString()] * 200)
-        responses = [TxnResponse.FromString(one.message).responses[1] for one in results]
-        assert {one.response_range.count for one in responses} == {2}
+        responses = [TxnResponse.FromString(result.message).responses[1] for result in results]
+        assert {response.response_range.count for response in responses} == {2}
 
     run(tmp_path, test, keys=5)
 
@@ -163,7 +163,7 @@ def test_the_error_for_an_oversized_response_says_whether_keys_were_written(
 
     async def test(member: MeteredMember) -> None:
         results, cost = await member.measure(
-            KV + "Txn", [one.SerializeToString() for one in requests]
+            KV + "Txn", [request.SerializeToString() for request in requests]
         )
         codes = [int(response.headers["grpc-status"]) for response in results]
         assert codes == [Code.RESOURCE_EXHAUSTED, Code.UNAVAILABLE]
@@ -178,8 +178,10 @@ def test_many_reads_of_a_large_value_in_one_batch_all_succeed(tmp_path: Path) ->
 
     async def test(member: MeteredMember) -> None:
         results = await member.calls(KV + "Txn", [request.SerializeToString()] * 20)
-        responses = [TxnResponse.FromString(one.message) for one in results]
-        assert [one.header.revision for one in responses] == list(range(3, 23))
-        assert {one.responses[1].response_range.kvs[0].value for one in responses} == {value}
+        responses = [TxnResponse.FromString(result.message) for result in results]
+        assert [response.header.revision for response in responses] == list(range(3, 23))
+        assert {response.responses[1].response_range.kvs[0].value for response in responses} == {
+            value
+        }
 
     run(tmp_path, test, keys=1, value=value)

@@ -22,7 +22,10 @@ def test_an_observer_that_is_behind_gets_every_value_once_it_reads_again(
         async def observed() -> list[bytes]:
             for _ in range(50):
                 await asyncio.sleep(0)
-            return [v3election_pb2.LeaderResponse.FromString(one).kv.value for one in call.messages]
+            return [
+                v3election_pb2.LeaderResponse.FromString(message).kv.value
+                for message in call.messages
+            ]
 
         await proclaim(b"a")
         route = member.listener.routes._methods["/v3electionpb.Election/Observe"]

@@ -41,11 +41,13 @@ class Stream:
 
     def files(self, **fields) -> list[str]:
         encoded = self.ask(**fields).file_descriptor_response.file_descriptor_proto
-        return [FileDescriptorProto.FromString(one).name for one in encoded]
+        return [FileDescriptorProto.FromString(file).name for file in encoded]
 
 
 def test_the_served_services_are_listed() -> None:
-    assert [one.name for one in Stream().ask(list_services="").list_services_response.service] == [
+    assert [
+        service.name for service in Stream().ask(list_services="").list_services_response.service
+    ] == [
         "grpc.reflection.v1.ServerReflection",
         "grpc.reflection.v1alpha.ServerReflection",
         LOCK,

@@ -16,8 +16,8 @@ ZONE = "topology.kubernetes.io/zone"
 
 def snapshot(*nodes: tuple[JsonObject, list[JsonObject]]) -> Snapshot:
     infos = [
-        NodeInfo(one, tuple(PodInfo(placed, one["metadata"]["name"]) for placed in pods))
-        for one, pods in nodes
+        NodeInfo(host, tuple(PodInfo(placed, host["metadata"]["name"]) for placed in pods))
+        for host, pods in nodes
     ]
     return Snapshot(infos, {"default": {}, "other": {"team": "b"}})
 
@@ -26,8 +26,8 @@ def decided(wanted: JsonObject, *nodes: tuple[JsonObject, list[JsonObject]]) -> 
     return decide(PodInfo(wanted), snapshot(*nodes), None)
 
 
-def reasons(wanted: JsonObject, one: JsonObject, *placed: JsonObject) -> list[str]:
-    decision = decided(wanted, (one, list(placed)))
+def reasons(wanted: JsonObject, host: JsonObject, *placed: JsonObject) -> list[str]:
+    decision = decided(wanted, (host, list(placed)))
     return [reason.text for found in decision.rejections.values() for reason in found]
 
 
@@ -228,8 +228,8 @@ def test_a_spread_constraint_keeps_zones_even(skew_max: int, feasible: set[str])
 
 def test_pods_of_one_service_are_spread_by_default() -> None:
     web = {"app": "web"}
-    one = snapshot(
+    state = snapshot(
         (node("a"), [pod("q", labels=web)]), (node("b"), [pod("r", labels={"app": "x"})])
     )
-    decision = decide(PodInfo(pod("p", labels=web)), one, equality_selector(web))
+    decision = decide(PodInfo(pod("p", labels=web)), state, equality_selector(web))
     assert decision.best == ["b"]

@@ -14,7 +14,7 @@ def preempted(
     wanted: JsonObject, placed: dict[str, list[JsonObject]], budgets: list[JsonObject] | None = None
 ) -> Preemption:
     nodes = [
-        NodeInfo(node(name), tuple(PodInfo(one, name) for one in pods))
+        NodeInfo(node(name), tuple(PodInfo(placed, name) for placed in pods))
         for name, pods in placed.items()
     ]
     snapshot = Snapshot(nodes)

@@ -43,7 +43,7 @@ def test_a_long_queue_does_not_starve_other_tasks() -> None:
         informers.relist()
         running = asyncio.create_task(scheduler.run())
         iterations = 0
-        while not all("nodeName" in one["spec"] for one in api.objects(PODS)):
+        while not all("nodeName" in obj["spec"] for obj in api.objects(PODS)):
             await asyncio.sleep(0)
             iterations += 1
         running.cancel()
@@ -65,5 +65,7 @@ def test_the_pods_that_a_selector_matches_are_found_by_its_values(
         for number, (namespace, labels) in enumerate(pods)
     ]
     found = NodeInfo(node("n"), tuple(placed)).pods_like("a", selector)
-    matching = [one.uid for one in placed if one.namespace == "a" and selector.matches(one.labels)]
-    assert sorted(one.uid for one in found if selector.matches(one.labels)) == sorted(matching)
+    matching = [
+        info.uid for info in placed if info.namespace == "a" and selector.matches(info.labels)
+    ]
+    assert sorted(info.uid for info in found if selector.matches(info.labels)) == sorted(matching)

@@ -39,11 +39,11 @@ def claim(volume: str = "", storage_class: str = "", **metadata: str) -> JsonObj
 
 def decided(claimed: JsonObject | None) -> tuple[list[str], str]:
     """Return the feasible nodes for a pod with a claim, and the failure message."""
-    one = pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
+    pending = pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
     claims = {"default/data": claimed} if claimed else {}
-    found = volumes_of(one, claims.get, VOLUMES, CLASSES.get)
+    found = volumes_of(pending, claims.get, VOLUMES, CLASSES.get)
     snapshot = Snapshot([NodeInfo(node("n1")), NodeInfo(node("n2"))])
-    decision = decide(PodInfo(one, volumes=found), snapshot, None)
+    decision = decide(PodInfo(pending, volumes=found), snapshot, None)
     return decision.best, decision.why()
 
 
@@ -59,8 +59,8 @@ def test_a_pod_is_scheduled_where_its_volume_is() -> None:
 def test_a_wait_for_first_consumer_claim_does_not_block_scheduling() -> None:
     assert decided(claim(storage_class="later"))[0] == ["n1", "n2"]
     selected = {"annotations": {"volume.kubernetes.io/selected-node": "n2"}}
-    one = claim(storage_class="later")
-    assert decided({**one, "metadata": selected})[0] == ["n2"]
+    delayed = claim(storage_class="later")
+    assert decided({**delayed, "metadata": selected})[0] == ["n2"]
 
 
 def local(name: str, size: str) -> JsonObject:
@@ -105,33 +105,35 @@ def test_local_volume_claims_need_a_node_with_enough_free_volumes(
 ) -> None:
     names = [f"c{number}" for number in range(len(sizes))]
     volumes = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in names]
-    one = pod("p", volumes=volumes)
+    pending = pod("p", volumes=volumes)
     claims = {
         f"default/{name}": local_claim(name, size) for name, size in zip(names, sizes, strict=True)
     }
     there = Volumes(small=local("small", "2Gi"), large=local("large", "6Gi"))
     classes = {"local": {**CLASSES["later"], "provisioner": "kubernetes.io/no-provisioner"}}
-    found = volumes_of(one, claims.get, there, classes.get)
+    found = volumes_of(pending, claims.get, there, classes.get)
     snapshot = Snapshot([NodeInfo(node("n1")), NodeInfo(node("n2"))])
-    decision = decide(PodInfo(one, volumes=found), snapshot, None)
+    decision = decide(PodInfo(pending, volumes=found), snapshot, None)
     assert decision.best == expected
     if not expected:
         assert decision.why() == NO_PLACE
 
 
 def test_a_read_write_once_pod_claim_keeps_a_second_pod_pending() -> None:
-    one = pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
-    other = {**one, "metadata": {**one["metadata"], "name": "q", "uid": "q"}}
+    first = pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
+    other = {**first, "metadata": {**first["metadata"], "name": "q", "uid": "q"}}
     claimed = claim("share")
     claimed["spec"]["accessModes"] = ["ReadWriteOncePod"]
     claims = {"default/data": claimed}
-    info = PodInfo(one, volumes=volumes_of(one, claims.get, VOLUMES, CLASSES.get))
+    info = PodInfo(first, volumes=volumes_of(first, claims.get, VOLUMES, CLASSES.get))
     user = NodeInfo(node("n1"), (PodInfo(other),))
     free = NodeInfo(node("n2"))
     decision = decide(info, Snapshot([user, free]), None)
     assert decision.best == []
     assert "2 node has pod using PersistentVolumeClaim with the same name" in decision.why()
-    assert not any(one.is_final for found in decision.rejections.values() for one in found)
+    assert not any(
+        rejection.is_final for found in decision.rejections.values() for rejection in found
+    )
     assert decide(info, Snapshot([free]), None).best == ["n2"]
 
 

@@ -148,7 +148,7 @@ async def test_finished_calls_are_freed_without_the_garbage_collector(
     """A large message would stay in memory until the collector runs, which is rare."""
 
     def in_memory() -> set[OpenStream]:
-        return {one for one in gc.get_objects() if isinstance(one, OpenStream)}
+        return {obj for obj in gc.get_objects() if isinstance(obj, OpenStream)}
 
     gc.collect()
     gc.disable()
@@ -182,7 +182,7 @@ async def test_a_closed_connection_is_freed_without_the_garbage_collector(
     """Collecting thousands of closed connections would stall the event loop."""
 
     def in_memory() -> int:
-        return sum(type(one) is Connection for one in gc.get_objects())
+        return sum(type(obj) is Connection for obj in gc.get_objects())
 
     gc.collect()
     gc.disable()

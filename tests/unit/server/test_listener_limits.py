@@ -233,7 +233,7 @@ async def test_only_calls_above_the_threshold_are_logged_as_slow(
             world.kept[number].reply(b"")
             await response
     await world.listener.close(grace_s=0)
-    (line,) = (vars(one) for one in caplog.records if one.msg == "request stats")
+    (line,) = (vars(record) for record in caplog.records if record.msg == "request stats")
     assert line["response type"] == "/t.Echo/Keep"
     assert line["time spent"] == "1500.000ms"
     assert line["remote"].startswith("127.0.0.1:")

@@ -117,7 +117,7 @@ def test_a_full_log_file_is_rotated_and_the_oldest_are_removed(tmp_path: Path) -
     assert file.read_text() == ""
     assert others.exists()
     kept = sorted(tmp_path.glob("kv-20*.log.gz"))
-    assert [lines(gzip.decompress(one.read_bytes()).decode())[0]["msg"] for one in kept] == [
+    assert [lines(gzip.decompress(file.read_bytes()).decode())[0]["msg"] for file in kept] == [
         "line 2",
         "line 3",
     ]

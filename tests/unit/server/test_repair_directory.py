@@ -126,12 +126,12 @@ def test_a_repair_that_is_not_attempted_says_why_and_changes_nothing(
 
 
 def as_member(directory: Path, name: str) -> ServerConfig:
-    urls = {one: f"unix://{directory}/{one}:1" for one in "abc"}
+    urls = {peer: f"unix://{directory}/{peer}:1" for peer in "abc"}
     return load(
         [
             *("--data-dir", str(directory / "data"), "--name", name),
             *("--initial-advertise-peer-urls", urls[name]),
-            *("--initial-cluster", ",".join(f"{one}={url}" for one, url in urls.items())),
+            *("--initial-cluster", ",".join(f"{peer}={url}" for peer, url in urls.items())),
         ],
         {},
     )

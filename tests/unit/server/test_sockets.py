@@ -15,10 +15,10 @@ HERE, ELSEWHERE = "127.0.0.1", "192.0.2.1"
 
 
 def families(sockets: list[socket.socket]) -> set[int]:
-    found = {one.family for one in sockets}
+    found = {bound.family for bound in sockets}
     assert len(found) == len(sockets)
-    for one in sockets:
-        one.close()
+    for bound in sockets:
+        bound.close()
     return found
 
 

@@ -64,4 +64,7 @@ async def test_from_env_returns_a_client_that_records(tmp_path: Path) -> None:
         environment=environment, recorder=client.recorder, name="ann"
     ) as other:
         await other.call("read", {}, lambda: asyncio.sleep(0))
-    assert [one.client for one in client.recorder.history().operations] == ["client", "ann"]
+    assert [operation.client for operation in client.recorder.history().operations] == [
+        "client",
+        "ann",
+    ]

@@ -23,8 +23,8 @@ def test_the_schedule_is_determined_by_the_seed() -> None:
 def test_steps_follow_each_other_and_end_before_the_run(seed: int) -> None:
     found = steps(seed)
     assert found[-1].starts_s + found[-1].lasts_s < MINUTES_10
-    for one, other in pairwise(found):
-        assert one.starts_s + one.lasts_s < other.starts_s
+    for earlier, other in pairwise(found):
+        assert earlier.starts_s + earlier.lasts_s < other.starts_s
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -13,9 +13,9 @@ from tests.support.ports import free_base_port
 from tests.unit.transport.test_transport import ONE, TWO, Member, linked_with_priority, pair, until
 
 
-def second_process(one: Member, port: int | None = None) -> Member:
+def second_process(original: Member, port: int | None = None) -> Member:
     clone = Member(2, port or free_base_port(1), incarnation=10)
-    clone.transport.set_peers({ONE: (one.url,)})
+    clone.transport.set_peers({ONE: (original.url,)})
     return clone
 
 
@@ -75,14 +75,16 @@ async def test_a_restarted_member_does_not_wait_for_its_half_open_link_to_time_o
 
 
 async def test_a_copy_gets_no_link_until_the_peer_url_leads_to_it() -> None:
-    one, _ = pair()
-    clone = second_process(one)
+    original, _ = pair()
+    clone = second_process(original)
     clone.transport.waits_to_be_dialed = True
-    async with one.running(), clone.running():
-        await until(lambda: one.transport.failed_dials[TWO] >= 3 or one.inbox.seen.qsize())
-        assert one.inbox.seen.empty()
-        one.transport.set_peers({TWO: (clone.url,)})
-        assert await one.next() == ("up", TWO)
+    async with original.running(), clone.running():
+        await until(
+            lambda: original.transport.failed_dials[TWO] >= 3 or original.inbox.seen.qsize()
+        )
+        assert original.inbox.seen.empty()
+        original.transport.set_peers({TWO: (clone.url,)})
+        assert await original.next() == ("up", TWO)
 
 
 async def test_members_that_all_wait_to_be_dialed_are_linked() -> None:

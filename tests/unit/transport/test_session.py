@@ -69,7 +69,9 @@ def test_messages_arrive_whole_and_in_order_however_the_bytes_are_split(chunk: i
     assert pump(one, two, chunk) == [Message(Channel.RAFT, payload) for payload in payloads]
 
 
-@pytest.mark.parametrize("channel", [one for one in Channel if one is not Channel.CONTROL])
+@pytest.mark.parametrize(
+    "channel", [channel for channel in Channel if channel is not Channel.CONTROL]
+)
 def test_every_channel_is_carried(channel: Channel) -> None:
     one, two = connected()
     assert one.send(channel, b"x")
@@ -153,11 +155,11 @@ def test_a_full_queue_drops_raft_messages() -> None:
 @pytest.mark.parametrize("first", [1, 500, 1000])
 def test_a_queue_that_reports_capacity_takes_a_full_frame(first: int) -> None:
     """A snapshot starts with a small frame, and its sender aborts if a frame is refused."""
-    one, _ = connected()
-    assert one.send(Channel.SNAPSHOT, b"s" * first)
+    session, _ = connected()
+    assert session.send(Channel.SNAPSHOT, b"s" * first)
     sent = 1
-    while one.has_capacity(Channel.SNAPSHOT):
-        assert one.send(Channel.SNAPSHOT, b"s" * 1000)
+    while session.has_capacity(Channel.SNAPSHOT):
+        assert session.send(Channel.SNAPSHOT, b"s" * 1000)
         sent += 1
     assert sent > 2
 
@@ -187,10 +189,10 @@ def test_a_wrong_peer_is_refused_with_the_reason(
 
 
 def test_another_member_at_the_dialed_address_is_refused() -> None:
-    one = dialer()
+    session = dialer()
     impostor = PeerSession(identity(3), dialed=ONE, limits=LIMITS, now=0.0)
     with pytest.raises(PeerRefused):
-        pump(impostor, one)
+        pump(impostor, session)
 
 
 def test_a_flipped_bit_closes_the_connection() -> None:
@@ -216,10 +218,10 @@ def test_an_oversized_frame_is_refused_by_its_header_alone() -> None:
 
 
 def test_a_message_before_the_hello_is_refused() -> None:
-    one, _ = connected()
-    one.send(Channel.RAFT, b"payload")
+    session, _ = connected()
+    session.send(Channel.RAFT, b"payload")
     with pytest.raises(ProtocolError, match="before the hello"):
-        acceptor().receive_data(one.data_to_send(), now=0.0)
+        acceptor().receive_data(session.data_to_send(), now=0.0)
 
 
 def test_an_http_client_is_refused() -> None:

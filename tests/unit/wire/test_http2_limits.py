@@ -62,7 +62,7 @@ def give_up(pair: Http2Pair, count: int) -> None:
     first = pair.client.get_next_available_stream_id()
     for _ in range(count):
         pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
-    resets = [rst_stream_frame(first + 2 * one, ErrorCode.CANCEL) for one in range(count)]
+    resets = [rst_stream_frame(first + 2 * number, ErrorCode.CANCEL) for number in range(count)]
     pair.send(b"".join(resets))
 
 

@@ -7,7 +7,7 @@ def test_calls_are_counted_by_method_and_version() -> None:
     tallies.of("/s/A", "3.6", is_stream=False).started += 2
     tallies.of("/s/A", "3.5", is_stream=False).started += 1
     tallies.of("/s/A", "3.6", is_stream=False).started += 1
-    assert [(path, version, one.started) for path, version, one in tallies.items()] == [
+    assert [(path, version, tally.started) for path, version, tally in tallies.items()] == [
         ("/s/A", "3.5", 1),
         ("/s/A", "3.6", 3),
     ]
@@ -19,7 +19,7 @@ def test_clients_cannot_make_the_tallies_grow_without_bound() -> None:
         tallies.of("/s/A", str(number), is_stream=False).started += 1
     found = list(tallies.items())
     assert len(found) <= VERSIONS_MAX + 1
-    assert sum(one.started for _, _, one in found) == 3 * VERSIONS_MAX
+    assert sum(tally.started for _, _, tally in found) == 3 * VERSIONS_MAX
 
 
 def test_a_sent_unary_response_counts_as_ok() -> None:

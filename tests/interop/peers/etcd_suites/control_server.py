@@ -59,8 +59,8 @@ def _run_command(client: socket.socket) -> None:
         sys.argv[1:], environment = words[: int(count)], words[int(count) :]
         os.chdir(directory)
         os.environ.clear()
-        for one in environment:
-            name, _, value = one.partition("=")
+        for variable in environment:
+            name, _, value = variable.partition("=")
             os.environ[name] = value
         if not os.path.samestat(os.fstat(network), Path("/proc/self/ns/net").stat()):
             _enter(network)

@@ -93,7 +93,7 @@ def _read(test: Test, log: str, seconds: float) -> Result:
     """Parse a test's log."""
     said = {name: verdict for verdict, name in _VERDICT.findall(log)}
     failed = [name for name, verdict in said.items() if verdict == "FAIL"]
-    inner = [one for one in failed if not any(other.startswith(f"{one}/") for other in failed)]
+    inner = [test for test in failed if not any(other.startswith(f"{test}/") for other in failed)]
     if test.name not in said:
         inner.append(f"{test.name} (did not end)")
     return Result(

@@ -87,7 +87,7 @@ class Cluster:
         if host in self._members:
             self._members[host].wait(_TIMEOUT_S)
         hosts = self.machines.hosts
-        peers = {one: f"http://{self.machines.name(one)}:{PEER_PORT}" for one in hosts}
+        peers = {peer: f"http://{self.machines.name(peer)}:{PEER_PORT}" for peer in hosts}
         command = [
             *self._programs.server(),
             f"--name=m{host}",
@@ -96,7 +96,7 @@ class Cluster:
             f"--advertise-client-urls={self._url(host)}",
             f"--listen-peer-urls=http://0.0.0.0:{PEER_PORT}",
             f"--initial-advertise-peer-urls={peers[host]}",
-            f"--initial-cluster={','.join(f'm{one}={url}' for one, url in peers.items())}",
+            f"--initial-cluster={','.join(f'm{peer}={url}' for peer, url in peers.items())}",
             *self._flags,
         ]
         environment = self._programs.environment()

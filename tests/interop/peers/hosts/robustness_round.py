@@ -94,7 +94,7 @@ def _inject(kind: str, cluster: Cluster, chance: random.Random) -> None:
 
 def _directions(kind: str, victim: int, others: list[int]) -> list[tuple[int, int]]:
     """Return the (source, target) pairs whose packets a network fault drops."""
-    inward, outward = [(one, victim) for one in others], [(victim, one) for one in others]
+    inward, outward = [(other, victim) for other in others], [(victim, other) for other in others]
     return {
         "cut": inward + outward,
         "deaf": inward,

@@ -47,7 +47,9 @@ def _outcomes(name: str, stores: dict[str, Programs], logs: Path) -> list[Outcom
 
 def _print_row(scenario: Scenario, ours: Outcome | None, etcds: Outcome | None) -> None:
     figures = [
-        " / ".join("?" if one is None else str(getattr(one, field)) for one in (ours, etcds))
+        " / ".join(
+            "?" if result is None else str(getattr(result, field)) for result in (ours, etcds)
+        )
         for field in COLUMNS.values()
     ]
     found = problems(scenario, ours)

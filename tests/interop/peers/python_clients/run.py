@@ -172,7 +172,7 @@ def main() -> int:
     parser.add_argument("-k", default="", help="a pattern of tests, as pytest takes it")
     parser.add_argument("clients", nargs="*", metavar="CLIENT")
     given = parser.parse_args()
-    clients = [one for one in CLIENTS if not given.clients or one.name in given.clients]
+    clients = [client for client in CLIENTS if not given.clients or client.name in given.clients]
     if given.installed is not None:
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         codes = {}
