@@ -40,6 +40,7 @@ from kvstore.backend.schema import INDEXES, Tree
 from kvstore.base.errors import CheckpointPending, DiskSpaceLost, MemberFailed, StorageFull
 from kvstore.base.full_disk import FULL, translate_disk_full
 from kvstore.base.limits import GIB, MIB
+from kvstore.base.system_calls import memory_file
 
 _ENGINE: Final = 0
 """`lib_version` of LMDB 0.9. py-lmdb also ships LMDB 1.0, which writes another format."""
@@ -579,10 +580,10 @@ def _readers_in_memory(directory: Path) -> Iterator[None]:
     LMDB writes its lock file through a memory map, so on a full disk a new reader could cause a
     SIGBUS. No other process needs the file, because the keyspace is locked.
     """
-    if not hasattr(os, "memfd_create") or not _DESCRIPTORS.is_dir():
+    table = memory_file("readers") if _DESCRIPTORS.is_dir() else None
+    if table is None:
         yield
         return
-    table = os.memfd_create("readers")
     try:
         place = directory / ENGINE_LOCK_FILE
         place.symlink_to(_DESCRIPTORS / str(table))

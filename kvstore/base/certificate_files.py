@@ -13,6 +13,7 @@ from os import PathLike
 from pathlib import Path
 
 from kvstore.base.saved_text import encoding_of
+from kvstore.base.system_calls import memory_file
 
 _BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
 _OPENSSL_ONLY_LABEL = b"TRUSTED CERTIFICATE"
@@ -96,7 +97,8 @@ def _error(text: str) -> ssl.SSLError:
 @contextmanager
 def _file_of(content: bytes) -> Iterator[str]:
     """Yield the path of a private temporary file, in memory if the system supports that."""
-    if not hasattr(os, "memfd_create"):
+    descriptor = memory_file("certificate")
+    if descriptor is None:
         from tempfile import NamedTemporaryFile  # noqa: PLC0415  # rarely needed
 
         with NamedTemporaryFile() as file:
@@ -104,7 +106,6 @@ def _file_of(content: bytes) -> Iterator[str]:
             file.flush()
             yield file.name
         return
-    descriptor = os.memfd_create("certificate")
     try:
         os.write(descriptor, content)
         yield f"/proc/self/fd/{descriptor}"

@@ -11,6 +11,7 @@ import os
 from typing import Final
 
 _ZEROS_BYTES: Final = 64 * 1024
+_MFD_CLOEXEC: Final = 1
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 """Errors that mean that the filesystem does not support an operation."""
 
@@ -67,6 +68,17 @@ def read_into_cache(descriptor: int, offset: int, size: int) -> None:
         os.pread(descriptor, 1, offset + size - 1)  # waits for the last page
     else:
         os.pread(descriptor, size, offset)
+
+
+def memory_file(name: str) -> int | None:
+    """Create a file that exists only in memory; return its descriptor, or None if none can."""
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create(name)
+    import ctypes  # noqa: PLC0415  # every command would pay for the import
+
+    create = getattr(ctypes.CDLL(None), "memfd_create", None)
+    descriptor: int = -1 if create is None else create(name.encode(), _MFD_CLOEXEC)
+    return None if descriptor < 0 else descriptor
 
 
 def usable_processors() -> int:

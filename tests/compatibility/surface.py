@@ -300,6 +300,7 @@ def _response(url: str) -> Described:
         with urllib.request.urlopen(url) as response:
             text = response.read().decode()
     except urllib.error.HTTPError as refusal:
+        refusal.close()
         return {"is": f"refused with {refusal.code}"}
     if text[0] == "{":
         return {"is": "JSON", "names": sorted(json.loads(text))}

@@ -173,4 +173,5 @@ def test_a_revision_maps_to_its_time() -> None:
 def test_too_many_lookups_are_refused_with_the_limit() -> None:
     with ClusterProcess(KVSTORED) as cluster, pytest.raises(urllib.error.HTTPError) as refusal:
         times(cluster.members[0], moments=[1] * 1001)
-    assert "at most 1000" in json.load(refusal.value)["message"]
+    with refusal.value as response:
+        assert "at most 1000" in json.load(response)["message"]

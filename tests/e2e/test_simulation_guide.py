@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.support.readme import ROOT, blocks
+from tests.support.tools.inner_pytest import run_in_process
 
 pytest_plugins = ["pytester"]
 
@@ -16,7 +17,7 @@ REPORTS = [block.text for block in _BLOCKS if block.language == "text"]
 
 def run_pytest(pytester: pytest.Pytester, **files: str) -> pytest.RunResult:
     pytester.makepyfile(**files)
-    return pytester.runpytest_inprocess("-p", "no:cacheprovider", "-p", "no:asyncio", "--tb=short")
+    return run_in_process(pytester, "--tb=short")
 
 
 def faults_in(report: str) -> set[str]:

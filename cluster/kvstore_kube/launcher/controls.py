@@ -1,5 +1,6 @@
 """A blocking client for an API server's faults and report, for tests and the command line."""
 
+import builtins
 import http.client
 import json
 import time
@@ -105,7 +106,7 @@ class Faults(_Control):
         """Return how often a fault has been injected."""
         return int(json.loads(self._send("GET", f"/{fault}"))["hits"])
 
-    def list(self) -> list[dict[str, Any]]:
+    def list(self) -> builtins.list[dict[str, Any]]:
         """Return the faults, each with its `id` and `hits`."""
         return list(json.loads(self._send("GET"))["items"])
 

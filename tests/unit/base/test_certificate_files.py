@@ -1,5 +1,7 @@
 """Certificate files load in common encodings, or the error names the file and the fix."""
 
+import ctypes
+import os
 import ssl
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -14,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from kvstore.base.certificate_files import load_key_pair_files
+from kvstore.base.system_calls import memory_file
 from kvstore.base.trust import client_context
 from kvstore.server.tls.certificates import KeyPair, authority
 
@@ -85,3 +88,10 @@ def test_an_unusable_file_is_named_with_the_fix(files: tuple[Path, Path], pair: 
         with pytest.raises(ssl.SSLError, match=expected):
             load_key_pair_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
         path.write_bytes(good[path])
+
+
+def test_a_system_without_files_in_memory_loads_a_key_pair(files, monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    monkeypatch.setattr(ctypes, "CDLL", lambda _: None)
+    assert memory_file("any") is None
+    load_key_pair_files(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), *files)

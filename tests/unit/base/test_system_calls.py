@@ -85,3 +85,13 @@ def test_without_fallocate_a_file_gets_its_blocks_and_keeps_its_data(
     system_calls.preallocate(descriptor, size)
     assert os.pread(descriptor, 300_000, 0) == b"data".ljust(size, b"\0")
     assert os.fstat(descriptor).st_blocks * 512 >= size
+
+
+def test_a_python_without_memfd_create_still_has_files_in_memory(monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    descriptor = system_calls.memory_file("secret")
+    try:
+        assert Path(f"/proc/self/fd/{descriptor}").readlink().name.startswith("memfd:secret")
+        assert not os.get_inheritable(descriptor)
+    finally:
+        os.close(descriptor)

@@ -20,6 +20,7 @@ from kvstore.simulation.campaign import Campaign
 from kvstore.simulation.dozing import DOZING_SEED_MIN
 from kvstore.simulation.planning import Planner
 from kvstore.wire.pb import rpc_pb2
+from tests.support.tools.inner_pytest import run_in_process
 
 pytest_plugins = ["pytester"]
 
@@ -375,7 +376,7 @@ def test_pytest_shows_what_a_passing_test_covered(pytester):
             await world.run(work)
         """
     )
-    result = pytester.runpytest_inprocess("-p", "no:cacheprovider", "-p", "no:asyncio")
+    result = run_in_process(pytester)
     result.stdout.fnmatch_lines(
         [
             "test_it.test_it passed with KVSTORE_SEARCH=1: * runs, * virtual seconds",

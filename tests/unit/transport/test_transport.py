@@ -249,6 +249,7 @@ async def test_a_corrected_address_is_dialed_immediately() -> None:
     one.transport.set_peers(moved_to(silent.getsockname()[1]))
     async with one.running(), two.running():
         reached, _ = await asyncio.get_running_loop().sock_accept(silent)
+        await until(lambda: one.transport._connections)
         (waiting,) = one.transport._connections
         one.transport.set_peers({TWO: (two.url,)})
         await asyncio.wait_for(waiting.ended.wait(), 1)
