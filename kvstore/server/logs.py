@@ -98,6 +98,18 @@ def _json(content: dict[str, object]) -> str:
     return _UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
+class _Writer(QueueListener):
+    """The thread that writes the queued records."""
+
+    def __init__(self, waiting: queue.Queue[object], *handlers: logging.Handler) -> None:
+        super().__init__(waiting, *handlers)
+        self._waiting = waiting
+
+    def enqueue_sentinel(self) -> None:
+        """Queue the end, after waiting for room: the base class raises if there is none."""
+        self._waiting.put(None)
+
+
 class _BoundedQueueHandler(QueueHandler):
     """Queues records for the writer thread; on overflow, drops them and logs a count."""
 
@@ -133,7 +145,7 @@ def logging_to(config: LogConfig) -> Iterator[None]:
     for handler in handlers:
         handler.setFormatter(formatter)
     waiting: queue.Queue[object] = queue.Queue(WAITING_LINES_MAX)
-    listener = QueueListener(waiting, *handlers)
+    listener = _Writer(waiting, *handlers)
     entry = _BoundedQueueHandler(waiting)
     root = logging.getLogger()
     level_before = root.level
@@ -165,6 +177,11 @@ class _RotatedFile(logging.FileHandler):
 
     def emit(self, record: logging.LogRecord) -> None:
         """Write a line, then rotate the file if it is full."""
+        try:
+            if not self._path.exists():  # else the removed file would grow, unseen and unrotated
+                self._reopen()
+        except OSError:
+            self.handleError(record)
         super().emit(record)
         try:
             if self._path.stat().st_size >= self._rotation.bytes_max:
@@ -172,16 +189,19 @@ class _RotatedFile(logging.FileHandler):
         except OSError:
             self.handleError(record)
 
+    def _reopen(self) -> None:
+        self._path.parent.mkdir(parents=True, exist_ok=True)
+        former, self.stream = self.stream, self._open()
+        if former is not None:
+            former.close()
+
     def _rotate(self, now: datetime) -> None:
         path, rotation = self._path, self._rotation
         shown = now.astimezone() if rotation.uses_local_time else now
         time = f"{shown:%Y-%m-%dT%H-%M-%S}.{shown.microsecond // 1000:03d}"
         full = path.with_name(f"{path.stem}-{time}{path.suffix}")
-        former = self.stream
         path.rename(full)
-        self.stream = self._open()
-        if former is not None:
-            former.close()
+        self._reopen()
         if rotation.compresses:
             with full.open("rb") as source, gzip.open(f"{full}.gz", "wb") as target:
                 shutil.copyfileobj(source, target)

@@ -4,13 +4,16 @@ import gzip
 import io
 import json
 import logging
+import threading
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from kvstore.server.config.log import LogConfig, Rotation
 from kvstore.server.logs import JsonFormatter, logging_to
+from kvstore.testing.waiting import wait_until
 
 logger = logging.getLogger(__name__)
 
@@ -157,3 +160,62 @@ def test_rotation_settings_are_case_insensitive() -> None:
     assert Rotation.of('{"MaxSize": 1, "maxAge": 2, "LOCALTIME": true, "compress": null}') == (
         Rotation(bytes_max=1 << 20, days_max=2, uses_local_time=True)
     )
+
+
+@pytest.mark.parametrize("removed", ["file", "directory"])
+def test_a_rotated_log_file_that_is_removed_is_created_again(tmp_path, capsys, removed):
+    file = tmp_path / "logs" / "kv.log"
+    with logging_to(LogConfig(outputs=(str(file),), rotation=Rotation())):
+        file.unlink()
+        if removed == "directory":
+            file.parent.rmdir()
+        logger.warning("first")
+        logger.warning("second")
+    assert [line["msg"] for line in lines(file.read_text())] == ["first", "second"]
+    assert capsys.readouterr().err == ""
+
+
+def test_a_failed_rotation_is_reported_and_loses_no_line(tmp_path, capsys):
+    file = tmp_path / ("k" * 240)  # too long with a timestamp
+    with logging_to(LogConfig(outputs=(str(file),), rotation=Rotation(bytes_max=1))):
+        logger.warning("first")
+        logger.warning("second")
+    assert [line["msg"] for line in lines(file.read_text())] == ["first", "second"]
+    assert "File name too long" in capsys.readouterr().err
+
+
+@contextmanager
+def stalled_log(monkeypatch):
+    """Log to an output that blocks until the yielded event is set, and fill the queue."""
+    is_blocked, may_continue = threading.Event(), threading.Event()
+
+    class Output(io.StringIO):
+        def write(self, text):
+            is_blocked.set()
+            assert may_continue.wait(30)
+            return super().write(text)
+
+    monkeypatch.setattr("sys.stderr", output := Output())
+    monkeypatch.setattr("kvstore.server.logs.WAITING_LINES_MAX", 3)
+    with logging_to(LogConfig(outputs=("stderr",))):
+        logger.warning("blocks")
+        assert is_blocked.wait(30)
+        for number in range(5):
+            logger.warning("line %d", number)
+        yield output, may_continue
+
+
+def test_a_stalled_output_drops_lines_and_says_how_many(monkeypatch):
+    with stalled_log(monkeypatch) as (output, may_continue):
+        may_continue.set()
+        wait_until(lambda: "line 2" in output.getvalue(), what="the queued lines")
+        logger.warning("later")
+    *_, dropped, later = lines(output.getvalue())
+    assert 2 in dropped.values()
+    assert later["msg"] == "later"
+
+
+def test_a_full_queue_is_written_at_the_end(monkeypatch):
+    with stalled_log(monkeypatch) as (output, may_continue):
+        threading.Timer(0.01, may_continue.set).start()
+    assert "line 2" in output.getvalue()
