@@ -28,7 +28,7 @@ from kvstore.apply.snapshot import CorruptSnapshot, SnapshotHeader
 from kvstore.auth.store import AuthStore
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import FORMAT_VERSION, REVISIONS
-from kvstore.base.errors import StorageFull
+from kvstore.base.errors import RootRoleMissing, RootUserMissing, StorageFull
 from kvstore.base.ids import ClusterId, LeaseId, LogIndex, Term
 from kvstore.base.limits import MIB
 from kvstore.lease.lease_keys import attach, store_lease
@@ -81,6 +81,8 @@ def fill_from_etcd(path: Path, backend: Backend, progress: Progress) -> Snapshot
             return _fill(file, backend, progress)
         except (DecodeError, MalformedProtobuf, UnicodeDecodeError) as problem:
             raise CorruptSnapshot(f"{path}: {problem}") from problem
+        except (RootUserMissing, RootRoleMissing) as problem:
+            raise CorruptSnapshot(f"{path}: authentication is enabled, but {problem}") from problem
 
 
 class EtcdSummary(NamedTuple):
@@ -186,7 +188,7 @@ def _records(file: BoltFile) -> Iterator[_Record]:
     for stored_key, value in file.items(b"key"):
         revision, is_deletion = _revision(stored_key)
         kv = kv_pb2.KeyValue.FromString(value)
-        is_in_order = last < revision and revision.main < _MAIN_MAX and revision.sub < _SUB_MAX
+        is_in_order = last < revision and revision.sub < _SUB_MAX
         if is_deletion:
             is_valid = bool(kv.key)
         elif value:
@@ -263,6 +265,8 @@ def _revision(stored_key: bytes) -> tuple[Revision, bool]:
     if len(text) < _REVISION.size or rest not in {b"", _DELETED}:
         raise CorruptSnapshot(f"{stored_key.hex()} is not a valid revision")
     main, _, sub = _REVISION.unpack(text)
+    if main >= _MAIN_MAX:
+        raise CorruptSnapshot(f"{stored_key.hex()} is not a valid revision")
     return Revision(main, sub), rest == _DELETED
 
 

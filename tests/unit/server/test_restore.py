@@ -34,19 +34,16 @@ def backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
-def plan(
-    data_dir: Path, wal_dir: Path | None = None, members: str = "", url: str = "http://127.0.0.1:1"
-) -> Plan:
+def plan(data_dir, wal_dir=None, members="", url="http://127.0.0.1:1", **flags):
+    defaults = {"initial_cluster": members, "revision_bump": 0, "marks_compacted": False}
     return Plan.of(
         data_dir=data_dir,
         wal_dir=wal_dir,
         name="m",
-        initial_cluster=members,
         token="t",
         advertised_peer_urls=url,
         skips_hash_check=True,
-        revision_bump=0,
-        marks_compacted=False,
+        **defaults | flags,
     )
 
 
@@ -156,3 +153,33 @@ def test_the_peer_url_of_another_member_is_refused(tmp_path: Path) -> None:
         plan(tmp_path, members=members, url="http://b:2380")
     by_default = plan(tmp_path, members=members, url="http://localhost:2380")
     assert by_default == plan(tmp_path, members=members, url="http://a:2380")
+
+
+@pytest.mark.parametrize(
+    ("flags", "text"),
+    [
+        ({"initial_cluster": "other=http://127.0.0.1:1"}, 'couldn\'t find local name "m"'),
+        ({"revision_bump": 5}, "--mark-compacted required"),
+        ({"marks_compacted": True}, "--mark-compacted needs --bump-revision"),
+        ({"revision_bump": -5, "marks_compacted": True}, "must not be negative"),
+        ({"revision_bump": 5, "marks_compacted": True, "is_standby": True}, "omit --bump-revision"),
+        ({"has_id_from_flags": True, "is_standby": True}, "omit --cluster-id-from-flags"),
+    ],
+)
+def test_contradictory_flags_are_refused(tmp_path, flags, text):
+    with pytest.raises(RestoreRefused, match=text):
+        plan(tmp_path, **flags)
+
+
+def test_a_failure_to_write_the_log_leaves_its_directory_as_it_was(backup, tmp_path, monkeypatch):
+    def fail(wal, *_):
+        wal.close()
+        raise OSError("input/output error")
+
+    (tmp_path / "wal" / "lost+found").mkdir(parents=True)
+    with monkeypatch.context() as patch:
+        patch.setattr("kvstore.server.restore.backup.begin_log", fail)
+        with pytest.raises(OSError, match="input/output"):
+            restore(backup, plan(tmp_path / "data", tmp_path / "wal"), lambda _: None)
+    assert names(tmp_path / "wal") == ["lost+found"]
+    restore(backup, plan(tmp_path / "data", tmp_path / "wal"), lambda _: None)
