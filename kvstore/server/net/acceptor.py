@@ -176,6 +176,8 @@ def unix_socket(path: Path) -> socket.socket:
         listening.bind(str(path))
     except OSError as problem:
         listening.close()
+        if problem.errno is None:  # Python's own check of the length
+            raise OSError(errno.ENAMETOOLONG, f"cannot bind {path}: the path is too long") from None
         raise OSError(problem.errno, f"cannot bind {path}: {problem.strerror}") from None
     listening.listen(BACKLOG)
     return listening
