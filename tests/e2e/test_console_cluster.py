@@ -138,9 +138,13 @@ def test_an_older_member_counts_as_responding_and_gets_one_http_request() -> Non
                 members = post(base, "/cluster/overview")["members"]
                 (found,) = [member for member in members if member["peerURLs"] == [url]]
                 assert (found["isResponding"], found["status"]) == (True, None)
+            assert sum(data.startswith(b"GET") for data in requests) == 1
+            cluster_id = ClusterId(cluster_id ^ 1)
+            members = post(base, "/cluster/overview")["members"]
+            (found,) = [member for member in members if member["peerURLs"] == [url]]
+            assert found["problem"] == f"another cluster responds at {url}"
         finally:
             older.shutdown()
-    assert sum(data.startswith(b"GET") for data in requests) == 1
 
 
 def test_the_overview_needs_the_same_authorization_as_status(cluster: ClusterProcess) -> None:

@@ -1,11 +1,16 @@
 """New clusters whose members find each other through a discovery service."""
 
+import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from kvstore.base.ids import MemberId
 from kvstore.client import Client
+from kvstore.server.config.discovery import DiscoveryRefused, DiscoverySettings
+from kvstore.server.discovery.initial_cluster import discover
+from kvstore.testing.waiting import wait_until_async
 from tests.support.clusters.process import (
     KVSTORED,
     READY_LINE,
@@ -69,3 +74,31 @@ def test_a_token_without_a_cluster_size_is_refused(service: ClusterProcess, tmp_
     member.start()
     assert member.wait_for_exit() == 1
     assert "discovery: size key not found" in member.log()
+
+
+def test_a_member_waits_for_the_service_and_reports_its_refusals(service, caplog):
+    async def register():
+        settings = DiscoverySettings(endpoints=tuple(service.endpoints), token=TOKEN, timeout_s=0.2)
+        return await discover(settings, MemberId(1), "a=http://127.0.0.1:1")
+
+    async def register_during_an_outage():
+        service.members[0].pause()
+        try:
+            registration = asyncio.create_task(register())
+            await wait_until_async(lambda: "cannot reach" in caplog.text, what="a warning")
+        finally:
+            service.members[0].resume()
+        return await registration
+
+    with Client(service.endpoints) as client:
+        for size in ("0", "-1", "two"):
+            client.put(f"/_etcd/registry/{TOKEN}/_config/size", size)
+            with pytest.raises(DiscoveryRefused, match="size key is bad"):
+                asyncio.run(register())
+        client.put(f"/_etcd/registry/{TOKEN}/_config/size", "1")
+        assert asyncio.run(register_during_an_outage()) == "a=http://127.0.0.1:1"
+        client.user_add("root", "secret")
+        client.user_grant_role("root", "root")
+        client.auth_enable()
+    with pytest.raises(DiscoveryRefused, match="user name is empty"):
+        asyncio.run(register())

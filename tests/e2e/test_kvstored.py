@@ -140,3 +140,22 @@ def test_a_data_directory_is_not_shared(tmp_path: Path) -> None:
     assert second.returncode == 1
     assert f"{tmp_path / 'data'}" in error
     assert "is open in another process" in error
+
+
+@pytest.mark.parametrize(
+    ("flag", "text"),
+    [
+        ("--initial-cluster=other=http://127.0.0.1:1", 'find local name \\"default\\"'),
+        ("--initial-cluster-state=existing", "cannot fetch cluster info from peer urls"),
+    ],
+)
+def test_a_start_that_cannot_succeed_says_why_without_a_traceback(tmp_path, flag, text):
+    arguments = [*flags(tmp_path / "data", free_base_port(1)), flag]
+    with start(arguments, dict(os.environ)) as process:
+        try:
+            _, error = process.communicate(timeout=60)
+        finally:
+            process.kill()
+    assert process.returncode in (1, 2)
+    assert text in error
+    assert "Traceback" not in error

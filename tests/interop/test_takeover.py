@@ -5,13 +5,11 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from random import Random
-from typing import Any
 
 import pytest
 
@@ -19,7 +17,6 @@ from kvstore.base.errors import Code, Corrupt, MigrationReplaced, NotStandby, Rp
 from kvstore.base.key_range import KeyRange
 from kvstore.client import (
     EVERYTHING,
-    AsyncClient,
     Client,
     Delete,
     Operation,
@@ -28,69 +25,20 @@ from kvstore.client import (
     from_key,
     prefix,
 )
-from kvstore.client.calls import Call
 from kvstore.client.errors import WriteOutcomeUnknown
 from kvstore.lease.standby import MARKER
-from kvstore.migration.destination import Destination, MigrationFailed
-from kvstore.migration.migration import Migration, Options
+from kvstore.migration.destination import MigrationFailed
 from kvstore.wire.pb import rpc_pb2
 from tests.support.clusters.etcd import etcd_tool, real_etcd
-from tests.support.clusters.process import READY_LINE, ClusterProcess, wait_until
+from tests.support.clusters.process import READY_LINE, wait_until
 from tests.support.clusters.restored import QUICK, restored_etcd, restored_kvstore
 from tests.support.tools.commands import ctl
 from tests.support.tools.migrating import Forwarder, confirm, line_with, migrating, save
+from tests.support.tools.takeover import Pair, Send, is_freeze, once
 
 pytestmark = pytest.mark.skipif(
     "KVSTORE_KUBERNETES" not in os.environ, reason="run by tests/interop/scripts/migration.sh"
 )
-Send = Callable[[], Awaitable[Any]]
-Fault = Callable[[Any, Send], Awaitable[Any]]
-"""Gets each request to either cluster, and a function that sends it."""
-
-
-async def no_fault(_: object, send: Send) -> object:
-    return await send()
-
-
-@dataclass
-class Pair:
-    """An etcd and its standby, each with a client."""
-
-    etcd: ClusterProcess
-    standby: ClusterProcess
-    old: Client
-    new: Client
-    reports: list[str] = field(default_factory=list)
-
-    async def migrate(
-        self,
-        fault: Fault = no_fault,
-        when: Callable[[], bool] = lambda: True,
-        pause_max_s: float = 30.0,
-    ) -> None:
-        class Source(AsyncClient):
-            async def exchange(self, call: Call[Any, Any]) -> Any:
-                return await fault(call.request, lambda: AsyncClient.exchange(self, call))
-
-        class Target(Destination):
-            async def exchange(self, call: Call[Any, Any]) -> Any:
-                return await fault(call.request, lambda: Destination.exchange(self, call))
-
-        options = Options(
-            should_take_over=when, report=self.reports.append, pause_max_s=pause_max_s
-        )
-        async with Source(self.etcd.endpoints) as old, Target(self.standby.endpoints) as new:
-            with closing(await Migration.start(old, new, options)) as migration:
-                await migration.run()
-
-    def writable(self) -> list[str]:
-        """Return which of the two accept a write."""
-        found = []
-        for name, client in (("etcd", self.old), ("standby", self.new)):
-            with suppress(Corrupt, Standby):
-                client.delete("absent")
-                found.append(name)
-        return found
 
 
 @pytest.fixture
@@ -100,23 +48,6 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
         standby = restored_kvstore(save(old, tmp_path / "seed"), is_standby=True)
         with standby, Client(standby.endpoints) as new:
             yield Pair(etcd, standby, old, new)
-
-
-def is_freeze(request: object) -> bool:
-    return isinstance(request, rpc_pb2.AlarmRequest) and request.action == request.ACTIVATE
-
-
-def once(action: Callable[[], object], *, then: bool) -> Callable[[], bool]:
-    """Return a `should_take_over` that first runs `action`, and afterwards returns `then`."""
-    calls = count()
-
-    def should_take_over() -> bool:
-        if next(calls):
-            return then
-        action()
-        return False
-
-    return should_take_over
 
 
 def test_ctrl_c_at_any_request_of_a_takeover_leaves_one_cluster_writable(pair: Pair) -> None:

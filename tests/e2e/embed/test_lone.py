@@ -1,5 +1,6 @@
 """`Node("data")`: a durable store that opens no port."""
 
+import asyncio
 import json
 import logging
 import os
@@ -19,9 +20,11 @@ from kvstore.embed import (
     AddressInUse,
     AsyncNode,
     InvalidOptions,
+    LeaveFailed,
     Node,
     NodeClosed,
     OptionsConflict,
+    StartFailed,
     WrongDirectory,
 )
 from kvstore.testing.errors import FaultUnavailable
@@ -205,3 +208,32 @@ def test_kvstore_ui_shows_a_node_through_its_socket(with_users):
         token = post(f"{url}/v3/auth/authenticate", {"name": "root", "password": "pw"})["token"]
         found = post(f"{url}/v3/kv/range", {"key": "aw=="}, Authorization=token)
     assert found["kvs"][0]["value"] == "dg=="
+
+
+def test_mistakes_in_the_use_of_a_node_leave_nothing_running(tmp_path, monkeypatch):
+    async def start_twice():
+        async with AsyncNode(tmp_path) as node:
+            with pytest.raises(RuntimeError, match="already been started"):
+                await node.start()
+            await node.client.put("k", "v")
+            with pytest.raises(LeaveFailed, match="no cluster to leave"):
+                await node.leave()
+
+    asyncio.run(start_twice())
+    with pytest.raises(InvalidOptions, match="give a path"):
+        Node("")
+    monkeypatch.setattr(os, "geteuid", lambda: tmp_path.stat().st_uid + 1)
+    with pytest.raises(WrongDirectory, match="Run as that user"):
+        Node(tmp_path)
+    wait_until_nothing_runs(tmp_path)
+
+
+def test_a_supervisor_that_cannot_start_says_why(tmp_path, monkeypatch):
+    (tmp_path / "data" / "embed" / "supervisor.sock").mkdir(parents=True)
+    with pytest.raises(StartFailed, match=r"cannot start a member .*supervisor\.sock"):
+        Node(tmp_path / "data")
+    (python := tmp_path / "python").write_text("#!/bin/sh\necho No module named kvstore\n")
+    python.chmod(0o700)
+    monkeypatch.setattr("sys.executable", str(python))
+    with pytest.raises(StartFailed, match=f"{python}: No module named kvstore"):
+        Node(tmp_path / "other")

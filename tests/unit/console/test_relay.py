@@ -203,3 +203,13 @@ async def test_an_invalid_request_does_not_stop_the_relay(accept: str, status: i
         await browser.responded.wait()
         await cluster.has_lost_a_client.wait()
     assert browser.status == status
+
+
+@pytest.mark.parametrize("body", [b"{", b"[]", b'{"success": 1}', b'{"success": [1]}', b"\xff"])
+async def test_a_malformed_transaction_is_left_to_the_cluster_to_refuse(body):
+    async with relayed() as (cluster, relay):
+        request = HttpRequest(method="POST", path="/v3/kv/txn", query="", headers={}, body=body)
+        relay(request, browser := Browser())
+        await browser.responded.wait()
+    assert browser.status == 400
+    assert sum(b"/v3/kv/txn" in head for head in cluster.requests) == 1

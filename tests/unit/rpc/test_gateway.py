@@ -232,3 +232,10 @@ def test_long_bodies_are_parsed_in_slices_and_short_ones_overtake_them(world: Wo
         iterations += 1
     assert (abandoned.status, refused.status) == (0, 400)
     assert 5 < iterations < 10
+
+
+def test_a_body_that_is_not_utf_8_is_a_bad_request(world):
+    request = HttpRequest(method="POST", path="/v3/kv/put", query="", headers={}, body=b"\xff")
+    world.gateway(request, response := FakeRespond())
+    assert response.status == 400
+    assert b"invalid UTF-8" in response.lines[0]

@@ -63,3 +63,11 @@ def test_a_full_disk_is_logged_once_and_stops_nothing(tmp_path, caplog):
         hint.store(Entry(index, 3, EntryKind.NOOP, b""))
     hint.close()
     assert ["cannot record" in message for message in caplog.messages] == [True]
+
+
+def test_a_file_that_cannot_be_opened_costs_one_warning(tmp_path, caplog):
+    (tmp_path / "member" / "committed").mkdir(parents=True)
+    hint = CommitHint(tmp_path, BIRTH, log_of_term(3))
+    hint.store(Entry(42, 3, EntryKind.NOOP, b""))
+    hint.close()
+    assert (hint.at_start, len(caplog.records)) == (0, 1)

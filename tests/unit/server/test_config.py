@@ -9,6 +9,7 @@ from kvstore.base.limits import GIB, MIB
 from kvstore.server.config.log import Rotation
 from kvstore.server.config.parser import FlagError
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
+from tests.support.tls.files import TlsFiles
 
 
 def problems(*arguments: str) -> list[str]:
@@ -359,3 +360,40 @@ def test_a_flag_that_does_not_go_with_peers_is_refused(flag: str, text: str) -> 
 
 def test_voters_are_kept_only_with_peers() -> None:
     assert problems("--voters=5") == ["--voters needs --peers"]
+
+
+@pytest.mark.parametrize(
+    ("argument", "text"),
+    [
+        ("--auth-token=oauth", 'unknown token type "oauth": simple or jwt'),
+        ("--auth-token=jwt,colour=red", 'invalid option "colour"'),
+        ("--auth-token=jwt,ttl", 'invalid option "ttl"'),
+        ("--auth-token=jwt,ttl=1m,ttl=2m", 'invalid option "ttl"'),
+        ("--auth-token=jwt,ttl=soon", 'invalid ttl "soon"'),
+        ("--auth-token=jwt,sign-method=HS256,priv-key=/missing/key", "/missing/key"),
+        ("--cluster-version-max=999", "this release supports versions 1 to"),
+    ],
+)
+def test_an_invalid_value_is_refused_with_its_flag(argument, text):
+    with pytest.raises((ConfigurationRefused, FlagError)) as refused:
+        load([argument], {})
+    assert argument.partition("=")[0].removeprefix("--") in str(refused.value)
+    assert text in str(refused.value)
+
+
+def test_unusable_tls_files_are_refused_by_name(tmp_path):
+    files = TlsFiles(tmp_path)
+    (certificate, key), (_, other_key) = files.pair("client"), files.pair("foreign")
+    (garbage := tmp_path / "garbage").write_text("no PEM")
+    pair, ca = [f"--cert-file={certificate}", f"--key-file={key}"], files.path("ca")
+    for arguments, text in (
+        ([f"--cert-file={garbage}"], str(garbage)),
+        ([f"--key-file={garbage}"], str(garbage)),
+        ([f"--key-file={other_key}"], f"{other_key} is not the key of"),
+        ([f"--trusted-ca-file={garbage}"], str(garbage)),
+        ([f"--client-crl-file={tmp_path / 'crl.pem'}"], "requires a trusted CA file"),
+        ([f"--client-crl-file={garbage}", f"--trusted-ca-file={ca}"], str(garbage)),
+        ([f"--client-cert-file={certificate}"], "must both be present or both absent"),
+    ):
+        (problem,) = problems(*pair, *arguments)
+        assert text in problem

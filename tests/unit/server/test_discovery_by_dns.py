@@ -70,3 +70,9 @@ def test_kvstorectl_takes_its_endpoints_from_dns() -> None:
     assert secure.endpoints == ("https://a.kv.test:2379",)
     with pytest.raises(Stop):
         settings_from({"discovery-srv": "nowhere.test"}, {})
+
+
+async def test_a_domain_without_records_is_refused() -> None:
+    settings = DiscoverySettings(domain="nowhere.test")
+    with pytest.raises(DiscoveryRefused, match="no SRV records found"):
+        await discover(settings, MemberId(1), "mine=http://b.kv.test:2380")

@@ -233,3 +233,42 @@ def test_with_peers_an_identity_without_data_is_damage(tmp_path: Path) -> None:
     store_identity(tmp_path, OLD)
     with pytest.raises(DamagedDataDirectory):
         check_files(config)
+
+
+@pytest.mark.parametrize("content", [b"", b"\xff\x00", b"[]", b"{}", b'{"cluster_id": null}'])
+def test_a_damaged_record_starts_the_repair_over_and_its_files_are_kept(tmp_path, content):
+    _, files = damaged(tmp_path)
+    files.record.write_bytes(content)
+    assert files.stored_request() is None
+    aside = files.start_over(NEW, MEMBERS, LIMITS, SystemEntropy())
+    files.prune_former_members()
+    assert files.copies() == [aside]
+
+
+def test_a_damaged_identity_does_not_prevent_a_repair(tmp_path):
+    _, files = damaged(tmp_path)
+    (files.member / "identity.json").write_text("{")
+    assert files.identity() is None
+
+
+def test_data_without_an_identity_is_repaired_if_there_are_peers_to_ask(tmp_path):
+    members = "--initial-cluster=default=http://localhost:2380,other=http://127.0.0.1:1"
+    config, files = damaged(tmp_path, members, "--auto-repair")
+    (files.member / "identity.json").unlink()
+    with pytest.raises(DamagedDataDirectory, match="is missing, though there is data"):
+        check_files(config)
+
+
+async def test_a_fetch_from_a_lost_or_newer_donor_keeps_the_files(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(fetching, "_RETRY_S", 0.0)
+    config, files = damaged(tmp_path)
+    log = IntactLog(base_index=1, base_term=1, generation=3, removed=frozenset())
+    fetch = fetching.KeyspaceFetch(config, files, fetching.storage_of(config, files), log)
+    offer = Response(verdict=Verdict.ABSENT, is_confirmed=True, cluster_id=7, membership=MEMBERS)
+    async with await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", 0) as donor:
+        url = f"http://127.0.0.1:{donor.sockets[0].getsockname()[1]}"
+        assert not await fetch.run(url, lambda _: None, REQUEST, offer)
+        assert url in caplog.records[-1].why
+        with pytest.raises(MemberFailed, match="has a newer cluster version"):
+            await fetch.run(url, lambda _: None, REQUEST, replace(offer, cluster_version=999))
+    assert (files.keyspace(3) / "data.mdb").read_text() == "evidence"

@@ -211,3 +211,35 @@ def test_a_context_without_sessions_is_reused(tmp_path: Path) -> None:
     handshake(first, certs.client_context())
 
     assert port.context() is first, "making one costs as much as a handshake"
+
+
+@pytest.mark.parametrize(
+    ("failure", "why"), [(TimeoutError(), "timed out"), (OSError("no free thread"), "no free")]
+)
+async def test_a_peer_whose_names_cannot_be_resolved_is_rejected(monkeypatch, failure, why):
+    def fail(*_):
+        raise failure
+
+    monkeypatch.setattr("kvstore.server.tls_setup._resolves_to", fail)
+    reason = await peer_rejection_reason(TlsFiles(), CERTIFICATE, "127.0.0.1")
+    assert "does not match any of DNSNames" in reason
+    assert why in reason
+
+
+def test_a_certificate_that_is_missing_for_a_while_stays_in_use(tmp_path):
+    files = CertificateFiles(tmp_path)
+    certificate, key = files.pair("client")
+    reloader = ContextReloader(TlsFiles(certificate=certificate, key=key), TlsRules())
+    before = reloader._newest
+    Path(certificate).unlink()
+    reloader.reload()
+    assert reloader._newest is before
+    files.make("client", "renewed", ["localhost"])
+    reloader.reload()
+    assert reloader._newest is not before
+
+
+def test_an_unreadable_ca_with_a_revoked_serial_number_counts_as_revoked(tmp_path):
+    files = CertificateFiles(tmp_path)
+    revoked = revoked_serials(str(tmp_path / "crl.pem"), files.path("ca"), now=files.now)
+    assert revoked.includes_ca(b"no DER")

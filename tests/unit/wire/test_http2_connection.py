@@ -331,6 +331,22 @@ def test_data_after_the_end_of_a_request_resets_the_stream(pair: Http2Pair) -> N
     assert not pair.service.calls[0][0].is_open
 
 
+@pytest.mark.parametrize("field", [("content-length", "5"), ("Upper-Case", "v")])
+def test_a_malformed_request_resets_only_its_stream(pair, field):
+    head = block(pair, grpc_headers("/test.Echo/Unary", field))
+    output = pair.raw(frame(HEADERS, END_HEADERS | END_STREAM, 1, head))
+    assert output == rst_stream_frame(1, ErrorCode.PROTOCOL_ERROR)
+    assert not pair.server.is_closing
+    assert not pair.service.calls
+
+
+def test_settings_that_overflow_the_window_of_a_stream_end_the_connection(pair):
+    pair.raw(frame(HEADERS, END_HEADERS, 1, block(pair, grpc_headers("/test.Echo/Stream"))))
+    pair.raw(window_update_frame(1, 1))
+    pair.send(settings_frame({Setting.INITIAL_WINDOW_SIZE: 2**31 - 1}))
+    assert goaway_code(pair) is ErrorCode.FLOW_CONTROL_ERROR
+
+
 def test_headers_on_a_closed_stream_end_the_connection(pair: Http2Pair) -> None:
     pair.unary()
     pair.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, block(pair, [("a", "b")])))
