@@ -159,3 +159,18 @@ def test_a_start_that_cannot_succeed_says_why_without_a_traceback(tmp_path, flag
     assert process.returncode in (1, 2)
     assert text in error
     assert "Traceback" not in error
+
+
+def test_a_member_that_was_not_added_cannot_join(tmp_path):
+    base_port = free_base_port(1)
+    with ready(flags(tmp_path / "first", base_port)):
+        arguments = flags(tmp_path / "second", free_base_port(1))
+        arguments[-1] += f",first=http://127.0.0.1:{base_port + 1}"
+        with start([*arguments, "--initial-cluster-state=existing"], dict(os.environ)) as process:
+            try:
+                _, error = process.communicate(timeout=60)
+            finally:
+                process.kill()
+    assert process.returncode == 1
+    assert "member count is unequal" in error
+    assert "kvstorectl member add" in error

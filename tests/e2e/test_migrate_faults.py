@@ -115,6 +115,56 @@ def test_a_command_that_was_replaced_does_not_take_over(pair):
     assert pair.writable() == ["etcd"]
 
 
+@pytest.mark.parametrize(
+    ("change", "text"),
+    [(-1, "the destination has gone back"), (1, "the destination is at revision")],
+)
+def test_a_destination_at_another_revision_does_not_take_over(pair, change, text):
+    is_changed = False
+
+    async def fault(request, send):
+        nonlocal is_changed
+        response = await send()
+        if is_changed and response.header.cluster_id == standby_id:
+            response.header.revision += change
+        is_changed |= is_freeze(request) if change > 0 else "in step" in "".join(pair.reports)
+        return response
+
+    standby_id = pair.new.range("k").header.cluster_id
+    pair.reports.clear()
+    with pytest.raises(MigrationFailed, match=text):
+        asyncio.run(pair.migrate(fault, when=lambda: change > 0))
+    assert pair.writable() == ["etcd"]
+
+
+def test_a_write_that_is_acknowledged_without_effect_is_noticed(pair):
+    async def fault(request, send):
+        return rpc_pb2.TxnResponse() if isinstance(request, rpc_pb2.TxnRequest) else await send()
+
+    pair.old.put("k", "unseen")
+    revision = pair.new.range("k").header.revision + 1
+    with pytest.raises(MigrationFailed, match=f"differ at revision {revision}"):
+        asyncio.run(pair.migrate(fault))
+
+
+def test_a_role_that_is_deleted_during_the_comparison_is_removed_from_the_standby(pair):
+    async def fault(request, send):
+        if is_freeze(request):
+            raise NoLeader
+        response = await send()
+        is_listed = isinstance(response, rpc_pb2.AuthRoleListResponse) and "brief" in response.roles
+        is_from_source = response.header.cluster_id == pair.old.range("k").header.cluster_id
+        if is_listed and is_from_source and "brief" in pair.new.role_list():  # it was copied
+            pair.old.role_delete("brief")
+        return response
+
+    pair.old.role_add("brief")
+    with pytest.raises(NoLeader):
+        asyncio.run(pair.migrate(fault))
+    assert "brief" not in pair.new.role_list()
+    assert pair.writable() == ["etcd"]
+
+
 def test_a_revision_that_is_copied_wrongly_stops_this_run_and_the_next(tmp_path):
     async def fault(request, send):
         if isinstance(request, rpc_pb2.TxnRequest):

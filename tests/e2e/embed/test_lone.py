@@ -27,6 +27,7 @@ from kvstore.embed import (
     StartFailed,
     WrongDirectory,
 )
+from kvstore.embed.runtime_directory import SUPERVISOR_SOCKET, RuntimeDirectory
 from kvstore.testing.errors import FaultUnavailable
 from kvstore.testing.small_disk import SmallDisk
 from kvstore.testing.waiting import wait_until
@@ -237,3 +238,15 @@ def test_a_supervisor_that_cannot_start_says_why(tmp_path, monkeypatch):
     monkeypatch.setattr("sys.executable", str(python))
     with pytest.raises(StartFailed, match=f"{python}: No module named kvstore"):
         Node(tmp_path / "other")
+
+
+def test_a_supervisor_outlives_callers_that_send_nonsense_or_leave(tmp_path):
+    with Node(tmp_path) as node:
+        pid, address = node.pid, RuntimeDirectory(tmp_path).socket_path(SUPERVISOR_SOCKET)
+        for request in (b"", b"[]", b"{}", b'{"user": "gone", "purpose": "follow"}'):
+            with socket.socket(socket.AF_UNIX) as caller:
+                caller.connect(address)
+                caller.shutdown(socket.SHUT_RD)
+                caller.sendall(request)
+        with Node(tmp_path) as second:
+            assert second.pid == pid

@@ -5,7 +5,13 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 
 from kvstore.auth.jwt_tokens import JwtKeys
-from kvstore.base.errors import AuthRevisionOld, InvalidAuthToken
+from kvstore.base.errors import (
+    AuthenticationFailed,
+    AuthRevisionOld,
+    InvalidAuthToken,
+    PermissionDenied,
+)
+from kvstore.member.fair_worker import FairWorker
 from kvstore.rpc.tokens import JwtProvider
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
@@ -72,3 +78,39 @@ def test_a_revision_that_the_cluster_has_not_reached_is_valid_only_from_another_
     del claims["kvstore_stamp"]
 
     assert not refusal(lab, "KV/Range", READ, jwt.encode(claims, KEY))
+
+
+@pytest.mark.parametrize(
+    ("rpc", "change"),
+    [
+        ("UserChangePassword", rpc_pb2.AuthUserChangePasswordRequest(name="u", password="new")),
+        ("UserDelete", rpc_pb2.AuthUserDeleteRequest(name="u")),
+    ],
+)
+def test_a_login_fails_if_its_user_changes_while_it_is_verified(lab, monkeypatch, rpc, change):
+    user = rpc_pb2.AuthUserAddRequest(name="u", password="old")
+    assert not refusal(lab, "Auth/UserAdd", user, log_in(lab, "first"))
+    held, results = [], []
+    with monkeypatch.context() as patch:
+        patch.setattr(FairWorker, "submit", lambda *job: held.append(job))
+        login = rpc_pb2.AuthenticateRequest(name="u", password="old")
+        lab.submit(lab.leader(), "Auth/Authenticate", login, results)
+        lab.elapse(0.1)
+    assert not refusal(lab, f"Auth/{rpc}", change, log_in(lab, "first"))
+    FairWorker.submit(*held.pop())
+    lab.elapse(1.0)
+    assert [result.text for result in results] == [AuthenticationFailed.message]
+
+
+def test_a_key_that_is_attached_during_a_lease_query_is_not_revealed(lab):
+    user = rpc_pb2.AuthUserAddRequest(name="u", password="p")
+    assert not refusal(lab, "Auth/UserAdd", user, log_in(lab, "first"))
+    root, leader = log_in(lab, "first"), lab.leader()
+    login = rpc_pb2.AuthenticateRequest(name="u", password="p")
+    token = lab.call(leader, "Auth/Authenticate", login, rpc_pb2.AuthenticateResponse).token
+    assert not refusal(lab, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=7, TTL=60), root)
+    results, query = [], rpc_pb2.LeaseTimeToLiveRequest(ID=7, keys=True)
+    lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"secret", lease=7), [], token=root)
+    lab.submit(lab.follower(), "Lease/LeaseTimeToLive", query, results, token=token)
+    lab.elapse(1.0)
+    assert [result.text for result in results] == [PermissionDenied.message]

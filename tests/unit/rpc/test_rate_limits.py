@@ -6,6 +6,7 @@ import pytest
 
 from kvstore.client import (
     EVERYTHING,
+    FutureRevision,
     Get,
     PermissionDenied,
     Put,
@@ -13,6 +14,7 @@ from kvstore.client import (
     RootNotLimited,
     Timing,
     TooManyRequests,
+    Txn,
     UserNotFound,
     admin_calls,
     calls,
@@ -272,3 +274,12 @@ async def test_range_streams_that_arrive_together_count_and_small_ones_pass(root
     await asyncio.sleep(3)
     seconds, results = await timed(*(noisy.exchange(small) for _ in range(50)))
     assert (refusals(results), seconds < 1) == (0, True)
+
+
+@with_users
+async def test_a_transaction_too_long_to_measure_is_served(root, noisy, polite):
+    await limit(root, bytes_per_s=1_000_000)
+    nested = [Txn(success=[Put(f"{a}/{b}", "v") for b in range(100)]) for a in range(10)]
+    assert (await noisy.txn(success=nested)).succeeded
+    with pytest.raises(FutureRevision):
+        await noisy.get("k", revision=1000)

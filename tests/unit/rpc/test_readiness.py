@@ -6,6 +6,7 @@ from google.protobuf.message import Message
 from kvstore.base.errors import Code
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import StreamMethod, UnaryMethod
+from kvstore.rpc.readiness import needs_quorum
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
 from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
@@ -176,3 +177,7 @@ def test_a_leader_that_has_no_space_to_catch_up_serves_serializable_reads() -> N
 
     assert status(lab, alone, "KV/Put", PUT) == RETRY_ELSEWHERE
     assert status(lab, alone, "KV/Range", STALE_READ) == OK
+
+
+def test_a_malformed_read_is_left_to_its_handler():
+    assert not needs_quorum("/etcdserverpb.KV/Range", b"\x0a\x05k")

@@ -1,6 +1,7 @@
 """The resolver: comparing URLs by their addresses, and slow lookups."""
 
 import asyncio
+import sys
 import threading
 from ipaddress import ip_address
 
@@ -113,3 +114,13 @@ async def test_a_peer_may_have_a_name_below_a_wildcard(monkeypatch: pytest.Monke
 
 def _unresolvable(*_: object, **__: object) -> None:
     raise OSError("Name or service not known")
+
+
+async def test_the_error_of_a_lookup_reaches_its_caller() -> None:
+    with pytest.raises(ValueError, match="no address"):
+        await run_in_thread(lambda: ip_address("no address"))
+
+
+def test_without_dnspython_an_address_has_no_further_names(monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "dns.exception", None)
+    assert names_in_dns("127.0.0.1") == frozenset()

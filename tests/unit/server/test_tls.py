@@ -4,8 +4,10 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from kvstore.server.tls.certificates import is_key_of
 from kvstore.server.tls.contexts import (
     ContextReloader,
     TlsFiles,
@@ -243,3 +245,11 @@ def test_an_unreadable_ca_with_a_revoked_serial_number_counts_as_revoked(tmp_pat
     files = CertificateFiles(tmp_path)
     revoked = revoked_serials(str(tmp_path / "crl.pem"), files.path("ca"), now=files.now)
     assert revoked.includes_ca(b"no DER")
+
+
+def test_a_key_of_another_kind_is_not_the_key_of_a_certificate(tmp_path):
+    certificate, key = map(Path, CertificateFiles(tmp_path).pair("client"))
+    assert is_key_of(key, certificate)
+    other = Ed25519PrivateKey.generate()
+    key.write_bytes(other.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    assert not is_key_of(key, certificate)
