@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
-from kvstore.check.history import History, Outcome
+from kvstore.check.history import History, Operation, Outcome
 from kvstore.check.json_value import (
     Fields,
     Json,
@@ -120,6 +120,18 @@ def apply(keyspace: Keyspace, kind: str, arguments: Fields) -> Applied | None:
             execution = _Execution(keyspace)
             response = execution.request(kind, arguments)
             return None if response is None else execution.applied(response)
+
+
+def apply_operation(
+    keyspace: Keyspace, operation: Operation, arguments: Fields | None = None
+) -> Applied | None:
+    """Like `apply`, with the operation's own arguments by default. An error names the operation."""
+    try:
+        return apply(
+            keyspace, operation.kind, operation.arguments if arguments is None else arguments
+        )
+    except MalformedHistory as problem:
+        raise MalformedHistory(f"operation {operation.index}: {problem}") from problem
 
 
 def attached(keyspace: Keyspace, lease: int) -> list[str]:

@@ -25,12 +25,9 @@ def micro_operations(operation: Operation) -> tuple[MicroOperation, ...]:
     """Return the steps of a `transaction`, without its reads unless their results are known.
 
     Raises:
-        MalformedHistory: the operation is not such a transaction.
+        MalformedHistory: a step is not a micro-operation.
     """
-    if operation.kind != "transaction":
-        raise MalformedHistory(
-            f"operation {operation.index}: {operation.kind!r} is not a transaction"
-        )
+    assert operation.kind == "transaction", operation.kind
     is_known = operation.outcome is Outcome.OK and "ops" in operation.fields
     try:
         steps = map(

@@ -86,7 +86,7 @@ def _register_step(operation: Operation) -> Callable[[Boxed], Boxed | None]:
 
             return step
         case other:
-            raise MalformedHistory(f"operation {operation.index}: a register has no {other!r}")
+            raise AssertionError(f"a register has no {other!r}")
 
 
 class TransactionModel:
@@ -169,7 +169,7 @@ def _mutex_step(operation: Operation) -> Callable[[Holder], Holder | None]:
         case "release":
             return lambda holder: "" if holder == client else None
         case other:
-            raise MalformedHistory(f"operation {operation.index}: a mutex has no {other!r}")
+            raise AssertionError(f"a mutex has no {other!r}")
 
 
 def _mutex_call(operation: Operation) -> Call[Holder]:

@@ -18,7 +18,7 @@ from typing import NamedTuple, TypeAlias
 from kvstore.check.etcd_model import explains, keys_of
 from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, integer, items, mapping
-from kvstore.check.keyspace import Applied, Effect, agrees, apply, initial_keyspace
+from kvstore.check.keyspace import Applied, Effect, agrees, apply, apply_operation, initial_keyspace
 from kvstore.check.lookahead import Lookahead
 from kvstore.check.real_time import (
     ObservedRevisions,
@@ -260,7 +260,7 @@ class _Check:
         floor = self._observed.floor(writer)
         if floor.revision >= revision:
             raise stale(writer, floor, f"wrote revision {revision}")
-        applied = apply(self.state, writer.kind, writer.arguments)
+        applied = apply_operation(self.state, writer)
         if applied is None or not applied.effects or not agrees(writer.fields, applied.response):
             raise self._unless_guessed(writer, self._disagrees(writer, applied))
         unlike = next(
@@ -367,7 +367,7 @@ class _Check:
             return applied if applied is not None and applied.effects else None
         if self._observed.floor(candidate).revision >= revision:
             return None
-        applied = apply(self.state, candidate.kind, candidate.arguments)
+        applied = apply_operation(self.state, candidate)
         if applied is None or not applied.effects:
             return None
         return applied if agrees(candidate.fields, applied.response) else None
@@ -382,7 +382,7 @@ class _Check:
             arguments = operation.arguments
             if operation.kind == "get":
                 arguments = {n: value for n, value in arguments.items() if n != "revision"}
-            applied = apply(self.state, operation.kind, arguments)
+            applied = apply_operation(self.state, operation, arguments)
             if operation.kind == "compact":
                 continue
             is_retry = operation.kind == "grant" and arguments.get("id") in self._maybe_granted

@@ -12,7 +12,14 @@ from typing import NamedTuple, TypeAlias
 from kvstore.check.etcd_model import describe_keyspace, explains, is_read_only
 from kvstore.check.history import FOREVER, Event, History, Operation, Outcome
 from kvstore.check.json_value import Fields, frozen, items
-from kvstore.check.keyspace import Applied, Keyspace, agrees, apply, initial_keyspace
+from kvstore.check.keyspace import (
+    Applied,
+    Keyspace,
+    agrees,
+    apply,
+    apply_operation,
+    initial_keyspace,
+)
 from kvstore.check.lease_model import (
     Leases,
     constrains_leases,
@@ -145,7 +152,7 @@ class StoreModel:
                 return None  # much cheaper than executing the request
             if past and not before.compact_revision <= past <= before.revision:
                 return None
-            applied = apply(before, operation.kind, operation.arguments)
+            applied = apply_operation(before, operation)
             if applied is None or not self._fits(applied):
                 return None
             revision = applied.keyspace.revision
@@ -213,7 +220,7 @@ class StoreModel:
         def step(state: StoreState) -> StoreState | None:
             if state.keyspace.revision != revision or state.leases.now > read.returned:
                 return None
-            applied = apply(state.keyspace, read.kind, arguments)
+            applied = apply_operation(state.keyspace, read, arguments)
             return state if applied is not None and agrees(result, applied.response) else None
 
         earliest = min(self._earliest(revision), read.returned)

@@ -1,4 +1,6 @@
+import json
 from random import Random
+from typing import Any
 
 import pytest
 
@@ -9,6 +11,7 @@ from kvstore.check import (
     Event,
     History,
     MalformedHistory,
+    Operation,
     Outcome,
     Recorder,
     ResponseKind,
@@ -18,10 +21,17 @@ from kvstore.check import (
     read_history,
     write_history,
 )
+from kvstore.check.formats import parse_history
 from tests.unit.check import worlds
 from tests.unit.check.worlds import history, ok, refused, unknown
 
 HEADER = '{"type":"history","format":"kvstore-history","version":1}'
+WATCH = '{"type":"watch","watch":"w","client":"a","key":"k"}'
+
+
+def response(**fields: object) -> str:
+    valid = {"type": "watch_response", "watch": "w", "kind": "created", "time": 1, "revision": 1}
+    return json.dumps(valid | fields)
 
 
 def test_a_history_survives_a_round_trip() -> None:
@@ -98,6 +108,12 @@ def test_every_field_is_written_and_read_back() -> None:
             "undefined watch",
         ),
         (["[" * 100_000], "line 1"),
+        ([WATCH, WATCH], "line 2: watch 'w' is defined twice"),
+        ([WATCH, response(kind="ended")], "line 2: unknown kind of watch response 'ended'"),
+        ([WATCH, response(revision="1")], "line 2: 'revision' must be an integer, not '1'"),
+        ([WATCH, response(fragment=1)], "line 2: 'fragment' must be true or false, not 1"),
+        ([WATCH, response(events="put")], "line 2: 'events' must be an array, not 'put'"),
+        ([WATCH, response(events=[{"event": "set"}])], "a put or a delete, not 'set'"),
     ],
 )
 def test_a_malformed_line_is_refused_with_its_number(lines: list[str], says: str) -> None:
@@ -138,3 +154,46 @@ def test_a_recorder_records_watches() -> None:
     created = WatchResponse(kind=ResponseKind.CREATED, time=recorder.now(), revision=5)
     recorder.told("w", created)
     assert recorder.history().watches[0].created_revision == 5
+
+
+def comparing(**compare: Any) -> Operation:
+    compares = [{"key": "k", "target": "version", "operator": "=", "value": 0} | compare]
+    return ok("a", "txn", (0, 1), {"revision": 1, "succeeded": True}, compare=compares)
+
+
+@pytest.mark.parametrize(
+    ("operation", "says"),
+    [
+        (comparing(target="age"), "unknown compare target 'age'"),
+        (comparing(operator="=="), "unknown compare operator '=='"),
+        (comparing(value="0"), "0 = '0' cannot be compared"),
+        (
+            ok("a", "txn", (0, 1), {"revision": 1, "succeeded": True}, success=[{"kind": "set"}]),
+            "unknown kind of request 'set'",
+        ),
+        (ok("a", "transaction", (0, 1), ops=[["x", "k", 1]]), "is not [r|w|append, key, value]"),
+    ],
+)
+def test_an_operation_that_cannot_be_interpreted_gets_no_verdict(
+    operation: Operation, says: str
+) -> None:
+    with pytest.raises(MalformedHistory) as refusal:
+        check(history(operation))
+    assert says in str(refusal.value)
+    assert "operation 0" in str(refusal.value)
+
+
+def test_operations_must_be_numbered_by_their_position() -> None:
+    with pytest.raises(MalformedHistory, match="operation 1 has the index 0"):
+        History(operations=(ok("a", "read", (0, 1)), ok("a", "read", (2, 3))))
+
+
+def test_an_unknown_format_is_refused_with_the_known_ones() -> None:
+    with pytest.raises(ValueError, match=r"one of jsonl, edn, .*not 'csv'"):
+        parse_history("", "csv")
+
+
+def test_a_compaction_of_a_future_revision_is_a_violation() -> None:
+    report = check(history(ok("a", "compact", (0, 1), {"revision": 1}, revision=5)))
+    assert report.verdict == "violated"
+    assert "#0 compacted a future revision" in report.findings[0].summary

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -147,6 +148,7 @@ def test_a_state_may_be_mutable(new: Callable[[], Any], items_of: Callable[[Any]
         ("step", lambda *_: 5, r"must return \(state, result\) or None, not 5"),
         ("initial", lambda _: object(), "cannot be compared if they hold a value of type object"),
         ("partition", lambda _, o: o.arguments["key"], "Broken.partition failed.*KeyError"),
+        ("partition", lambda *_: SimpleNamespace(), "cannot be compared; record it as JSON"),
         ("is_read_only", lambda *_: True, "but its step changed the state"),
         ("kinds", "add", "must be a set of names"),
     ],
@@ -187,3 +189,21 @@ def test_the_command_loads_a_model(
     sys.modules.pop("own_models", None)
     assert result.exit_code == code
     assert message in result.output
+
+
+def test_the_class_of_a_model_is_not_a_model() -> None:
+    model: Any = Counter
+    with pytest.raises(ModelError, match="expected an instance"):
+        check(STALE, model=model)
+
+
+def test_a_model_may_raise_on_kinds_that_the_history_does_not_have() -> None:
+    class Strict(Model[int]):
+        def initial(self) -> int:
+            return 0
+
+        def step(self, state: int, operation: Operation) -> tuple[int, object] | None:
+            return {"add": (state + 1, ANY), "total": (state, state)}[operation.kind]
+
+    assert check(history(add(1, 0), total(1, 1)), model=Strict()).verdict == "holds"
+    assert check(STALE, model=Strict()).verdict == "violated"
