@@ -7,6 +7,7 @@ They are stored in:
 """
 
 import contextlib
+import errno
 import json
 import os
 import re
@@ -33,9 +34,13 @@ class Contexts:
 
     @property
     def directory(self) -> Path:
-        """The configuration directory."""
+        """The configuration directory. Raises `FileNotFoundError` if the user has no home."""
         home = self._environment.get("XDG_CONFIG_HOME")
-        return (Path(home) if home else Path("~/.config").expanduser()) / "kvstore"
+        try:
+            return (Path(home) if home else Path("~/.config").expanduser()) / "kvstore"
+        except RuntimeError as error:
+            reason = "this user has no home directory: set HOME or XDG_CONFIG_HOME"
+            raise FileNotFoundError(errno.ENOENT, reason, "~/.config") from error
 
     def file(self, name: str) -> Path:
         """Return the path of a context's file, which may not exist.
@@ -53,7 +58,7 @@ class Contexts:
         """Return the names of all contexts."""
         try:
             return sorted(file.stem for file in self.directory.glob("contexts/*.json"))
-        except RuntimeError:  # no home directory
+        except FileNotFoundError:  # no home directory
             return []
 
     @property
@@ -61,7 +66,7 @@ class Contexts:
         """The name of the current context; empty if there is none."""
         try:
             return (self.directory / "context").read_text().strip()
-        except (OSError, RuntimeError, UnicodeDecodeError):  # no file, or no home directory
+        except (OSError, UnicodeDecodeError):  # no file, or no home directory
             return ""
 
     def use(self, name: str) -> None:
@@ -80,14 +85,14 @@ class Contexts:
         name = local_name(directory)
         try:
             self.add(name, profile)
-        except (OSError, RuntimeError):
+        except OSError:
             return ""
         return name
 
     def remove_local(self, directory: Path, profile: Mapping[str, str]) -> None:
         """Remove a local cluster's context, unless its name now refers to another cluster."""
         name = local_name(directory)
-        with contextlib.suppress(OSError, RuntimeError, ValueError):
+        with contextlib.suppress(OSError, ValueError):
             if self.read(name) == profile:
                 self.remove(name)
 

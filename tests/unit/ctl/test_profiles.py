@@ -354,3 +354,21 @@ def test_the_other_commands_that_connect_take_a_context(
     result = CliRunner().invoke(command, ["--context", name])
     assert result.exit_code != 0
     assert reason in result.output
+
+
+@pytest.mark.parametrize(
+    ("line", "why"),
+    [
+        ("context add a --endpoints unix:/nonexistent", "set HOME or XDG_CONFIG_HOME"),
+        ("context use", "set HOME or XDG_CONFIG_HOME"),
+        ("context use a", "available: none"),
+    ],
+)
+def test_a_user_without_a_home_directory_has_no_contexts(
+    monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str], line: str, why: str
+) -> None:
+    for variable in ("HOME", "XDG_CONFIG_HOME"):
+        monkeypatch.delenv(variable, raising=False)
+    monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)
+    assert run(line.split()) != 0
+    assert why in capfd.readouterr().err
