@@ -177,7 +177,7 @@ class Socket(socket.socket):
         self._server = self._server or self._loop.listen(accept, address)
 
     def accept(self) -> tuple["Socket", Any]:
-        self._wait("accept", lambda: self.is_readable)
+        self._wait("accept", lambda: self._server is None or self.is_readable)
         if not self.inbox.accepted:
             raise _error(errno.EINVAL)
         accepted = self.inbox.accepted.popleft()
@@ -192,7 +192,7 @@ class Socket(socket.socket):
         if self.inbox.is_lost or self._is_shut:
             raise _error(errno.EPIPE)
         if self.inbox.transport is None:
-            raise _error(errno.ENOTCONN)
+            raise _error(errno.ENOTCONN if self._family == socket.AF_UNIX else errno.EPIPE)
         data = bytes(memoryview(data))
         self.inbox.transport.write(data)
         return len(data)

@@ -149,3 +149,77 @@ def test_nothing_reaches_a_real_server(action, cause):
     assert isinstance(error, NotSimulated)
     assert cause in str(error)
     assert f"called at {__file__}:" in str(error)
+
+
+def failing_requests(error):
+    yield CREATE
+    raise error
+
+
+def test_blocking_calls_that_are_abandoned_fail_as_in_grpcio():
+    def test(world):
+        channel = grpc.insecure_channel(world.endpoints[0])
+        watch = stub(channel, "Watch/Watch", "stream_stream")
+        with pytest.raises(grpc.RpcError) as raised:
+            list(watch(failing_requests(KeyError())))
+        assert raised.value.code() is grpc.StatusCode.UNKNOWN
+        put = stub(channel, "KV/Put").future(PUT)
+        with pytest.raises(grpc.FutureTimeoutError):
+            put.result(timeout=0)
+        put.cancel()
+        with pytest.raises(grpc.FutureCancelledError):
+            put.result()
+
+    passes(test)
+
+
+def test_asyncio_calls_that_are_abandoned_fail_as_in_grpcio():
+    async def test(world):
+        async with grpc.aio.insecure_channel(world.endpoints[0]) as channel:
+            watch = stub(channel, "Watch/Watch", "stream_stream")
+            with pytest.raises(asyncio.CancelledError):
+                await watch(failing_requests(KeyError())).read()
+            idle = watch()
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(idle.read(), 1)
+            assert idle.cancelled()
+            with pytest.raises(asyncio.InvalidStateError):
+                await idle.write(CREATE)
+        with pytest.raises(grpc.aio.UsageError):
+            watch()
+        with pytest.raises(grpc.aio.UsageError):
+            await channel.channel_ready()
+
+    passes(test)
+
+
+@pytest.mark.parametrize("grpc_api", [grpc, grpc.aio], ids=["blocking", "asyncio"])
+def test_an_assertion_among_the_requests_fails_the_run(grpc_api):
+    async def test(world):
+        watch = stub(grpc_api.insecure_channel(world.endpoints[0]), "Watch/Watch", "stream_stream")
+        call = watch(failing_requests(AssertionError("unexpected")))
+        await asyncio.sleep(1)
+        call.cancel()
+
+    assert repr(simulate(test, members=1).error) == "AssertionError('unexpected')"
+
+
+def test_a_deserializer_that_raises_fails_the_run():
+    def test(world):
+        channel = grpc.insecure_channel(world.endpoints[0])
+        channel.unary_unary("/etcdserverpb.KV/Put", None, {}.__getitem__)(PUT.SerializeToString())
+
+    assert isinstance(simulate(test, members=1).error, KeyError)
+
+
+def test_a_malformed_request_is_shown_as_such():
+    def test(world):
+        def job():
+            read = grpc.insecure_channel(world.endpoints[0]).unary_unary("/etcdserverpb.KV/Range")
+            assert read.future(b"\xff").code() is not grpc.StatusCode.OK
+
+        world.run(job)
+
+    run = passes(test)
+    assert any("Range (malformed)" in str(entry) for entry in run.timeline)
+    assert not any(trigger.is_serializable for trigger in run.triggers)

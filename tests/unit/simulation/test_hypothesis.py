@@ -173,3 +173,21 @@ def test_the_time_between_two_rules_is_not_taken_for_a_stuck_run(monkeypatch):
     time.sleep(2)  # as in a debugger, or while Hypothesis generates much data
     machine.rest()
     machine.teardown()
+
+
+def test_a_machine_cannot_be_used_after_its_teardown_or_inside_another_simulation():
+    @in_a_world
+    class Idle(RuleBasedStateMachine):
+        @rule()
+        async def rest(self):
+            await asyncio.sleep(1)
+
+    machine = Idle()
+    try:
+        with pytest.raises(RuntimeError, match="already running"):
+            Idle()
+        machine.rest()
+    finally:
+        machine.teardown()
+    with pytest.raises(RuntimeError, match="create another machine"):
+        machine.rest()

@@ -4,12 +4,14 @@ import asyncio
 import contextlib
 import gc
 import logging
+import socket
 import sys
 import unittest
 import warnings
 from unittest import mock
 
 import pytest
+from hypothesis.stateful import RuleBasedStateMachine
 
 from kvstore.client import Timing, prefix
 from kvstore.simulation import Fault, NotSimulated, busy_polling, simulate, simulated
@@ -182,3 +184,90 @@ def test_polling_may_pause_or_wait_for_a_worker_that_sleeps(monkeypatch, pause_s
         await poller
 
     assert error_of(test) is None
+
+
+@pytest.mark.parametrize(
+    ("mistake", "error", "advice"),
+    [
+        (lambda: simulated(faults="all"), TypeError, "a set such as Fault.REQUESTS"),
+        (lambda: simulated(seeds=-1), ValueError, "seeds must not be negative"),
+        (lambda: simulated(max_faults=0), ValueError, "max_faults must be at least 1"),
+        (lambda: simulated(max_duration=0), ValueError, "a positive number of seconds, not 0"),
+        (lambda: simulate(crash, members=0), ValueError, "at least one member, not 0"),
+        (lambda: simulated(replay="0")(RuleBasedStateMachine), TypeError, "no plan to replay"),
+        (
+            lambda: simulated(type("Machine", (RuleBasedStateMachine,), {"suffer": None})),
+            TypeError,
+            r"the rule suffer\(\) to Machine: rename yours",
+        ),
+    ],
+)
+def test_an_impossible_option_is_explained(mistake, error, advice):
+    with pytest.raises(error, match=advice):
+        mistake()
+
+
+def test_a_variable_that_is_no_number_is_named(monkeypatch):
+    monkeypatch.setenv("KVSTORE_SEEDS", "many")
+    with pytest.raises(ValueError, match=r"KVSTORE_SEEDS is .*, not 'many'"):
+        once(forget_to_await_a_request)()
+
+
+def test_a_missing_hypothesis_comes_with_the_command_that_installs_it(monkeypatch):
+    monkeypatch.setitem(sys.modules, "hypothesis", None)
+    with pytest.raises(ImportError, match="pip install"):
+        simulated(RuleBasedStateMachine)
+
+
+@pytest.mark.parametrize(
+    ("fault", "options", "advice"),
+    [
+        (Fault.LOSE_REQUEST, {}, "inject one of Fault.WORKERS or Fault.CLUSTER"),
+        (Fault.MEMBERS, {}, "inject one of Fault.WORKERS or Fault.CLUSTER"),
+        (Fault.KILL_API_SERVER, {}, "needs an API server"),
+        (Fault.PAUSE_WORKER, {}, "needs worker=, a result of world.start()"),
+        (Fault.KILL_MEMBER, {"member": 0}, "from 1 to 1, not 0"),
+    ],
+)
+def test_a_fault_that_cannot_be_injected_is_explained(fault, options, advice):
+    assert advice in str(error_of(lambda world: world.inject(fault, **options)))
+
+
+def test_simulations_do_not_nest():
+    async def in_a_coroutine(_):
+        simulate(crash)
+
+    assert "start it from a plain function" in str(error_of(in_a_coroutine))
+    assert "already running" in str(error_of(lambda _: simulate(crash)))
+    assert error_of(lambda world: None) is None
+
+
+def test_a_keyboard_interrupt_ends_the_simulation_and_reaches_the_caller():
+    async def interrupted(_):
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        simulate(interrupted, members=1)
+    assert error_of(lambda world: None) is None
+
+
+def test_a_log_call_with_a_wrong_format_does_not_fail_the_run(monkeypatch):
+    monkeypatch.setattr(logging, "raiseExceptions", False)
+    monkeypatch.setattr(logging.root, "handlers", [])
+    run = simulate(lambda _: logging.getLogger("app").error("%d items", "no"), members=1)
+    assert run.error is None
+    assert "logs ERROR app: %d items" in str(run.logs)
+
+
+def test_a_second_run_that_leaves_the_simulation_is_reported_as_such():
+    runs = []
+
+    @once
+    def test(world):
+        runs.append(world)
+        if len(runs) > 1:
+            socket.socket(type=socket.SOCK_DGRAM)
+        raise KeyError("lost")
+
+    with pytest.raises(NotSimulated, match=r"^(?!two runs).*a real socket"):
+        test()

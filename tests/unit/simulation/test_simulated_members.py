@@ -1,5 +1,6 @@
 """A `ConsistencyTest` runs unchanged on simulated members, where it shrinks and replays."""
 
+import contextlib
 import re
 import socket
 import threading
@@ -11,7 +12,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import precondition, rule
 
-from kvstore.simulation import NotSimulated, SimulatedMembers, TimeLimitExceeded
+from kvstore.base.errors import LeaseNotFound
+from kvstore.simulation import NotSimulated, SimulatedMembers, TimeLimitExceeded, simulate
 from kvstore.simulation.watchdog import STUCK_VARIABLE
 from kvstore.testing import FaultUnavailable
 from kvstore.testing.stateful import SETTINGS, ConsistencyTest, NotConsistent, run_consistency_test
@@ -134,3 +136,63 @@ def test_a_failure_of_the_world_is_that_of_the_test(action, kind, monkeypatch):
 def test_a_bad_size_is_refused():
     with pytest.raises(ValueError, match="1 to 9 members"):
         SimulatedMembers(0)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "error", "advice"),
+    [
+        (lambda test: test.begin("ann", "put"), TypeError, "a function of its client, not 'put'"),
+        (lambda test: test.begin("ann", read_async), TypeError, "use begin_async or do_async"),
+        (lambda test: test.begin_async("ann", lambda _: 1), TypeError, "or use begin or do"),
+        (lambda test: test.cluster.members[0].skew(1), FaultUnavailable, "needs real members"),
+        (lambda test: test.cluster.members[0].data_dir, FaultUnavailable, "needs real members"),
+    ],
+)
+@pytest.mark.slow
+def test_a_mistake_in_a_rule_comes_with_advice(mistake, error, advice):
+    class Mistaken(ConsistencyTest):
+        @rule()
+        def act(self):
+            mistake(self)
+
+    with pytest.raises(error, match=advice):
+        run_consistency_test(Mistaken, SimulatedMembers(1), settings=ONCE)
+
+
+async def read_async(client):
+    return await client.get("k")
+
+
+@pytest.mark.slow
+def test_an_expected_error_of_an_asyncio_action_becomes_none():
+    results = []
+
+    class Refused(ConsistencyTest):
+        expected_errors = (LeaseNotFound,)
+
+        @rule()
+        async def act(self):
+            await self.do_async("ann", lambda client: client.put(self.prefix + "k", ""))
+            results.append(await self.do_async("ann", lambda client: client.revoke(1)))
+
+    run_consistency_test(Refused, SimulatedMembers(1), settings=ONCE)
+    assert set(results) == {None}
+
+
+@pytest.mark.slow
+def test_a_constructor_that_raises_leaves_no_simulation_running():
+    class Broken(Hasty):
+        def __init__(self, *arguments):
+            raise KeyError("lost")
+
+    with pytest.raises(KeyError, match="lost"):
+        run_consistency_test(Broken, SimulatedMembers(1), settings=ONCE)
+    assert simulate(lambda _: None, members=1).error is None
+
+
+def test_simulated_members_do_not_start_inside_another_simulation():
+    with (
+        contextlib.closing(SimulatedMembers(1).start(0)),
+        pytest.raises(RuntimeError, match="already running"),
+    ):
+        SimulatedMembers(1).start(1)

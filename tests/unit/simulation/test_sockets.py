@@ -1,6 +1,12 @@
 """Servers and connections behave the same in the simulation and on asyncio's own loop."""
 
 import asyncio
+import errno
+import select
+import socket
+import sys
+import threading
+import time
 
 import pytest
 
@@ -53,11 +59,19 @@ async def serving_and_the_server_end_together():
         assert not server.is_serving()
 
 
+async def a_port_has_one_server():
+    async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as server:
+        with pytest.raises(OSError, match="ddress already in use") as raised:
+            await asyncio.start_server(hang_up, *server.sockets[0].getsockname())
+        assert raised.value.errno == errno.EADDRINUSE
+
+
 @pytest.mark.parametrize(
     "program",
     [
         writing_to_a_closed_peer_fails,
         writing_after_the_end_fails,
+        a_port_has_one_server,
         serving_and_the_server_end_together,
     ],
 )
@@ -77,3 +91,45 @@ def test_an_exception_in_a_connections_handler_fails_the_run():
         writer.close()
 
     assert isinstance(simulate(test, members=1).error, KeyError)
+
+
+def outcome_of(action):
+    try:
+        return action()
+    except (OSError, ValueError, RuntimeError) as error:
+        return type(error), getattr(error, "errno", None)
+
+
+def misuse_sockets():
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
+        address = server.getsockname()
+        actions = {
+            "negative timeout": lambda: client.settimeout(-1),
+            "recv": lambda: client.recv(1),
+            "getpeername": client.getpeername,
+            "send": lambda: client.send(b"x"),
+            "connect": lambda: client.connect_ex(address),
+            "connect again": lambda: client.connect_ex(address),
+            "accept": lambda: client.shutdown(socket.SHUT_RD) or client.accept(),
+            "select closed": lambda: client.close() or select.select([client], [], [], 0),
+        }
+        outcomes = {name: outcome_of(action) for name, action in actions.items()}
+    with socket.socket() as idle:
+        idle.bind(("127.0.0.1", 0))
+        return outcomes | {"accept without listen": outcome_of(idle.accept)}
+
+
+def misuse_threads():
+    outcomes = [outcome_of(lambda: time.sleep(-1))]
+    thread = threading.Thread(target=lambda: outcomes.append(outcome_of(thread.join)))
+    thread.start()
+    thread.join()
+    return [*outcomes, outcome_of(thread.start)]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the simulation has Linux's error numbers")
+@pytest.mark.parametrize("program", [misuse_sockets, misuse_threads])
+def test_blocking_calls_fail_as_they_do_outside(program):
+    outcomes = []
+    assert simulate(lambda _: outcomes.append(program()), members=1, time_limit=60).error is None
+    assert outcomes == [program()]
