@@ -77,7 +77,11 @@ class Cluster:
             tempfile.mkdtemp(prefix=f"kvstore-test-{program.name}-", dir=directory)
         )
         count = size + read_replicas
-        self._ports = ReservedPorts(2 * count)
+        try:
+            self._ports = ReservedPorts(2 * count)
+        except OSError:
+            self.directory.rmdir()
+            raise
         clients, peers = self._ports.ports[:count], self._ports.ports[count:]
         names = [f"m{number}" for number in range(1, count + 1)]
         self._network = PeerNetwork(names, lambda name: self.member(name).pid)

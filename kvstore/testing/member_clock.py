@@ -39,6 +39,9 @@ class MemberClock:
                 "skewing clocks needs libfaketime, which is not installed "
                 f"(Debian: apt-get install libfaketime; or set {LIBRARY_VARIABLE})"
             )
+        # The loader would only warn, and the clock would stay right. It expands `$LIB` itself.
+        if library.is_absolute() and "$" not in str(library) and not library.exists():
+            raise FaultUnavailable(f"{LIBRARY_VARIABLE} names {library}, which does not exist")
         self._library = library
         self._file = file
         self.offset_s = 0.0

@@ -1,6 +1,7 @@
 """`kvstore chaos`: short end-to-end runs, from the command line to the rendered timeline."""
 
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -15,6 +16,7 @@ from kvstore.check import Verdict, check, read_history
 from kvstore.cli.umbrella import main
 from kvstore.testing import Cluster
 from kvstore.testing.chaos.console import CommandRefused, Console
+from kvstore.testing.chaos.load import Load
 from kvstore.testing.chaos.recipes.checks import check_recipes
 from tests.support.readme import ROOT, blocks
 
@@ -116,6 +118,9 @@ def test_the_script_in_the_documentation_runs() -> None:
         ("cut m1 m1", "off from itself"),
         ("full-disk m1", "disk_mib"),
         ("pause", "a member is required"),
+        ("partition m1 | m1", "each member in one group at most"),
+        ("cut m1", "cut FROM TO"),
+        ("wait", "wait SECONDS"),
     ],
 )
 def test_an_invalid_script_line_is_rejected(single: Console, line: str, why: str) -> None:
@@ -142,3 +147,27 @@ def test_a_stop_signal_ends_the_members_too() -> None:
         assert process.wait(60) == 128 + signal.SIGTERM
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", port))
+
+
+def test_a_cluster_that_does_not_recover_is_a_problem_of_the_run(single: Console) -> None:
+    def time_out() -> None:
+        raise TimeoutError("waited 1 s for a leader")
+
+    load = Load(single.cluster, seed=0, key_clients=1)
+    load.run(time_out)
+    assert load.problems == ["the cluster did not recover: waited 1 s for a leader"]
+
+
+def test_a_member_that_cannot_restart_is_a_problem_of_the_run() -> None:
+    with Cluster(1) as cluster:
+        load = Load(cluster, seed=0, key_clients=0)
+        (member,) = cluster.members
+
+        def replace_its_directory() -> None:
+            member.kill()
+            shutil.rmtree(member.data_dir)
+            member.data_dir.touch()
+
+        load.run(replace_its_directory)
+    (problem,) = load.problems
+    assert problem.startswith("after healing: m1 exited")

@@ -119,3 +119,8 @@ def test_closing_runs_the_close_of_the_subclass() -> None:
     mine = Closing("unused.invalid")
     RecordingClient(mine, SharedRecorder(), "a").close()
     assert mine.was_closed
+
+
+def test_a_private_name_that_no_client_has_is_an_attribute_error():
+    with Client("unix:/nonexistent") as client:
+        assert not hasattr(RecordingClient(client, SharedRecorder(), "ann"), "_repr_html_")
