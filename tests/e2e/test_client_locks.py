@@ -291,3 +291,19 @@ def test_kvstorectl_fails_if_its_lock_was_lost(client: Client, endpoint: str) ->
             assert client.delete(line_of(holder)).deleted == 1
             assert holder.communicate("\n", PATIENCE_S)[1].startswith("Error: session expired\n")
             assert holder.returncode == 1
+
+
+def test_a_forked_child_cannot_wait_for_the_loss_of_its_parents_lock(endpoint: str) -> None:
+    source = """
+import os
+with client.lock("inherited", ttl=60) as lock:
+    if os.fork() == 0:
+        try:
+            lock.wait_lost(60)
+        except RuntimeError as error:
+            print(error, flush=True)
+        os._exit(0)
+    os.wait()
+"""
+    with running(*program(endpoint, source)) as parent:
+        assert "forked from" in parent.communicate(timeout=2 * PATIENCE_S)[0]

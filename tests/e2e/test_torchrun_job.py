@@ -1,5 +1,6 @@
 """What the torchrun backend does without PyTorch; tests/interop/test_torchrun.py runs the rest."""
 
+import contextlib
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -180,3 +181,18 @@ def test_closing_the_client_ends_the_renewals(
     with cluster.client() as client:
         Job(client, "closed", prefix="/", ttl_s=300).join(after_leaving=has_left.set)
     assert has_left.wait(60)
+
+
+def test_a_node_warns_when_the_jobs_keys_have_expired(
+    join: Join, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    node = join(ttl_s=2)
+    with contextlib.suppress(LeaseNotFound):  # on a loaded machine, it has expired already
+        client.revoke(node.lease_id)
+    wait_until(lambda: "lease not found" in caplog.text, what="the warning")
+    assert f"cannot renew the keys under {node.prefix}" in caplog.text
+
+
+def test_a_job_needs_an_id(join: Join) -> None:
+    with pytest.raises(ValueError, match="ID is empty"):
+        join("")

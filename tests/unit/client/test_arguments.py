@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kvstore.client import AsyncClient, Client, InvalidSettings, Timing, Tls, Version
+from kvstore.client import AsyncClient, Client, InvalidSettings, Timing, Tls, Version, prefix
 from tests.support.simulated.virtual_store import VirtualStore, simulate
 
 NOWHERE = "unix:/nonexistent"
@@ -83,3 +83,40 @@ def test_a_client_says_why_it_cannot_be_pickled(kind: type[Client | AsyncClient]
 def test_a_recipe_needs_a_positive_ttl(recipe: str, ttl: Any) -> None:
     with Client("store.invalid:1") as client, pytest.raises(ValueError, match=f"ttl is {ttl}"):
         getattr(client, recipe)("name", ttl=ttl)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "error", "message"),
+    [
+        (lambda _: Client([]), ValueError, "at least one endpoint"),
+        (lambda _: Timing(member_list_interval_s=0), ValueError, "or None to turn it off"),
+        (lambda client: client.queue(""), ValueError, "name of a queue must not be empty"),
+        (lambda client: list(client.scan("k", page_size=0)), ValueError, "at least 1, not 0"),
+        (lambda client: client.revision_at("noon"), TypeError, "a datetime, not str"),
+        (lambda client: client.defragment(""), ValueError, "name the endpoint"),
+        (
+            lambda client: client.member_add("http://m2.invalid", learner=True, read_replica=True),
+            ValueError,
+            "either a learner or a read replica",
+        ),
+        (lambda client: client.transact(lambda tx: tx.get("")), ValueError, "must not be empty"),
+        (lambda client: client.transact(lambda tx: tx.get(prefix("k"))), TypeError, "one key"),
+    ],
+)
+def test_a_wrong_value_fails_before_any_request(
+    mistake: Callable[[Client], object], error: type[Exception], message: str
+) -> None:
+    with Client(NOWHERE) as client, pytest.raises(error, match=message):
+        mistake(client)
+
+
+def test_two_passwords_in_the_environment_are_rejected_and_not_shown(tmp_path: Path) -> None:
+    environment = {
+        "XDG_CONFIG_HOME": str(tmp_path),
+        "ETCDCTL_ENDPOINTS": NOWHERE,
+        "ETCDCTL_USER": "ann:secret1",
+        "ETCDCTL_PASSWORD": "secret2",
+    }
+    with pytest.raises(InvalidSettings, match=r"ETCDCTL_USER .* ETCDCTL_PASSWORD") as raised:
+        Client.from_env(environment=environment)
+    assert "secret" not in str(raised.value)

@@ -51,11 +51,11 @@ class Server(asyncio.Protocol):
 
 
 @asynccontextmanager
-async def connected() -> AsyncIterator[tuple[AsyncChannel, Server]]:
+async def connected(timing: Timing = TIMING) -> AsyncIterator[tuple[AsyncChannel, Server]]:
     server = Server()
     listener = await asyncio.get_running_loop().create_server(lambda: server, "127.0.0.1", 0)
     port = listener.sockets[0].getsockname()[1]
-    channel = AsyncChannel(Endpoint.parse(f"127.0.0.1:{port}", tls=False), Tls(), TIMING)
+    channel = AsyncChannel(Endpoint.parse(f"127.0.0.1:{port}", tls=False), Tls(), timing)
     async with listener:
         try:
             yield channel, server
@@ -258,3 +258,15 @@ async def test_closing_ends_the_calls_that_are_still_connecting() -> None:
     for failure in failures:
         assert isinstance(failure, AttemptFailed)
         assert was_never_sent(failure.code, failure.text)
+
+
+async def test_a_protocol_error_fails_the_calls_as_possibly_sent() -> None:
+    async with connected(Timing()) as (channel, server):
+        calling = asyncio.ensure_future(call(channel))
+        await server.received(b"req")
+        compressed = frames.frame(frames.DATA, 0, 1, b"\1" + REPLY[1:])
+        server.transport.write(headers(1, (b":status", b"200")) + compressed)
+        with pytest.raises(AttemptFailed, match="compressed message") as end:
+            await calling
+        assert end.value.code is Code.UNAVAILABLE
+        assert not was_never_sent(end.value.code, end.value.text)

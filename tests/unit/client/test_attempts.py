@@ -9,6 +9,7 @@ from kvstore.base.errors import (
     Compacted,
     LeaseNotFound,
     OutcomeUnknown,
+    PermissionDenied,
     RequestRefused,
     RpcError,
     TooManyRequests,
@@ -214,3 +215,9 @@ def test_a_membership_change_that_an_unhealthy_cluster_rejects_had_no_effect() -
 def test_a_grpc_target_is_an_endpoint(text: str, target: str, path: str | None) -> None:
     endpoint = Endpoint.parse(text, tls=False)
     assert (endpoint.name, endpoint.target, endpoint.path) == (text, target, path)
+
+
+def test_a_stream_that_every_member_would_refuse_is_not_opened_again() -> None:
+    stream = Reconnection(rotation(), can_log_in=False)
+    with pytest.raises(PermissionDenied):
+        stream.failed(PermissionDenied.code, PermissionDenied.message)

@@ -182,3 +182,12 @@ def test_misuse_is_explained() -> None:
             await client.cache("c/").open()
 
     simulate(scenario)
+
+
+def test_a_missing_key_is_a_key_error() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        async with store.client().cache("k") as cache:
+            with pytest.raises(KeyError, match="k1"):
+                cache["k1"]
+
+    simulate(scenario)

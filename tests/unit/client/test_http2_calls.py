@@ -216,3 +216,21 @@ def test_pings_are_acknowledged() -> None:
     connection = opened()
     connection.receive_data(frames.ping_frame(b"12345678", is_ack=False))
     assert connection.data_to_send() == frames.ping_frame(b"12345678", is_ack=True)
+
+
+@pytest.mark.parametrize(
+    ("response", "message"),
+    [
+        (BEGIN + frames.frame(frames.DATA, 0, 1, b"\1" + REPLY[1:]), "compressed message"),
+        (
+            frames.header_frames(1, bytes(70_000), end_stream=False, frame_bytes_max=16_384),
+            "too many headers",
+        ),
+    ],
+    ids=["compressed", "long headers"],
+)
+def test_a_response_that_the_client_did_not_allow_is_a_protocol_error(
+    response: bytes, message: str
+) -> None:
+    with pytest.raises(ProtocolError, match=message):
+        ended_by(response)

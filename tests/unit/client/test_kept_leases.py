@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from kvstore.base.errors import LeaseNotFound
 from kvstore.client import KeyNotFound, Put
 from tests.support.simulated.virtual_store import simulate
 from tests.unit.client.test_locks import simulated
@@ -77,3 +78,12 @@ async def test_a_transaction_keeps_the_lease_that_a_key_has_at_that_point(store,
         await client.txn(success=[Put("absent", "", keep_lease=True)])
     with pytest.raises(ValueError, match="at least 1"):
         client.counter("n", ttl=0)
+
+
+def test_code_outside_of_any_task_learns_that_a_lease_has_ended():
+    async def use(store):
+        async with store.client().lease(60) as lease:
+            return lease
+
+    with pytest.raises(LeaseNotFound):
+        simulate(use).check()

@@ -14,6 +14,7 @@ from kvstore.server.discovery.initial_cluster import discover
 from tests.unit.server.name_server import name_server
 
 RECORDS = {
+    "_etcd-client._tcp.plain.test.": ["0 1 2379 a.kv.test."],
     "_etcd-server._tcp.kv.test.": ["0 1 2380 b.kv.test.", "0 9 2380 a.kv.test."],
     "_etcd-server-ssl-blue._tcp.kv.test.": ["0 1 2380 blue.kv.test."],
     "_etcd-client-ssl._tcp.kv.test.": ["0 1 2379 a.kv.test."],
@@ -76,3 +77,14 @@ async def test_a_domain_without_records_is_refused() -> None:
     settings = DiscoverySettings(domain="nowhere.test")
     with pytest.raises(DiscoveryRefused, match="no SRV records found"):
         await discover(settings, MemberId(1), "mine=http://b.kv.test:2380")
+
+
+@pytest.mark.parametrize(
+    ("insecure", "why"), [("false", "lists no TLS endpoints"), ("maybe", '"maybe": invalid syntax')]
+)
+def test_plaintext_endpoints_are_not_taken_once_insecure_discovery_is_not_on(
+    insecure: str, why: str
+) -> None:
+    with pytest.raises(Stop) as stop:
+        settings_from({"discovery-srv": "plain.test"}, {"ETCDCTL_INSECURE_DISCOVERY": insecure})
+    assert why in stop.value.message
