@@ -25,6 +25,7 @@ from kvstore.base import system_calls
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
 from kvstore.cli.doctor_peers import of_peer_ports
+from kvstore.client.profiles import InvalidSettings
 from kvstore.client.settings import Settings
 from kvstore.ctl.connecting import connection_options
 from kvstore.ctl.failure import Stop
@@ -92,12 +93,7 @@ def doctor(
         except Stop as stop:
             raise click.ClickException(stop.message) from stop
         results += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
-        reports = [_probe(Session(settings), name) for name in settings.endpoints]
-        results += findings.members(reports)
-        if full := [report.endpoint for report in reports if report.is_nearly_full]:
-            results.append(_of_usage(Session(settings), full[0]))
-        if responding := [report.endpoint for report in reports if not report.problem]:
-            results += of_peer_ports(Session(settings), responding[0])
+        results += _of_members(settings)
     if as_json:
         shown = [{**asdict(finding), "grade": finding.grade.value} for finding in results]
         click.echo(json.dumps(shown, indent=2))
@@ -267,6 +263,21 @@ def _days_left(pem: bytes) -> float:
     return left.total_seconds() / 86400
 
 
+def _of_members(settings: Settings) -> list[Finding]:
+    try:
+        settings.tls()
+    except InvalidSettings as error:
+        fix = "Correct --cacert, --cert and --key"
+        return [Finding("members", Grade.BAD, f"not checked: {error}", fix)]
+    reports = [_probe(Session(settings), name) for name in settings.endpoints]
+    results = [*findings.members(reports)]
+    if full := [report.endpoint for report in reports if report.is_nearly_full]:
+        results.append(_of_usage(Session(settings), full[0]))
+    if responding := [report.endpoint for report in reports if not report.problem]:
+        results += of_peer_ports(Session(settings), responding[0])
+    return results
+
+
 def _probe(session: Session, endpoint: str) -> MemberReport:
     from kvstore.client import calls
     from kvstore.ctl.commands.versions import read_versions
@@ -339,7 +350,7 @@ def _metrics(settings: Settings, endpoint: str) -> str:
 def _clock_ahead_s(settings: Settings, endpoint: str) -> float | None:
     url = _url(settings, endpoint)
     context = settings.tls_context() if url.startswith("https") else None
-    with contextlib.suppress(OSError, TypeError, ValueError):
+    with contextlib.suppress(OSError, TypeError, ValueError, http.client.HTTPException):
         sent_at = time.time()
         with urllib.request.urlopen(f"{url}/version", context=context, timeout=5) as response:  # noqa: S310 - the operator's own endpoint
             headers: Mapping[str, str] = response.headers

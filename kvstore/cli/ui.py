@@ -30,7 +30,11 @@ _FLAGS = ("endpoints", "cacert", "cert", "key")
     epilog="Examples: `kvstore ui`, `kvstore ui --endpoints https://db1.lan:2379 --cacert ca.pem`"
 )
 @click.option(
-    "--port", default=_PORT, show_default=True, help="Port to listen on; 0 picks a free one."
+    "--port",
+    type=click.IntRange(0, 65535),
+    default=_PORT,
+    show_default=True,
+    help="Port to listen on; 0 picks a free one.",
 )
 @click.option(
     "--host-whitelist",
@@ -58,7 +62,9 @@ def ui(port: int, host_whitelist: str, **flags: str | None) -> None:
         reason = f"cannot listen on port {port}: {problem.strerror}; use --port 0 for a free port"
         raise click.ClickException(reason) from problem
     hosts = [*LOOPBACK_HOSTS, *filter(None, host_whitelist.split(","))]
-    asyncio.run(_serve(settings, tls, listening, name=_cluster_name(Sources(given)), hosts=hosts))
+    name = _cluster_name(Sources(given))
+    with listening:
+        asyncio.run(_serve(settings, tls, listening, name=name, hosts=hosts))
 
 
 def _current_context(settings: Settings) -> Callable[[], ssl.SSLContext]:

@@ -45,13 +45,18 @@ def metrics_of(
     Raises:
         OSError: the endpoint is unreachable or does not serve metrics.
     """
-    import urllib.request  # slow to load
+    import http.client  # slow to load
+    import urllib.request
 
     scheme = "https" if settings.is_tls else "http"
     url = endpoint if "://" in endpoint else f"{scheme}://{endpoint}"
     context = settings.tls_context() if url.startswith("https") else None
-    with urllib.request.urlopen(f"{url}/metrics", timeout=timeout_s, context=context) as response:  # noqa: S310 - a member's own address
-        return {name: float(value) for name, value in _METRIC.findall(response.read().decode())}
+    try:
+        with urllib.request.urlopen(f"{url}/metrics", timeout=timeout_s, context=context) as page:  # noqa: S310 - a member's own address
+            text = page.read().decode()
+    except http.client.HTTPException as error:  # as from a port that serves only gRPC
+        raise OSError(f"no valid HTTP response from {url}: {error!r}") from error
+    return {name: float(value) for name, value in _METRIC.findall(text)}
 
 
 class Session:

@@ -243,3 +243,9 @@ def test_endpoint_status_has_the_columns_of_3_7(etcd: ClusterProcess) -> None:
         "true",
         "false",
     )
+
+
+def test_a_time_in_place_of_a_revision_needs_kvstore(etcd: ClusterProcess) -> None:
+    _, (error,), code = run(OURS, etcd, ["get", "a", "--at", "1 min ago"])
+    assert code == 4
+    assert error.endswith(b"(etcd does not): specify a revision instead")

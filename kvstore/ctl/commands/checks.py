@@ -273,7 +273,7 @@ def _memory(session: Session, when: str) -> float:
     """Return the resident memory of the first endpoint's process, in bytes."""
     settings = session.settings
     try:
-        metrics = metrics_of(settings, settings.endpoints[0])
+        metrics = metrics_of(settings, settings.endpoints[0], settings.command_timeout_s)
         if _MEMORY in metrics:
             return metrics[_MEMORY]
     except OSError as error:

@@ -164,8 +164,6 @@ def hashkv(context: click.Context, words: tuple[str, ...], rev: int, *, cluster:
     session = get_session(context)
     names = endpoints_of(session, cluster=cluster)
     replies, failure = _call_each(session, names, lambda: calls.hash_kv(rev), "hash")
-    if failure is not None:
-        raise failure
 
     def row(name: str, reply: rpc_pb2.HashKVResponse) -> list[str]:
         return [name, str(reply.hash), str(reply.hash_revision)]
@@ -181,6 +179,8 @@ def hashkv(context: click.Context, words: tuple[str, ...], rev: int, *, cluster:
 
     titles = ("endpoint", "hash", "hash_revision")
     _show_each(session, "HashKV", replies=replies, titles=titles, row=row, fields=fields)
+    if failure is not None:
+        raise failure
 
 
 @endpoint.command(

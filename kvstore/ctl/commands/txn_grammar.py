@@ -67,12 +67,12 @@ def _operands(line: str, target: str, rest: str) -> tuple[bytes, str, bytes]:
     """Parse `"key") operator "operand"`. An error message shows the part parsed so far."""
     match = _REST.match(rest)
     key, operator, operand = match.groups() if match else (None, "", None)
-    if key is not None and operand is not None:
-        try:
+    try:
+        if key is not None and operand is not None:
             return unquoted(key), operator, unquoted(operand)
-        except ValueError as error:
-            raise Stop(Exit.INVALID_INPUT, f"malformed comparison: {line} ({error})") from error
-    read = quoted(unquoted(key)) if key else '""'
+        read = quoted(unquoted(key)) if key else '""'
+    except ValueError as error:
+        raise Stop(Exit.INVALID_INPUT, f"malformed comparison: {line} ({error})") from error
     raise Stop(
         Exit.INVALID_INPUT, f'malformed comparison: {line}; got {target}({read}) {operator} ""'
     )
@@ -120,6 +120,7 @@ def operation(line: str) -> "rpc_pb2.RequestOp":
 
 def _parsed(command: click.Command, arguments: list[str], line: str) -> dict[str, object]:
     try:
-        return command.make_context(command.name, arguments).params
+        # --help would end the command with success, although no transaction was sent.
+        return command.make_context(command.name, arguments, help_option_names=[]).params
     except click.UsageError as error:
         raise Stop(Exit.INVALID_INPUT, f"invalid txn request: {line}") from error

@@ -61,10 +61,10 @@ def _leader_endpoints(session: Session) -> list[str]:
     for name in session.settings.endpoints:
         if session.exchange(calls.status(), name).header.member_id == leader:
             return [name]
-    with session.admin() as client:
-        for member in client.member_list():
-            if member.member_id == leader:
-                return list(member.client_urls)
+    # A linearizable list would time out without a leader.
+    for member in session.exchange(calls.member_list(linearizable=False)).members:
+        if leader == member.ID:
+            return list(member.clientURLs)
     raise Stop(Exit.ERROR, "the cluster has no leader: start a quorum of its members")
 
 

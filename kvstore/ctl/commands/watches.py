@@ -145,7 +145,7 @@ def _interactive(session: Session) -> None:
 def _from_line(line: str, arguments: Sequence[str]) -> _WatchArguments | None:
     """Parse an interactive `watch` line. If it is invalid, print why and return None."""
     try:
-        context = watch.make_context("watch", list(arguments))
+        context = watch.make_context("watch", list(arguments), help_option_names=[])
         if context.params["words"] or os.environ.get("ETCDCTL_WATCH_KEY"):
             return _wanted(context)
         _print_error(f"Invalid command {line} (command type or key is not provided)")

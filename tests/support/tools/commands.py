@@ -1,7 +1,13 @@
-"""Runs our command-line tools as subprocesses."""
+"""Runs our command-line tools as subprocesses, or in the test's own process."""
 
+import shlex
 import subprocess
 import sys
+
+import click
+from click.testing import CliRunner
+
+from kvstore.ctl.commands import run
 
 
 def ctl(*arguments: str, code: int = 0) -> str:
@@ -15,3 +21,11 @@ def ctl(*arguments: str, code: int = 0) -> str:
     )
     assert ended.returncode == code, ended
     return ended.stdout + ended.stderr
+
+
+def ctl_in_process(endpoints: str, line: str, stdin: str | bytes = "") -> tuple[int, str]:
+    """Return the exit code and output of a kvstorectl command that leaves signals alone."""
+    words = ["--endpoints", endpoints, *shlex.split(line)]
+    command = click.Command(None, callback=lambda: sys.exit(run(words)))
+    ended = CliRunner().invoke(command, input=stdin, catch_exceptions=False)
+    return ended.exit_code, ended.output

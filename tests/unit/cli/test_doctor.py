@@ -24,6 +24,7 @@ from kvstore.ctl.session import Session
 from kvstore.ctl.settings import settings_from
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.wire.pb import rpc_pb2
+from tests.support.ports import free_ports
 from tests.support.tls.certificate_chains import CA, SERVER_ONLY, issue
 from tests.support.tls.files import released_directory
 
@@ -269,3 +270,30 @@ def test_the_backup_is_graded(metrics: list[str], expected: list[tuple[Grade, st
     found = [finding for finding in findings.members(seen) if finding.check == "backup"]
     for finding, (grade, words) in zip(found, expected, strict=True):
         assert (finding.grade, words in finding.text) == (grade, True), finding
+
+
+@pytest.mark.parametrize("flag", ["--cacert", "--cert"])
+@pytest.mark.parametrize("name", ["junk", "missing"])
+def test_an_unreadable_certificate_is_a_finding(
+    flag: str, name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(command, "_of_machine", lambda *_: [])
+    (tmp_path / "junk").write_text("junk")
+    flags = [f"--endpoints=127.0.0.1:{free_ports(1)[0]}", f"{flag}={tmp_path / name}"]
+    ended = CliRunner().invoke(doctor, flags, catch_exceptions=False)
+    assert ended.exit_code == 1
+    assert f"BAD  certificates: {tmp_path / name} cannot be read" in ended.output
+    assert "BAD  members: not checked" in ended.output
+
+
+def test_a_refused_request_is_a_note(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise Stop(Exit.ERROR, "etcdserver: permission denied")
+
+    monkeypatch.setattr(Session, "exchange", refuse)
+    monkeypatch.setattr(Session, "connection", refuse)
+    endpoint = f"127.0.0.1:{free_ports(1)[0]}"
+    session = Session(settings_from({"endpoints": endpoint, "cert": "a.pem", "key": "a-key.pem"}))
+    for finding in (command._of_usage(session, endpoint), *of_peer_ports(session, endpoint)):
+        assert finding.grade is Grade.NOTE
+        assert finding.text.endswith("permission denied")

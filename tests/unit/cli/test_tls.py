@@ -276,3 +276,27 @@ def test_a_rebuilt_crl_keeps_a_revocation_that_is_older_than_the_index(tmp_path:
     run(tmp_path, "init")
 
     assert listed(tmp_path) == {leaked}
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "message"),
+    [
+        ("ca-key.pem", "junk", "ca-key.pem: "),
+        ("alice.pem", "junk", "remove it to create a new certificate"),
+        ("alice.pem", None, "alice.pem to keep; renew the certificate first"),
+        ("INDEX", "{}", "a field is missing or malformed"),
+        ("INDEX", "[]", "restore it from a copy"),
+    ],
+)
+def test_a_revocation_with_a_damaged_file_changes_nothing(
+    file: str, content: str | None, message: str, tmp_path: Path
+) -> None:
+    run(tmp_path, "init")
+    run(tmp_path, "client", "alice")
+    damaged = TlsDirectory(tmp_path).index_file if file == "INDEX" else tmp_path / file
+    damaged.unlink()
+    if content is not None:
+        damaged.write_text(content)
+    before = contents(tmp_path)
+    assert message in run(tmp_path, "revoke", "alice", "--keep-current", status=1)
+    assert contents(tmp_path) == before

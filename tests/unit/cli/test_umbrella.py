@@ -51,3 +51,11 @@ def test_help_imports_nothing_heavy() -> None:
     )
     command = [sys.executable, "-c", script]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "[]\n"
+
+
+@pytest.mark.usefixtures("other_distribution")
+def test_an_entry_point_that_is_no_command_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(globals(), "hello", "text")
+    result = CliRunner().invoke(umbrella.main, ["hello"])
+    assert result.exit_code == 1
+    assert f"hello is registered in {umbrella.GROUP}, but is not a command" in result.output

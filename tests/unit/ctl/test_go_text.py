@@ -77,3 +77,9 @@ def test_a_table_has_centered_titles_and_right_aligned_cells() -> None:
         "│ 12345 │ default │",
         "└───────┴─────────┘",
     ]
+
+
+@pytest.mark.parametrize("text", ["a", '"', '"a', r'"\q"', '"a"b"'])
+def test_a_malformed_literal_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match=r"expected quoted string|invalid syntax"):
+        unquoted(text)
