@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
+from kvstore.cli.doctor import _probe
+from kvstore.ctl.connecting import session_of
 from tests.support.clusters.etcd import etcd_tool, real_etcd
 from tests.support.clusters.process import ClusterProcess
 from tests.support.readme import ROOT
@@ -249,3 +251,8 @@ def test_a_time_in_place_of_a_revision_needs_kvstore(etcd: ClusterProcess) -> No
     _, (error,), code = run(OURS, etcd, ["get", "a", "--at", "1 min ago"])
     assert code == 4
     assert error.endswith(b"(etcd does not): specify a revision instead")
+
+
+def test_doctor_accepts_a_member_without_a_cluster_version(etcd: ClusterProcess) -> None:
+    report = _probe(session_of({"endpoints": etcd.endpoints[0]}), etcd.endpoints[0])
+    assert (report.problem, report.has_leader, report.cluster_version) == ("", True, 0)

@@ -77,6 +77,7 @@ def test_list_and_verify_show_what_can_be_restored(backup: Backup) -> None:
     (row,) = json.loads(backup("list", "-w", "json")[1])
     assert (row["from_revision"], row["to_revision"], row["full_backups"]) == (1, 9, 1)
     assert row["chain"] in backup("list")[1]
+    assert backup("list", "-w", "fields") == (4, "Error: fields not supported as output format\n")
     code, said = backup("verify")
     assert (code, "intact from revision 1 " in said, "to revision 9 " in said) == (0, True, True)
 

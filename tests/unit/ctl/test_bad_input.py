@@ -25,7 +25,7 @@ def own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ("line", "code", "message"),
     [
         ("alarm disarm x", 128, "accepts no arguments"),
-        ("audit . --since 2026-13-45T00:00:00Z", 128, "--since: "),
+        ("audit . --since 9000-01-01T00:00:00Z", 128, "is in the future"),
         ("audit . -w fields", 4, "fields not supported"),
         ("backup list s3://", 128, "s3://"),
         ("check perf --load q", 4, "unknown load option q"),
@@ -35,7 +35,7 @@ def own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("elect", 128, "takes one election name"),
         ("elect name", 128, "no proposal argument but -l not set"),
         ("get a --at 14:30 --rev 2", 128, "`--at` and `--rev`"),
-        ("get a --at '99999999999 days ago'", 128, "neither a revision nor a time"),
+        ("get a --at '9999 years ago'", 128, "neither a revision nor a time"),
         ("get a --prefix=maybe", 1, 'invalid argument "maybe" for "--prefix"'),
         ("get a --print-value-only -w json", 128, "only for `--write-out=simple`"),
         ("get a --rev x", 1, 'invalid argument "x" for "--rev"'),
