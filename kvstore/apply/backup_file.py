@@ -125,8 +125,11 @@ def chunks_of(path: Path) -> Iterator[bytes]:
         header = file.read(_HEADER.size)
         if len(header) < _HEADER.size or header[:8] != _MAGIC:
             raise CorruptSnapshot(f"{path}: not a kvstore or etcd backup")
-        if _HEADER.unpack(header)[1] != _FORMAT:
-            raise CorruptSnapshot(f"{path}: format version {_HEADER.unpack(header)[1]}")
+        if (version := _HEADER.unpack(header)[1]) != _FORMAT:
+            raise CorruptSnapshot(
+                f"{path}: format version {version}; this release reads {_FORMAT}: "
+                "use the release that wrote it"
+            )
         while (length := _LENGTH.unpack(_exactly(file, _LENGTH.size))[0]) > 0:
             if length > _CHUNK_BYTES_MAX:
                 raise CorruptSnapshot(f"{path}: a chunk of {length} bytes")

@@ -109,6 +109,7 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHeader, *, chunk_bytes_max: int)
                 yield chunk
                 total += capacity
             rest = b"".join(parts)
+            parts.clear()  # a view of the last value would keep all of it
     if rest:
         chunk, crc = _seal(_ITEMS_CHUNK, rest, crc)
         yield chunk

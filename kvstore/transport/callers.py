@@ -98,6 +98,9 @@ class _Callers:
             writer.transport.abort()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self._is_closed:  # it was accepted just before the port closed
+            writer.transport.abort()
+            return
         self._open.append(writer)
         try:
             is_trusted = await self._is_trusted(writer)

@@ -64,7 +64,7 @@ class ConnectionOwner(Protocol):
     log_throttle: LogThrottle
 
     def opened(self, connection: "Connection") -> None:
-        """The connection's socket is established."""
+        """The connection's socket is established. The owner may abort it."""
         ...
 
     def verify(self, connection: "Connection", certificate: Certificate | None, ip: str) -> None:
@@ -142,6 +142,8 @@ class Connection(asyncio.Protocol):
         # With a limit of 0, uvloop writes immediately, not at the end of the loop iteration.
         transport.set_write_buffer_limits(high=0 if is_cleartext else _UNSENT_BYTES_MAX)
         self._owner.opened(self)
+        if self.is_closed:
+            return
         certificate = transport.get_extra_info("peercert")
         self._has_certificate = is_cleartext or bool(certificate)
         if self.is_outgoing or is_cleartext:

@@ -109,6 +109,7 @@ class PeerTransport:
         self._addresses: dict[MemberId, tuple[str, ...]] = {}
         self._dialing: dict[MemberId, asyncio.Task[None]] = {}
         self._tasks: asyncio.TaskGroup | None = None
+        self._has_stopped = False
         self._connections: dict[Connection, None] = {}
         """Ordered, so that a simulation replays."""
         self._closed_bytes: Counter[tuple[str, MemberId]] = Counter()
@@ -135,6 +136,7 @@ class PeerTransport:
             OSError: an address cannot be bound.
         """
         servers: list[ListeningPort] = []
+        self._has_stopped = False
         try:
             for url in listen_urls:
                 address = PeerAddress.of(url)
@@ -149,6 +151,7 @@ class PeerTransport:
                 finally:
                     self._tasks = None  # peers can still connect while the group shuts down
         finally:
+            self._has_stopped = True
             for server in servers:
                 server.close()
             for link in self._links.values():
@@ -253,6 +256,8 @@ class PeerTransport:
     def opened(self, connection: Connection) -> None:
         """Track a connection, so that `run` closes it on exit."""
         self._connections[connection] = None
+        if self._has_stopped:  # it was accepted just before the port closed
+            connection.abort()
 
     def on_control_event(self, connection: Connection, event: ControlEvent) -> None:
         """Update the links after a control event on a connection."""

@@ -8,7 +8,6 @@ nothing after the end was ever acknowledged, and it is truncated.
 This module does not write: `Recovery` says where to truncate, and `WriteAheadLog.open` does it.
 """
 
-import itertools
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -158,15 +157,19 @@ def recover(
 
 def _segment_names(directory: Path, names: list[str]) -> list[str]:
     segments = sorted(name for name in names if name.endswith(SUFFIX))
-    for older, newer in itertools.pairwise(segments):
-        try:
-            expected = segment_name(int(older.removesuffix(SUFFIX), 16) + 1)
-        except ValueError:
-            raise CorruptWal(f"{directory / older}: not the name of a log segment") from None
-        if newer != expected:
+    numbers = [_sequence_of(directory / name) for name in segments]
+    for older, newer in zip(numbers, segments[1:], strict=False):
+        if newer != (expected := segment_name(older + 1)):
             # Segments are created and removed one at a time, durably, so a crash leaves no gap.
             raise CorruptWal(f"{directory / expected}: missing, though {newer} is there")
     return segments
+
+
+def _sequence_of(path: Path) -> int:
+    try:
+        return int(path.name.removesuffix(SUFFIX), 16)
+    except ValueError:
+        raise CorruptWal(f"{path}: not the name of a log segment; move it elsewhere") from None
 
 
 def _follow(

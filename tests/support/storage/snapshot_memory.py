@@ -16,10 +16,14 @@ def main() -> None:
     for number in range(KEYS):
         keyspace.put(b"%d" % number, bytes(VALUE_BYTES))
     txn = keyspace.backend.begin_read()
-    chunks = snapshot_chunks(txn, head_of(txn, ClusterId(1), b""), chunk_bytes_max=32 * KIB)
+    head = head_of(txn, ClusterId(1), b"")
+
+    def send() -> int:
+        return sum(map(len, snapshot_chunks(txn, head, chunk_bytes_max=32 * KIB)))
+
+    send()  # a tracer, such as coverage, allocates memory when code first runs
     tracemalloc.start()
-    sent_bytes = sum(map(len, chunks))
-    print(sent_bytes, tracemalloc.get_traced_memory()[1])
+    print(send(), tracemalloc.get_traced_memory()[1])
 
 
 if __name__ == "__main__":

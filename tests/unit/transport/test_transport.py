@@ -73,11 +73,22 @@ class Member:
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         ready = asyncio.Event()
-        task = asyncio.ensure_future(self.transport.run([self.url], listening_sockets, ready=ready))
+        descriptors: list[int] = []
+
+        def sockets_at(host: str, port: int) -> list[socket.socket]:
+            sockets = listening_sockets(host, port)
+            descriptors.extend(sock.fileno() for sock in sockets)
+            return sockets
+
+        task = asyncio.ensure_future(self.transport.run([self.url], sockets_at, ready=ready))
         await asyncio.wait_for(ready.wait(), 5)
         try:
             yield
         finally:
+            # asyncio's own loop leaks a socket that it accepts just before its server closes.
+            if not task.done():
+                for descriptor in descriptors:
+                    asyncio.get_running_loop().remove_reader(descriptor)
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
