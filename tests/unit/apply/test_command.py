@@ -126,8 +126,9 @@ def test_an_operation_wrapped_with_its_user_round_trips(
         b"",
         as_user(Identity("u", 1), 99, b""),
         as_user(Identity("u", 1), OperationKind.AS_USER, b""),
+        as_user(Identity("u", 1), OperationKind.CLUSTER_VERSION, b""),
     ],
-    ids=["cut short", "unknown operation", "nested"],
+    ids=["cut short", "unknown operation", "nested", "cluster version"],
 )
 def test_a_malformed_as_user_operation_from_a_peer_is_refused(payload: bytes) -> None:
     encoded = encode_batch(BatchId(MemberId(1), 1, 1), [(OperationKind.AS_USER, [payload])])
@@ -182,3 +183,28 @@ def test_a_simple_put_with_a_long_key_is_logged_in_a_form_that_older_members_acc
     other = rpc_pb2.PutRequest(key=b"k" * key_bytes, value=b"v").SerializeToString()
 
     assert stored_kind(OperationKind.SIMPLE_PUT, [short, other]) == kind
+
+
+COMPARE, SUCCESS = {"key": b"k"}, {"request_put": PUT}
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"success": [{"request_range": {"key": b"k"}}]},
+        {"success": [SUCCESS, SUCCESS]},
+        {"success": [{"request_put": {"key": b"k", "prev_kv": True}}]},
+        {"failure": [SUCCESS]},
+        {"compare": [{"key": b"k", "result": 9}]},
+        {"compare": [{"key": b"k", "range_end": b"l"}]},
+        {"compare": [{"key": b"k", "version": -1}]},
+        {"compare": [{"key": b"k", "version": 1, "range_end": b"l"}]},
+    ],
+)
+def test_a_transaction_of_another_shape_has_no_map(fields) -> None:
+    request = rpc_pb2.TxnRequest(**{"compare": [COMPARE], "success": [SUCCESS]} | fields)
+    assert mapped_txns([request.SerializeToString()]) is None
+
+
+def test_a_compared_key_that_overruns_its_field_has_no_map() -> None:
+    assert mapped_txns([TXN.SerializeToString().replace(b"\x1a\x01k", b"\x1a\x02k")]) is None

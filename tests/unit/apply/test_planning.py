@@ -179,3 +179,11 @@ def test_only_read_only_transactions_get_a_read_only_plan(
         assert kv_checks.is_read_only(read)
         assert plan.is_serializable == kv_checks.is_serializable(read)
         finished(kv_checks.check_txn(read, plan.longest))
+
+
+@pytest.mark.parametrize(("target", "count_max"), [("VERSION", 256), ("VALUE", 16)])
+def test_a_transaction_with_too_many_compares_is_left_to_the_general_path(target, count_max):
+    request = rpc_pb2.TxnRequest(compare=[{"key": b"k", "target": target}] * count_max)
+    assert plan_txn(request.SerializeToString()) is not None
+    request.compare.add(key=b"k", target=target)
+    assert plan_txn(request.SerializeToString()) is None

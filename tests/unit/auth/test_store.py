@@ -231,3 +231,10 @@ def test_a_rate_limit_is_stored_beside_its_user_and_not_exported(name: str) -> N
 
     world.store.delete_user(world.txn, name)
     assert world.store.rate_limits == world.loaded().rate_limits == {}
+
+
+def test_a_user_who_does_not_exist_is_no_administrator() -> None:
+    world = World()
+    world.enabled()
+    with pytest.raises(UserNotFound):
+        world.store.check_root(world.now("the name in a certificate"))

@@ -356,3 +356,37 @@ def test_a_keyspace_gains_checksums_only_in_a_copy(tmp_path: Path) -> None:
     with opened(tmp_path / "new") as new, closing(new.begin_read()) as txn:
         assert new.has_checksums
         assert dict(txn.scan(KEYS)) == records
+
+
+def test_no_checkpoint_is_saved_and_no_view_begun_once_damage_is_found(backend) -> None:
+    put(backend, {b"other": b""}, REVISIONS)
+    saved = (backend.directory / checkpoint.CHECKPOINT_FILE).read_bytes()
+    pending = backend.begin_checkpoint()
+    write(backend.directory, offset_of(backend, RECORDS[KEY]), b"V")
+    with closing(backend.begin_read()) as txn, pytest.raises(KeyspaceDamaged):
+        txn.get(KEYS, KEY)
+    with pytest.raises(KeyspaceDamaged):
+        pending.make_durable()
+    with pytest.raises(KeyspaceDamaged):
+        backend.begin_read()
+    assert (backend.directory / checkpoint.CHECKPOINT_FILE).read_bytes() == saved
+
+
+@pytest.mark.parametrize("change", ["put", "delete", "append"])
+def test_an_error_of_lmdb_on_a_damaged_page_is_reported_as_damage(backend, change) -> None:
+    last, size = max(RECORDS), backend.env.stat()["psize"]
+    flags = offset_of(backend, last + RECORDS[last]) // size * size + 10
+    write(backend.directory, flags, bytes(2))  # neither a branch nor a leaf
+    arguments = (last,) if change == "delete" else (last + b"x", b"")
+    txn = backend.begin_write()
+    with pytest.raises(KeyspaceDamaged):  # noqa: PT012 - a change may be buffered
+        getattr(txn, change)(KEYS, *arguments)
+        txn.commit()
+
+
+def test_a_delete_of_a_key_that_damage_hides_is_not_ignored(backend) -> None:
+    write(backend.directory, offset_of(backend, KEY + RECORDS[KEY]) + 6, b"1")
+    txn = backend.begin_write()
+    with pytest.raises(KeyspaceDamaged):  # noqa: PT012 - a change may be buffered
+        txn.delete(KEYS, KEY)
+        txn.commit()

@@ -1,21 +1,27 @@
 """`kvstorectl audit` lists what the requests in a continuous backup really did."""
 
 import json
+import re
 from dataclasses import replace
+from random import Random
 
 import pytest
 
 from kvstore.apply.command import OperationKind
 from kvstore.backend.memory_backend import MemoryBackend
+from kvstore.backup.archive import Archive
 from kvstore.backup.audit import Filter, plan_audit
 from kvstore.backup.audit import audit as audit_records
 from kvstore.backup.directory_target import DirectoryTarget
+from kvstore.backup.envelope import seal, unseal
+from kvstore.backup.errors import BadPiece
 from kvstore.backup.logged_requests import LoggedRequest
 from kvstore.backup.planning import Goal, listings
 from kvstore.ctl.commands import run
+from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.wire.pb import rpc_pb2
 from tests.property.test_authors import author_of, put
-from tests.support.simulated.backup_lab import KEY, POLICY, BackupLab, restored
+from tests.support.simulated.backup_lab import KEY, POLICY, BackupLab, MemoryTarget, restored
 
 pytestmark = pytest.mark.slow
 
@@ -155,3 +161,29 @@ def test_every_change_to_users_and_roles_can_be_described():
     for kind in kinds - {OperationKind.AUTH_ASSIGN_TOKEN}:
         request = LoggedRequest("", kind, b"")
         assert (request.is_administration, len(request.subjects())) == (True, 1), kind
+
+
+def rewritten(lab, rename, rewrite=lambda _, content: content):
+    """Return a copy of the backup, with valid checksums for other names or contents."""
+    target = MemoryTarget()
+    for name, file in lab.target.stored.items():
+        content = rewrite(name, unseal(name, file, KEY))
+        target.put(rename(name), seal(rename(name), content, KEY, bytes(32)))
+    return Archive(target, KEY, SeededEntropy(Random(0)))
+
+
+def test_changes_that_lead_to_another_revision_than_they_state_are_refused(lab):
+    archive = rewritten(lab, lambda name: re.sub(r"(/changes/.*)-r28-", r"\1-r29-", name))
+    (stretch,), _ = plan_audit(listings(archive.target), Filter())
+    with pytest.raises(BadPiece, match=r"leads to revision 28, not 29.* the version that wrote it"):
+        list(audit_records(archive, stretch, Filter(), MemoryBackend()))
+    for name in [name for name in archive.target.stored if re.search("/full/.*-r28-", name)]:
+        del archive.target.stored[name]
+    with pytest.raises(BadPiece, match=r"leads to revision 28, not 29.* the version that wrote it"):
+        restored(archive)
+
+
+def test_a_full_backup_with_a_malformed_part_is_refused_with_the_way_around_it(lab):
+    archive = rewritten(lab, str, lambda name, data: data[:-1] if name.endswith(".part") else data)
+    with pytest.raises(BadPiece, match=r"\.part: .* Move .* away to use an earlier full backup"):
+        restored(archive)

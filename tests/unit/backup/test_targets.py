@@ -3,6 +3,7 @@
 import os
 import shutil
 import stat
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -10,6 +11,7 @@ import pytest
 
 from kvstore.backup.directory_target import DirectoryTarget
 from kvstore.backup.errors import TargetFailed
+from kvstore.backup.location import parse_location
 from kvstore.base.limits import GIB
 from kvstore.server.config.settings import ConfigurationRefused, load
 from tests.support.simulated.backup_lab import MemoryTarget
@@ -99,3 +101,9 @@ def test_a_backup_does_not_fill_the_members_filesystem(
 def test_a_bad_flag_is_refused_with_its_cause(flags: str, cause: str) -> None:
     with pytest.raises(ConfigurationRefused, match=cause):
         load(flags.split(), {})
+
+
+def test_a_bucket_without_the_library_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "obstore", None)
+    with pytest.raises(ValueError, match=r"pip install 'kvstore-raft\[s3\]'"):
+        parse_location("s3://bucket/prefix")

@@ -165,3 +165,11 @@ def test_a_member_may_be_added_if_the_healthy_ones_are_a_quorum_of_the_larger_cl
     check_quorum(change, health(now, started=voters, healthy=healthy))
     with pytest.raises(Unhealthy):
         check_quorum(change, health(now, started=voters, healthy=healthy[:-2]))
+
+
+def test_a_learner_is_not_promoted_into_a_cluster_without_a_started_quorum() -> None:
+    health = Health(
+        membership=members("123", learners="4"), started=ids("1"), active=ids("1"), healthy=ids("1")
+    )
+    with pytest.raises(NotEnoughStartedMembers):
+        check_quorum(promote(4), health)

@@ -168,3 +168,29 @@ def test_downgrades_are_validated_with_etcds_errors() -> None:
 )
 def test_only_a_mostly_unused_file_is_defragmented_automatically(size, live, is_due) -> None:
     assert is_fragmented(size, live, free_bytes_min=64) == is_due
+
+
+@pytest.mark.parametrize("method", ["reserve", "reserve_written"])
+def test_a_copy_without_space_for_concurrent_writes_is_removed(method, monkeypatch) -> None:
+    lab = MemberLab(1)
+    machine = lab.leader()
+    former, make_copy = machine.node.member.machine.backend, machine.keyspaces.copy
+
+    def refuse(*_, **__):
+        raise StorageFull("no space for the copy")
+
+    def copy_without_space(source, generation):
+        copy = make_copy(source, generation)
+        monkeypatch.setattr(copy, "reserve", lambda *_, **__: None)
+        monkeypatch.setattr(copy, method, refuse)
+        return copy
+
+    monkeypatch.setattr(machine.keyspaces, "copy", copy_without_space)
+    results = defragment(lab, machine)
+    while not results:
+        lab.put(machine, b"k", b"v")
+    lab.elapse(1.0)
+    assert "space exceeded" in results[0].text
+    assert machine.node.member.machine.backend is former
+    assert len(machine.keyspaces.generations()) == 1
+    assert lab.value(machine, b"k") == b"v"

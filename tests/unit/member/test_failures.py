@@ -1,7 +1,8 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from kvstore.member.failures import FailStopScheduler, FailStopWorker
+from kvstore.base.errors import RpcError
+from kvstore.member.failures import FailStopScheduler, FailStopWorker, deliver_result
 
 _Result = TypeVar("_Result")
 
@@ -63,3 +64,16 @@ def test_a_workers_callback_runs_after_a_stop_and_stops_the_member_if_it_raises(
     assert isinstance(owner.failure, ValueError)
     worker.submit(lambda: 6, ran.append)
     assert ran == [6]
+
+
+def test_a_response_that_raises_fails_only_its_request(caplog) -> None:
+    results = []
+
+    def respond(result):
+        results.append(result)
+        fail()
+
+    deliver_result(respond, "result")
+    assert results[0] == "result"
+    assert isinstance(results[1], RpcError)
+    assert "could not send the error response of a failed request" in caplog.messages

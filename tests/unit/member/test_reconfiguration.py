@@ -2,6 +2,7 @@
 
 import pytest
 
+from kvstore.base.errors import TooManyRequests
 from kvstore.base.ids import MemberId
 from kvstore.member.changes import Change, ChangeKind
 from kvstore.simulation.fakes.host import SimLinks
@@ -196,3 +197,14 @@ def test_a_response_to_an_earlier_incarnation_completes_no_change(
     follower.node.member.receive(leader.id, *late_refusal)
 
     assert outcomes == []
+
+
+def test_waiting_changes_are_limited() -> None:
+    lab = lab_of(1)
+    change = Change(kind=ChangeKind.UPDATE, member=MemberId(1), peer_urls=("http://new:1",))
+    reconfiguration, results = lab.leader().node.reconfiguration, []
+    with pytest.raises(TooManyRequests):  # noqa: PT012 - the limit is internal
+        for _ in range(1000):
+            reconfiguration.change(change, results.append)
+    lab.elapse(2.0)
+    assert set(results) == {None}

@@ -1,10 +1,13 @@
+import itertools
+
 import pytest
 
 from kvstore.apply.command import OperationKind
 from kvstore.base.errors import Code, ProposalConnectionLost
 from kvstore.base.limits import Limits
-from kvstore.simulation.fakes.host import SimBackend
+from kvstore.simulation.fakes.host import SimBackend, SimLinks
 from kvstore.simulation.machine import Machine
+from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.support.simulated.member_lab import MemberLab
@@ -230,3 +233,33 @@ def test_a_member_without_space_is_sent_few_snapshots_and_both_sides_log_it_once
     follower.free_disk()
     lab.elapse(20.0)
     assert snapshots_of(lab) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["lost chunk", "damaged chunk", "full keyspace"])
+def test_a_transfer_that_fails_midway_leaves_nothing_and_is_repeated(fault, monkeypatch) -> None:
+    lab, follower = lab_with_one_left_behind(frame_bytes=1000)
+    send, chunks = SimLinks.send, itertools.count()
+
+    def send_with_fault(links, member, channel, payload):
+        if channel == Channel.SNAPSHOT and payload[:1] == b"c" and next(chunks) == 10:
+            match fault:
+                case "lost chunk":
+                    return True
+                case "damaged chunk":
+                    payload = payload[:-1] + bytes([payload[-1] ^ 1])
+                case "full keyspace":
+                    follower.keyspaces.fill(is_full=True)
+        return send(links, member, channel, payload)
+
+    monkeypatch.setattr(SimLinks, "send", send_with_fault)
+    received = follower.node.member.metrics.snapshots_received
+    lab.network.heal()
+    while not received.failures and not snapshots_of(lab):
+        lab.elapse(0.005)
+    assert not snapshots_of(lab)
+    follower.free_disk()
+    lab.elapse(8.0)
+    assert snapshots_of(lab) == 1
+    assert len(follower.keyspaces.generations()) == 2, "the new one and the one that it replaces"
+    assert lab.value(follower, b"k0") == b"v" * 100

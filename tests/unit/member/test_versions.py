@@ -8,6 +8,7 @@ from kvstore.apply.command import OperationKind
 from kvstore.apply.stored_times import holds_times
 from kvstore.backend.schema import Tree
 from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION
+from kvstore.base.errors import TooManyRequests
 from kvstore.base.limits import Limits
 from kvstore.member.config import VersionConfig
 from kvstore.simulation.machine import Machine
@@ -147,3 +148,13 @@ def test_revision_times_move_out_of_the_attributes_and_survive_a_snapshot() -> N
         assert machine.node.timekeeper.created_at([6]) != [None]
         stored = machine.node.member.keyspace.trees().scan(Tree.MEMBERS)
         assert not any(holds_times(key) for key, _ in stored)
+
+
+def test_waiting_requests_for_a_rise_are_limited() -> None:
+    lab, results = lab_of(), []
+    with pytest.raises(TooManyRequests):  # noqa: PT012 - the limit is internal
+        for _ in range(1000):
+            lab.leader().node.versions.request(0, results.append)
+    lab.elapse(0.5)
+    assert set(results) == {None}
+    assert versions(lab) == {NEWEST_VERSION}

@@ -78,3 +78,15 @@ def test_an_unsafe_change_is_named(old: Membership, new: Membership, expected: s
     problem = problem_with_change(old, new)
     assert problem is not None
     assert expected in problem
+
+
+def test_a_truncated_extended_or_undecodable_membership_is_refused() -> None:
+    members = frozenset(map(MemberId, range(1, 6)))
+    data = encode_membership(Membership(voters=members, peer_urls={MemberId(1): ("http://a:1",)}))
+    for malformed in [
+        *(data[:size] for size in range(1, len(data))),
+        data + b"\0",
+        data[:-1] + b"\xff",
+    ]:
+        with pytest.raises(ProtocolError, match="malformed membership"):
+            decode_membership(malformed)

@@ -83,3 +83,13 @@ def test_an_append_that_no_leader_can_send_is_refused(entries: list[Entry], expe
     append = wire.Append(Term(2), LogIndex(1), 1, LogIndex(2), Term(1), entries)
     with pytest.raises(ProtocolError, match=expected):
         wire.decode(wire.encode(append))
+
+
+def test_an_append_with_a_wrong_length_or_an_unknown_kind_of_entry_is_refused() -> None:
+    entry = Entry(LogIndex(8), Term(4), EntryKind.COMMAND, b"data")
+    data = wire.encode(wire.Append(Term(4), LogIndex(3), 99, LogIndex(7), Term(4), [entry]))
+    for malformed in (data[:-1], data + b"\0"):
+        with pytest.raises(ProtocolError, match="append of the wrong length"):
+            wire.decode(malformed)
+    with pytest.raises(ProtocolError, match="entry of unknown kind 99"):
+        wire.decode(data[:-9] + bytes([99]) + data[-8:])

@@ -15,3 +15,10 @@ def test_a_url_names_a_host_and_a_port() -> None:
 def test_anything_else_is_refused(url: str) -> None:
     with pytest.raises(ValueError, match="is not http"):
         PeerAddress.of(url)
+
+
+@pytest.mark.parametrize(
+    ("host", "is_loopback"), [("localhost", True), ("[::1]", True), ("localhost.example", False)]
+)
+def test_no_name_but_localhost_counts_as_loopback(host, is_loopback) -> None:
+    assert PeerAddress.of(f"http://{host}:1").is_loopback == is_loopback

@@ -35,6 +35,8 @@ def dial(request: pytest.FixtureRequest, port: int) -> Dial:
     def run(results: list[list[str]]) -> str:
         async def getaddrinfo(*_: object, **__: object) -> list[tuple[object, ...]]:
             ips = results.pop(0) if len(results) > 1 else results[0]
+            if not ips:
+                raise socket.gaierror(socket.EAI_AGAIN, "temporary failure")
             return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (ip, port)) for ip in ips]
 
         async def connected() -> str:
@@ -65,3 +67,8 @@ def test_a_new_address_is_tried_while_the_attempt_at_the_old_one_hangs(dial: Dia
 def test_if_all_addresses_refuse_the_error_says_so(dial: Dial) -> None:
     with pytest.raises(ConnectionRefusedError):
         dial([[REFUSING, "127.0.0.4"]])
+
+
+@pytest.mark.slow
+def test_a_failed_lookup_does_not_end_the_attempts(dial: Dial) -> None:
+    assert dial([[DEAD], [], [LIVE]]) == LIVE

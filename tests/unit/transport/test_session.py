@@ -341,3 +341,24 @@ def test_the_longest_message_has_space_for_the_largest_request(
     one.send(channel, bytes(limit_mib + 1))
     with pytest.raises(ProtocolError, match="message of more than"):
         pump(one, two)
+
+
+HELLO = dialer().data_to_send()[FRAME.size :]
+
+
+@pytest.mark.parametrize(
+    ("is_connected", "data", "problem"),
+    [
+        (False, control_frame(HELLO[:-1]), "malformed control message"),
+        (False, control_frame(HELLO[:1] + b"X" + HELLO[2:]), "not a kvstore peer"),
+        (False, control_frame(b""), "control before the hello"),
+        (True, control_frame(HELLO), "a second hello"),
+        (True, control_frame(b"\x63"), "control message of unknown kind 99"),
+        (True, FRAME.pack(0, 0, 99, 0), "frame on channel 99"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_malformed_frame_is_refused(is_connected, data, problem) -> None:
+    session = connected()[1] if is_connected else acceptor()
+    with pytest.raises(ProtocolError, match=problem):
+        session.receive_data(data, now=0.0)

@@ -68,3 +68,20 @@ def test_a_durable_write_preserves_adjacent_bytes(tmp_path: Path) -> None:
     file.close()
 
     assert path.read_bytes() == bytes(100_000) + b"onetwo" + bytes(99_994)
+
+
+@pytest.mark.skipif(not hasattr(os, "RWF_DSYNC"), reason="only Linux has the flag")
+def test_a_durable_write_falls_back_only_if_the_kernel_lacks_the_flag(tmp_path, monkeypatch):
+    synced, errors, path = [], [errno.EIO, errno.EOPNOTSUPP], tmp_path / "log"
+
+    def refuse(*_):
+        raise OSError(errors.pop(), "injected")
+
+    monkeypatch.setattr(os, "pwritev", refuse)
+    monkeypatch.setattr(os, "fdatasync", lambda _: synced.append(path.read_bytes()))
+    file = RealDisk().create(path)
+    file.write_durably(b"first", 0)
+    with pytest.raises(OSError, match="injected"):
+        file.write_durably(b"second", 0)
+    file.close()
+    assert synced == [b"first"]
