@@ -131,8 +131,7 @@ class MaintenanceService:
         deadline = member.clock.monotonic() + _TRANSFER_ELECTIONS * member.config.election_timeout_s
 
         def poll() -> None:
-            leader = member.consensus.leader
-            if leader is not None and leader != member.id:
+            if member.consensus.leader == target:
                 call.reply(b"")
             elif member.clock.monotonic() >= deadline:
                 call.fail(TransferTimedOut.code, TransferTimedOut.message)
