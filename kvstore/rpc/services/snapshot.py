@@ -104,10 +104,6 @@ class _Backup:
         if self._is_closed or self._pieces is None:
             return
         member, call = self._member, self._call
-        if member.failure is not None:
-            self._end()
-            call.finish(Stopped.code, Stopped.message)
-            return
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
             if self._stall_detector.has_timed_out(call.unsent_bytes):
                 self._end()
