@@ -1,14 +1,15 @@
 """Disturbed migrations from kvstore: the cause is named, and at most one cluster accepts writes."""
 
 import asyncio
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
 from kvstore.base.errors import MigrationReplaced, NoLeader, Unimplemented
-from kvstore.client import Client
+from kvstore.client import AsyncClient, Client, Put, calls
 from kvstore.lease.standby import MARKER
 from kvstore.migration.destination import Destination, MigrationFailed
+from kvstore.migration.follower import Follower
 from kvstore.wire.pb import rpc_pb2
 from tests.support.clusters.process import KVSTORED, ClusterProcess
 from tests.support.clusters.restored import QUICK, restored_kvstore
@@ -165,6 +166,19 @@ def test_a_role_that_is_deleted_during_the_comparison_is_removed_from_the_standb
     assert pair.writable() == ["etcd"]
 
 
+def test_a_replaced_command_cannot_claim_the_standby_again(pair):
+    async def claim_in_turns():
+        endpoints = pair.standby.endpoints
+        async with Destination(endpoints) as first, Destination(endpoints) as second:
+            await first.claim()
+            await second.claim()
+            with pytest.raises(MigrationReplaced):
+                await first.claim()
+            assert await second.claim()
+
+    asyncio.run(claim_in_turns())
+
+
 def test_a_revision_that_is_copied_wrongly_stops_this_run_and_the_next(tmp_path):
     async def fault(request, send):
         if isinstance(request, rpc_pb2.TxnRequest):
@@ -178,6 +192,32 @@ def test_a_revision_that_is_copied_wrongly_stops_this_run_and_the_next(tmp_path)
         with pytest.raises(MigrationFailed, match="the key b'k' differs at revision 3"):
             asyncio.run(pair.migrate())
         assert pair.writable() == ["etcd"]
+
+
+def test_a_follower_stops_at_a_history_that_it_cannot_copy(tmp_path):
+    class Forgetful(AsyncClient):
+        def watch(self, keys, *, start_revision):
+            return super().watch(keys, start_revision=start_revision + 1)
+
+    async def fails(source_type, standby, revision, text):
+        async with source_type(pair.etcd.endpoints) as source:
+            follower = Follower(source, standby, leases=None, revision=revision)
+            with closing(follower), pytest.raises(MigrationFailed, match=text):
+                await follower.step(30.0)
+
+    async def follow():
+        async with Destination(pair.standby.endpoints) as standby:
+            await standby.claim()
+            await standby.exchange(calls.txn((), [Put("k", "stray")], ()))
+            await fails(AsyncClient, standby, 2, "differ at revision 3")
+            for _ in range(4):
+                pair.old.put("k", "v")
+            await fails(Forgetful, standby, 3, "has lost revision 4. Restore")
+            pair.old.compact(6)
+            await fails(AsyncClient, standby, 3, "up to 6, and the standby is only at revision 3")
+
+    with new_pair(tmp_path) as pair:
+        asyncio.run(follow())
 
 
 def test_a_second_run_finishes_a_takeover_that_was_not_confirmed(tmp_path, monkeypatch):

@@ -57,6 +57,7 @@ class FakeStreamCall:
 
     def finish(self, code: int = 0, text: str = "") -> None:
         assert self.status is None, "ended twice"
+        self.is_open = False
         self.status = (code, text)
 
     def pause_reading(self) -> None:

@@ -239,3 +239,22 @@ def test_a_body_that_is_not_utf_8_is_a_bad_request(world):
     world.gateway(request, response := FakeRespond())
     assert response.status == 400
     assert b"invalid UTF-8" in response.lines[0]
+
+
+@pytest.mark.parametrize(("is_auth_on", "status"), [(True, 400), (False, 0)])
+def test_the_name_in_a_certificate_is_not_taken_for_a_user(is_auth_on, status):
+    calls, respond = [], FakeRespond()
+    gateway = Gateway(
+        {PUT: UnaryMethod(lambda call, _: calls.append(call))},
+        SimpleNamespace(is_on=is_auth_on),
+        Tallies(),
+        ManualScheduler(),
+        trusts_certificates=True,
+        message_bytes_max=100,
+    )
+    request = HttpRequest(
+        method="POST", path="/v3/kv/put", query="", headers={}, body=b"{}", client_name="root"
+    )
+    gateway(request, respond)
+    assert (respond.status, len(calls)) == (status, 0 if is_auth_on else 1)
+    assert (b"CommonName" in b"".join(respond.lines)) == is_auth_on

@@ -15,6 +15,7 @@ from kvstore.member.fair_worker import FairWorker
 from kvstore.rpc.tokens import JwtProvider
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
+from tests.support.rpc.fake_calls import FakeStreamCall
 from tests.support.simulated.member_lab import MemberLab
 from tests.unit.rpc.test_logins import SETUP
 
@@ -68,6 +69,10 @@ def test_a_token_may_administer_until_its_password_changes(lab):
 
     assert refusal(lab, "Auth/UserList", LIST, token) == AuthRevisionOld.message
     assert refusal(lab, "KV/Range", READ, token) == AuthRevisionOld.message
+    stream = FakeStreamCall({"token": token})
+    handler = lab.leader().methods["/etcdserverpb.KV/RangeStream"].open(stream)
+    handler.message_received(READ.SerializeToString())
+    assert stream.status == (AuthRevisionOld.code, AuthRevisionOld.message)
 
 
 def test_a_revision_that_the_cluster_has_not_reached_is_valid_only_from_another_issuer(lab):
@@ -114,3 +119,22 @@ def test_a_key_that_is_attached_during_a_lease_query_is_not_revealed(lab):
     lab.submit(lab.follower(), "Lease/LeaseTimeToLive", query, results, token=token)
     lab.elapse(1.0)
     assert [result.text for result in results] == [PermissionDenied.message]
+
+
+@pytest.mark.parametrize("messages", [1, 65])
+def test_a_stream_buffers_only_a_few_messages_until_its_token_is_known(lab, messages):
+    lagging = lab.follower()
+    lab.elapse(0.2)
+    lab.isolate(lagging)
+    assert not refusal(lab, "Auth/UserChangePassword", CHANGE, log_in(lab, "first"))
+    call = FakeStreamCall({"token": log_in(lab, "second")})
+
+    handler = lagging.methods["/etcdserverpb.KV/RangeStream"].open(call)
+    for _ in range(messages):
+        handler.message_received(READ.SerializeToString())
+    handler.half_closed()
+    lab.heal()
+    lab.elapse(3.0)
+
+    refused = ((InvalidAuthToken.code, InvalidAuthToken.message), 0)
+    assert (call.status, len(call.messages)) == (((0, ""), 1) if messages == 1 else refused)

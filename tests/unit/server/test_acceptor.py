@@ -57,6 +57,17 @@ async def test_a_client_that_resets_before_its_first_byte_is_forgotten(caplog):
     assert not caplog.records
 
 
+async def test_the_oldest_of_too_many_silent_clients_is_dropped(monkeypatch):
+    monkeypatch.setattr(acceptor, "_UNDECIDED_MAX", 1)
+    port = accepting(listening := socket.socket(), tls=ssl.create_default_context)
+    address = listening.getsockname()
+    with socket.create_connection(address) as oldest, socket.create_connection(address) as newest:
+        oldest.settimeout(0)
+        assert await asyncio.get_running_loop().sock_recv(oldest, 1) == b""
+        assert [waiting.getpeername() for waiting in port._undecided] == [newest.getsockname()]
+    port.close()
+
+
 @pytest.mark.parametrize(
     ("name", "text"), [("missing/socket", "No such file"), ("s" * 200, "too long")]
 )

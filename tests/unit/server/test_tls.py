@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from kvstore.server.tls.certificates import is_key_of
+from kvstore.server.tls.certificates import is_ca, is_key_of
 from kvstore.server.tls.contexts import (
     ContextReloader,
     TlsFiles,
@@ -253,3 +253,27 @@ def test_a_key_of_another_kind_is_not_the_key_of_a_certificate(tmp_path):
     other = Ed25519PrivateKey.generate()
     key.write_bytes(other.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
     assert not is_key_of(key, certificate)
+
+
+def test_a_foreign_crl_beside_a_trusted_one_revokes_nothing_and_is_reported(tmp_path, caplog):
+    for name in ("own", "foreign"):
+        (tmp_path / name).mkdir()
+    own, foreign = CertificateFiles(tmp_path / "own"), CertificateFiles(tmp_path / "foreign")
+    foreign.revoke(own.make("victim", "victim", []))
+    crl, both = tmp_path / "own/crl.pem", tmp_path / "both.pem"
+    both.write_bytes(crl.read_bytes() + (tmp_path / "foreign/crl.pem").read_bytes())
+
+    alone, beside = (
+        revoked_serials(str(file), own.path("ca"), now=own.now) for file in (crl, both)
+    )
+
+    assert beside == alone
+    assert caplog.messages == ["ignoring a CRL that no trusted CA has signed"]
+
+
+def test_a_certificate_without_basic_constraints_is_no_ca(tmp_path):
+    ca = CertificateFiles(tmp_path).ca
+    name, valid = ca.certificate.subject, ca.certificate.not_valid_before_utc
+    bare = x509.CertificateBuilder(name, name, ca.key.public_key(), 1, valid, valid)
+    assert is_ca(ca.certificate)
+    assert not is_ca(bare.sign(ca.key, ca.certificate.signature_hash_algorithm))

@@ -1,0 +1,168 @@
+"""At a limit, a member refuses with an error that clients retry. Afterwards it serves as before."""
+
+from types import SimpleNamespace
+
+import pytest
+from google.protobuf.empty_pb2 import Empty
+
+from kvstore.base.errors import RateLimited, Stopped, TooManyRequests
+from kvstore.base.limits import KIB, MIB, Limits
+from kvstore.rpc.call import StreamMethod
+from kvstore.rpc.step_queue import QUEUED_MAX
+from kvstore.rpc.throttle.budget import HELD_BYTES_MAX
+from kvstore.wire.origin import Origin
+from kvstore.wire.pb import rate_limits_pb2, rpc_pb2, versions_pb2
+from tests.support.fast_paths import needs_fast_paths
+from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
+from tests.support.simulated.member_lab import MemberLab
+from tests.unit.rpc.test_logins import SETUP
+
+pytestmark = pytest.mark.slow
+
+OK, REFUSED = (0, ""), (TooManyRequests.code, TooManyRequests.message)
+FLOODER, POLITE = Origin("127.0.0.1", 1), Origin("127.0.0.1", 2)
+LIST = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", serializable=True)
+READS = {
+    "Range": LIST,
+    "Txn": rpc_pb2.TxnRequest(success=[{"request_range": LIST}]),
+    "RangeStream": LIST,
+}
+
+
+def send(machine, origin, rpc, request):
+    method, raw = machine.methods[f"/etcdserverpb.KV/{rpc}"], request.SerializeToString()
+    call = FakeStreamCall() if isinstance(method, StreamMethod) else FakeUnaryCall()
+    call.origin = origin
+    if isinstance(method, StreamMethod):
+        method.open(call).message_received(raw)
+    else:
+        method.handle(call, raw)
+    return call
+
+
+def test_a_full_step_queue_refuses_only_the_connection_that_filled_it():
+    lab = MemberLab(1)
+    machine = lab.leader()
+    lab.put(machine, b"k", b"v")
+    flood = [send(machine, FLOODER, "Range", LIST) for _ in range(QUEUED_MAX + 100)]
+    queued = [call for call in flood if call.status is None]
+    assert (len(queued), flood[-1].status) == (QUEUED_MAX, REFUSED)
+
+    for rpc, request in READS.items():
+        assert send(machine, FLOODER, rpc, request).status == REFUSED, rpc
+    polite = send(machine, POLITE, "Range", LIST)
+    for call in queued[:-1]:
+        call.is_open = False  # canceled, which makes the test faster
+    while polite.status is None:
+        lab.elapse(0.001)
+    assert (polite.status, queued[-1].status) == (OK, None)
+
+    while queued[-1].status is None:
+        lab.elapse(0.1)
+    again = [send(machine, FLOODER, rpc, request) for rpc, request in READS.items()]
+    lab.elapse(0.1)
+    assert {call.status for call in [queued[-1], *again]} == {OK}
+    assert machine.node.member.keyspace.readers == 0
+
+
+def long_txn(*keys):
+    puts = [{"request_put": {"key": key, "value": bytes(20)}} for key in keys]
+    return rpc_pb2.TxnRequest(success=puts)
+
+
+def test_transactions_in_validation_are_bounded_and_neither_outcome_leaks_their_bytes():
+    keys = [b"%04d" % number for number in range(1000)]
+    lab = MemberLab(1, Limits(forwarded_bytes_max=80 * KIB, txn_ops_max=2000))
+    machine = lab.leader()
+    lab.put(machine, b"k", b"v")
+    valid, invalid = long_txn(*keys), long_txn(*keys, keys[0])
+    admitted = 80 * KIB // valid.ByteSize() + 1
+
+    for request, text in ((invalid, "duplicate key"), (valid, ""), (invalid, "duplicate key")):
+        before = machine.node.member.keyspace.revision
+        calls = [send(machine, FLOODER, "Txn", request) for _ in range(admitted + 1)]
+        short = send(machine, FLOODER, "Txn", long_txn(b"k"))
+        assert [call.status for call in calls] == [None] * admitted + [REFUSED]
+        lab.elapse(1.0)
+
+        assert short.status == OK
+        assert all(text in call.status[1] for call in calls[:-1])
+        written = sum(call.status == OK for call in calls)
+        assert written == (0 if text else admitted)
+        assert machine.node.member.keyspace.revision == before + written + 1
+
+
+class LimitedUser:
+    """A member, and the token of a user who may send one request a second."""
+
+    def __init__(self):
+        self.lab = lab = MemberLab(1)
+        self.machine = machine = lab.leader()
+        lab.publish()
+        everything = {"permType": "READWRITE", "key": b"\0", "range_end": b"\0"}
+        for path, request in [
+            ("/kvstorepb.ClusterVersion/Raise", versions_pb2.ClusterVersionRaiseRequest()),
+            ("Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="all")),
+            (
+                "Auth/RoleGrantPermission",
+                rpc_pb2.AuthRoleGrantPermissionRequest(name="all", perm=everything),
+            ),
+            ("Auth/UserAdd", rpc_pb2.AuthUserAddRequest(name="u", password="p")),
+            ("Auth/UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="u", role="all")),
+            (
+                "/kvstorepb.RateLimits/Set",
+                rate_limits_pb2.RateLimit(user="u", requests_per_second=1),
+            ),
+            *[(f"Auth/{rpc}", request) for rpc, request, _ in SETUP],
+        ]:
+            result = lab.call(machine, path, request, Empty)
+            assert isinstance(result, Empty), (path, result)
+        login = rpc_pb2.AuthenticateRequest(name="u", password="p")
+        response = lab.call(machine, "Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
+        self.metadata = {"token": response.token}
+        lab.elapse(1.0)
+
+    def watch(self, *keys):
+        call = FakeStreamCall(self.metadata)
+        handler = self.machine.methods["/etcdserverpb.Watch/Watch"].open(call)
+        for key in keys:
+            request = rpc_pb2.WatchRequest(create_request={"key": key})
+            handler.message_received(request.SerializeToString())
+        return call, handler
+
+
+def test_a_stream_that_holds_too_much_is_refused_and_frees_it_like_one_that_closes():
+    user = LimitedUser()
+    fitting = [bytes(MIB)] * (1 + HELD_BYTES_MAX // MIB)  # the first does not wait
+
+    refused, _ = user.watch(*fitting, b"k")
+    assert refused.status == (RateLimited.code, RateLimited.message)
+    user.lab.elapse(2.0)
+    canceled, handler = user.watch(*fitting)
+    assert canceled.status is None
+    handler.closed()
+    user.lab.elapse(2.0)
+    served, _ = user.watch(*fitting)
+    user.lab.elapse(len(fitting))
+
+    responses = map(rpc_pb2.WatchResponse.FromString, served.messages)
+    assert [response.watch_id for response in responses] == list(range(len(fitting)))
+    assert served.status is None
+
+
+@needs_fast_paths
+def test_a_batch_is_limited_like_single_calls_and_what_waits_ends_with_the_member():
+    user = LimitedUser()
+    calls = [FakeUnaryCall(user.metadata) for _ in range(3)]
+    batch = SimpleNamespace(
+        one=calls.__getitem__, metadata=user.metadata, origin=calls[0].origin, client_name=""
+    )
+    put = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
+
+    user.machine.methods["/etcdserverpb.KV/Put"].handle_each(batch, [put] * 3)
+    stream, _ = user.watch(b"k")
+    user.lab.elapse(0.5)
+    user.machine._services.stop()
+
+    stopped = (Stopped.code, Stopped.message)
+    assert [call.status for call in [*calls, stream]] == [OK, stopped, stopped, stopped]
