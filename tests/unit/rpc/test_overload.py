@@ -1,4 +1,4 @@
-"""At a limit, a member refuses with an error that clients retry. Afterwards it serves as before."""
+"""At a limit, a request waits or gets an error that clients retry. Later ones are served."""
 
 from types import SimpleNamespace
 
@@ -7,6 +7,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from kvstore.base.errors import RateLimited, Stopped, TooManyRequests
 from kvstore.base.limits import KIB, MIB, Limits
+from kvstore.member.keyspace import CLIENT_READERS_MAX
 from kvstore.rpc.call import StreamMethod
 from kvstore.rpc.step_queue import QUEUED_MAX
 from kvstore.rpc.throttle.budget import HELD_BYTES_MAX
@@ -63,6 +64,31 @@ def test_a_full_step_queue_refuses_only_the_connection_that_filled_it():
     lab.elapse(0.1)
     assert {call.status for call in [queued[-1], *again]} == {OK}
     assert machine.node.member.keyspace.readers == 0
+
+
+def test_range_streams_beyond_a_share_of_the_reader_slots_wait_for_one():
+    lab = MemberLab(1)
+    machine = lab.leader()
+    lab.put(machine, b"k", b"v")
+    keyspace, share = machine.node.member.keyspace, CLIENT_READERS_MAX // 2
+    calls, handlers = [FakeStreamCall() for _ in range(share + 2)], []
+    for call in calls:
+        call.origin, call.unsent_bytes = FLOODER, 8 * MIB  # a slow reader keeps its view
+        handlers.append(machine.methods["/etcdserverpb.KV/RangeStream"].open(call))
+        handlers[-1].message_received(LIST.SerializeToString())
+    *holders, canceled, waiting = calls
+    waiting.unsent_bytes = 0
+    polite = send(machine, POLITE, "RangeStream", LIST)
+    lab.elapse(0.05)
+    assert (keyspace.readers, waiting.status, polite.status) == (share, None, OK)
+
+    handlers[-2].closed()
+    for call in holders:
+        call.unsent_bytes = 0
+    lab.elapse(0.2)
+
+    assert {(call.status, len(call.messages)) for call in [*holders, waiting]} == {(OK, 1)}
+    assert (keyspace.readers, canceled.messages) == (0, [])
 
 
 def long_txn(*keys):
