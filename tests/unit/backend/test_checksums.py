@@ -372,12 +372,12 @@ def test_no_checkpoint_is_saved_and_no_view_begun_once_damage_is_found(backend) 
     assert (backend.directory / checkpoint.CHECKPOINT_FILE).read_bytes() == saved
 
 
-@pytest.mark.parametrize("change", ["put", "delete", "append"])
+@pytest.mark.parametrize("change", ["put", "delete", "append", "put_many"])
 def test_an_error_of_lmdb_on_a_damaged_page_is_reported_as_damage(backend, change) -> None:
     last, size = max(RECORDS), backend.env.stat()["psize"]
     flags = offset_of(backend, last + RECORDS[last]) // size * size + 10
     write(backend.directory, flags, bytes(2))  # neither a branch nor a leaf
-    arguments = (last,) if change == "delete" else (last + b"x", b"")
+    arguments = {"delete": (last,), "put_many": ([(last, b"")],)}.get(change, (last + b"x", b""))
     txn = backend.begin_write()
     with pytest.raises(KeyspaceDamaged):  # noqa: PT012 - a change may be buffered
         getattr(txn, change)(KEYS, *arguments)
@@ -390,3 +390,16 @@ def test_a_delete_of_a_key_that_damage_hides_is_not_ignored(backend) -> None:
     with pytest.raises(KeyspaceDamaged):  # noqa: PT012 - a change may be buffered
         txn.delete(KEYS, KEY)
         txn.commit()
+
+
+@pytest.mark.parametrize("field", [16, 128], ids=["magic", "root"])
+def test_a_copy_with_a_malformed_meta_page_is_refused(
+    backend, tmp_path, monkeypatch, field
+) -> None:
+    def damage_the_copy(_descriptor: int, _size: int) -> None:
+        write(tmp_path / "copy", backend.env.stat()["psize"] + field, b"\x7f" * 4)
+
+    monkeypatch.setattr(checkpoint, "write_back", damage_the_copy)
+    with pytest.raises(MemberFailed, match="differs from the keyspace"):
+        backend.copy_to(tmp_path / "copy")
+    backend.check_undamaged()

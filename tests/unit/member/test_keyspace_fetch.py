@@ -321,3 +321,18 @@ def test_a_member_that_is_about_to_fetch_is_not_shown_as_waiting_to_be_replaced(
     assert "asks to be replaced" not in caplog.text
     lab.send(peer, replace(request, base_index=0))
     assert peer.node.repairs.states() == {host.id: "waiting"}
+
+
+@pytest.mark.slow
+def test_a_transfer_that_its_donor_ends_can_be_repeated():
+    lab = RepairLab(limits=SHORT_LOG)
+    host, log, request = damaged_follower(lab)
+    recipient = Recipient(host._storage(), log, request)
+    first = chunk_from(lab.leader(), recipient.request)
+    recipient.add(first)
+    with pytest.raises(CorruptSnapshot, match="the peer has ended the transfer"):
+        recipient.add(Chunk(first.term, b""))
+    recipient.discard()
+    fetch(host, log, request, lab.leader())
+    host.start()
+    check_whole(lab, k=b"v")

@@ -55,3 +55,11 @@ def test_a_malformed_repair_message_is_refused(kind, data):
 def test_a_repair_response_that_cannot_be_parsed_is_refused(data):
     with pytest.raises(ProtocolError, match="malformed repair message"):
         Response.decode(data)
+
+
+def test_a_request_for_the_hash_of_a_future_revision_is_no_error(lab):
+    leader = lab.leader()
+    request = struct.pack("<cQq", b"q", 1, 1 << 40)
+    leader.node.member.receive(lab.follower().id, Channel.HASH, request)
+    lab.elapse(0.1)
+    assert leader.node.member.failure is None

@@ -208,3 +208,10 @@ def test_waiting_changes_are_limited() -> None:
             reconfiguration.change(change, results.append)
     lab.elapse(2.0)
     assert set(results) == {None}
+
+
+def test_the_last_member_logs_that_it_cannot_leave_and_goes_on(caplog) -> None:
+    lab = lab_of(1)
+    lab.leader().node.voters.leave()
+    lab.put(lab.leader(), b"k", b"v")
+    assert "the member cannot leave" in caplog.messages

@@ -8,6 +8,7 @@ import pytest
 from kvstore.base.errors import (
     BadLeaderTransferee,
     CorruptKeyspace,
+    Diverged,
     NotLeader,
     TooManyRequests,
 )
@@ -385,3 +386,18 @@ def test_f21_a_transfer_needs_another_voter() -> None:
         lab[1].engine.transfer_leadership(FIVE)
     with pytest.raises(NotLeader):
         lab[2].engine.transfer_leadership(ONE)
+
+
+def test_a_leader_that_hears_of_another_in_its_own_term_stops() -> None:
+    lab = led()
+    with pytest.raises(Diverged, match="both lead term"):
+        lab.say(2, 1, wire.Contact(lab[1].engine.term))
+
+
+def test_only_a_leader_changes_the_membership_and_by_one_voter_at_a_time() -> None:
+    lab = led()
+    with pytest.raises(NotLeader):
+        lab[2].engine.propose_membership(Membership(voters=frozenset({ONE, TWO})))
+    with pytest.raises(ValueError, match="voter"):
+        lab[1].engine.propose_membership(Membership(voters=frozenset({ONE})))
+    assert lab[1].engine.membership.voters == {ONE, TWO, THREE}

@@ -6,6 +6,7 @@ import itertools
 import pytest
 
 from kvstore.base.errors import CorruptWal, StorageFull, WalFailed
+from kvstore.wal.directory import FAILURE_NAME
 from kvstore.wal.record import RecordType, Seal, encode
 from kvstore.wal.segment import HEADER_BYTES
 from kvstore.wal.segment_reader import SegmentReader
@@ -120,3 +121,12 @@ def test_an_intact_record_that_contradicts_the_log_is_refused(bench, record_type
     bench.disk.open(path).write(record, offset)
     with pytest.raises(CorruptWal, match=f"{path.name}: offset {offset}: {problem}"):
         bench.open()
+
+
+def test_a_failure_that_cannot_be_forgotten_is_a_failure(bench):
+    bench.open()
+    bench.disk.create(DIRECTORY / FAILURE_NAME)
+    wal, _ = bench.open()
+    bench.disk.fault = failing_once(0, errno.EIO)
+    with pytest.raises(WalFailed, match="injected"):
+        wal.forget_failure()
