@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.testing import Cluster
+from tests.e2e.test_reflection import SERVICES
 from tests.support.readme import ROOT, blocks
 
 pytestmark = pytest.mark.skipif(
@@ -45,7 +46,7 @@ def test_the_examples_of_the_manual(address: str) -> None:
 
 def test_every_listed_service_and_method_is_described(address: str) -> None:
     services = grpcurl(address, "list").split()
-    assert len(services) == 12
+    assert sorted(services) == sorted(SERVICES)
     assert grpcurl(address, "describe").count(" is a service:") == len(services)
     for service in services:
         method, *_ = grpcurl(address, "list", service).split()
