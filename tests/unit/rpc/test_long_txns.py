@@ -63,6 +63,9 @@ def run(directory: Path, test: Test, *, keys: int = KEYS, value: bytes = b"v") -
 def test_no_step_of_a_transaction_visits_all_keys(tmp_path: Path) -> None:
     requests = {
         "a compare": TxnRequest(compare=[UNCHANGED]),
+        "a compare of values": TxnRequest(
+            compare=[Compare(key=b"k", range_end=b"l", target=Compare.VALUE, value=b"v")]
+        ),
         "a compare and a put": TxnRequest(compare=[UNCHANGED], success=[put(b"a")]),
         "the newest key": TxnRequest(success=[get(NEWEST)]),
         "a put and a list": TxnRequest(success=[put(b"a"), get(ALL)]),
