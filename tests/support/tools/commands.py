@@ -26,6 +26,12 @@ def ctl(*arguments: str, code: int = 0) -> str:
 def ctl_in_process(endpoints: str, line: str, stdin: str | bytes = "") -> tuple[int, str]:
     """Return the exit code and output of a kvstorectl command that leaves signals alone."""
     words = ["--endpoints", endpoints, *shlex.split(line)]
-    command = click.Command(None, callback=lambda: sys.exit(run(words)))
+
+    @click.command
+    def command() -> None:
+        code = run(words)
+        sys.stderr.flush()  # the runner of click 8.2.0 flushes only stdout
+        sys.exit(code)
+
     ended = CliRunner().invoke(command, input=stdin, catch_exceptions=False)
     return ended.exit_code, ended.output
