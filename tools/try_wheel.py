@@ -4,7 +4,8 @@ The package is installed into a fresh environment, and used from a directory tha
 `queue.py`, `cluster.py` and `kvstore/`. The test covers a single member, TLS, an API server, the
 pytest plugin, the checker and the benchmark. Options select the installer and the Python.
 
-The installation commands of the manual are run as well.
+The README's examples, and the installation commands of the manual, are run as well.
+`KVSTORE_COMPILE=0` builds and tests the pure package.
 
 With `--installed`, it only tests the package that this Python has, as the release workflow does.
 """
@@ -42,6 +43,11 @@ def cluster_client(cluster):
         yield client
 """
 BENCH = "from kvstore_bench.workload import load_workloads; assert load_workloads()"
+README_TESTS = (
+    "tests/e2e/test_examples.py",
+    "tests/e2e/test_readme.py::test_the_examples_of_the_readme_run",
+    "tests/e2e/embed/test_guide.py",
+)
 RECORD = """
 from kvstore.base.clock import SystemClock
 from kvstore.check import Recorder, write_history
@@ -93,7 +99,7 @@ def installed(what: str, by: str, python: str, directory: Path) -> Path:
     if what.startswith("git") and by == "pip":  # pip requires a host in a requirement's URL
         wanted = f"{what}#egg=kvstore-raft[kube,test]"
     if by == "uv":
-        run("uv", "venv", "--python", python, programs.parent)
+        run("uv", "venv", "--seed", "--python", python, programs.parent)
         run("uv", "pip", "install", "--python", programs / "python", wanted)
     else:
         run(python, "-m", "venv", programs.parent)
@@ -145,6 +151,16 @@ def smoke_test(programs: Path, folder: Path, *, is_compiled: bool) -> None:
     print(run(programs / "python", "-m", "pytest", "-q", cwd=folder))
     run(programs / "python", "-c", RECORD, cwd=folder)
     run(programs / "kvstore", "check", "history.jsonl", cwd=folder)
+
+
+def run_readme_examples(programs: Path, folder: Path) -> None:
+    """Run the tests of the README's examples in a copy that has none of the package's source."""
+    for name in ("docs", "examples", "tests"):
+        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
+    for name in ("README.md", "pyproject.toml"):
+        shutil.copy(ROOT / name, folder)
+    run(programs / "pip", "install", "--quiet", "pytest-asyncio", "pytest-timeout")
+    print(run(programs / "python", "-m", "pytest", "-q", *README_TESTS, cwd=folder))
 
 
 def shell_blocks(page: str) -> list[str]:
@@ -205,7 +221,9 @@ def main() -> None:
     what = built(given.form, given.python)
     with tempfile.TemporaryDirectory(prefix="kvstore-installed-") as scratch:
         programs = installed(what, given.by, given.python, Path(scratch))
-        smoke_test(programs, users_folder(Path(scratch)), is_compiled=bool(shutil.which("cc")))
+        is_compiled = bool(shutil.which("cc")) and os.environ.get("KVSTORE_COMPILE") != "0"
+        smoke_test(programs, users_folder(Path(scratch)), is_compiled=is_compiled)
+        run_readme_examples(programs, Path(scratch, "examples"))
     if given.form == "wheel":
         with tempfile.TemporaryDirectory(prefix="kvstore-pages-") as home:
             run_manual_commands(what, Path(home))
