@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 
@@ -13,7 +14,8 @@ import (
 // order of the dozens that faults leave open, which can take more than 20 GB.
 //
 // withTimeoutsPlaced returns the history with only those that had an effect according to the log,
-// each starting shortly before it. That is only stricter: it removes possible orders, and adds none.
+// each starting shortly before it, and a transaction with the revision that the log gives it. That
+// is only stricter: it removes possible orders, and adds none.
 func (h history) withTimeoutsPlaced() history {
 	reports := slices.Clone(h.Reports)
 	var open, placed report.ClientReport
@@ -63,7 +65,10 @@ func (h history) withTimeoutsPlaced() history {
 		candidates[key] = candidates[key][1:]
 		lastClient++ // the requests of one client must not overlap
 		operation.ClientId, operation.Call = lastClient, max(operation.Call, notBefore)
-		operation.Return = operation.Call + 1 // etcd ignores it for a request that failed
+		operation.Return = math.MaxInt64
+		if request.Type == model.Txn {
+			operation.Output = model.MaybeEtcdResponse{Persisted: true, PersistedRevision: state.Revision}
+		}
 		placed.KeyValue = append(placed.KeyValue, operation)
 	}
 	return history{append(reports, placed), persisted, h.Config}
