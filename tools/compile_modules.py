@@ -2,7 +2,7 @@
 
 `DIRECTORY` becomes a second root of `kvstore`. It has symlinks to the sources and, next to some of
 them, the extensions that mypyc compiled, which Python prefers. With this directory first on
-`PYTHONPATH`, kvstore behaves the same but is 10 to 40% faster. It also has the C kernel.
+`PYTHONPATH`, kvstore behaves the same but is faster. It also has the C kernel.
 
 `--check DIRECTORY` only verifies that mypyc accepts the sources. `--usable DIRECTORY` needs no
 mypyc: it exits with 0 if the tree is up to date, and otherwise says how to get it.
@@ -167,7 +167,7 @@ def why_unusable(directory: Path) -> str | None:
         return None
     why = "the sources have changed; " if (directory / STAMP).exists() else ""
     lacking = f", but found {missing}" if (missing := missing_toolchain()) else ""
-    return f"running uncompiled: {why}`make compiled` gains 10 to 40% of throughput{lacking}"
+    return f"running uncompiled: {why}`make compiled` gains throughput{lacking}"
 
 
 if __name__ == "__main__":
