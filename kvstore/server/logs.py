@@ -6,13 +6,14 @@ A background thread writes the lines, so that a slow terminal or pipe cannot blo
 import gzip
 import json
 import logging
+import os
 import queue
 import re
 import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from logging.handlers import QueueHandler, QueueListener
 from pathlib import Path, PurePath
 
@@ -38,6 +39,7 @@ _NAMES = {
     logging.ERROR: "error",
     logging.CRITICAL: "fatal",
 }
+_DAY_S = 86_400
 _TIME = r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}"
 """The timestamp in the names of rotated files."""
 _UNPRINTABLE = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
@@ -178,7 +180,7 @@ class _RotatedFile(logging.FileHandler):
     def emit(self, record: logging.LogRecord) -> None:
         """Write a line, then rotate the file if it is full."""
         try:
-            if not self._path.exists():  # else the removed file would grow, unseen and unrotated
+            if self._is_detached():  # else the file would grow, unseen and unrotated
                 self._reopen()
         except OSError:
             self.handleError(record)
@@ -189,7 +191,16 @@ class _RotatedFile(logging.FileHandler):
         except OSError:
             self.handleError(record)
 
+    def _is_detached(self) -> bool:
+        """Whether the open file was removed, or replaced by another."""
+        assert self.stream is not None
+        try:
+            return not os.path.samestat(self._path.stat(), os.fstat(self.stream.fileno()))
+        except FileNotFoundError:
+            return True
+
     def _reopen(self) -> None:
+        # `WatchedFileHandler` flushes first, so on a full disk it never lets go of a removed file.
         self._path.parent.mkdir(parents=True, exist_ok=True)
         former, self.stream = self.stream, self._open()
         if former is not None:
@@ -210,12 +221,12 @@ class _RotatedFile(logging.FileHandler):
 
     def _remove_old(self, now: datetime) -> None:
         path, rotation = self._path, self._rotation
-        oldest = (now - timedelta(days=rotation.days_max)).timestamp()
         name = re.compile(rf"{re.escape(path.stem)}-{_TIME}{re.escape(path.suffix)}(\.gz)?")
         full = [file for file in path.parent.iterdir() if name.fullmatch(file.name)]
         for number, file in enumerate(sorted(full, reverse=True), start=1):
             is_one_too_many = 0 < rotation.files_max < number
-            if is_one_too_many or (rotation.days_max and file.stat().st_mtime < oldest):
+            age_days = (now.timestamp() - file.stat().st_mtime) / _DAY_S
+            if is_one_too_many or 0 < rotation.days_max < age_days:
                 file.unlink()
 
 

@@ -4,6 +4,7 @@ import gzip
 import io
 import json
 import logging
+import os
 import threading
 import time
 from contextlib import contextmanager
@@ -173,6 +174,38 @@ def test_a_rotated_log_file_that_is_removed_is_created_again(tmp_path, capsys, r
         logger.warning("second")
     assert [line["msg"] for line in lines(file.read_text())] == ["first", "second"]
     assert capsys.readouterr().err == ""
+
+
+def test_a_log_file_that_another_program_rotates_is_left_alone(tmp_path):
+    file, moved = tmp_path / "kv.log", tmp_path / "kv.log.1"
+    with logging_to(LogConfig(outputs=(str(file),), rotation=Rotation())):
+        file.rename(moved)
+        file.touch()
+        logger.warning("later")
+    assert ([line["msg"] for line in lines(file.read_text())], moved.read_text()) == (["later"], "")
+
+
+def test_logging_resumes_when_a_file_that_filled_its_disk_is_removed(tmp_path, monkeypatch):
+    monkeypatch.setattr("sys.stderr", errors := io.StringIO())
+    file = tmp_path / "kv.log"
+    file.symlink_to("/dev/full")
+    with logging_to(LogConfig(outputs=(str(file),), rotation=Rotation())):
+        logger.warning("lost")
+        wait_until(lambda: "No space left" in errors.getvalue(), what="the failed write")
+        file.unlink()
+        logger.warning("later")
+    assert [line["msg"] for line in lines(file.read_text())] == ["later"]
+
+
+@pytest.mark.parametrize(("days_max", "is_kept"), [(2, False), (4, True), (999_999, True)])
+def test_a_rotated_file_is_kept_for_its_days(tmp_path, days_max, is_kept):
+    older = tmp_path / "kv-2026-01-02T03-04-05.678.log"
+    older.touch()
+    os.utime(older, (time.time() - 3 * 86_400,) * 2)
+    rotation = Rotation(bytes_max=1, days_max=days_max)
+    with logging_to(LogConfig(outputs=(str(tmp_path / "kv.log"),), rotation=rotation)):
+        logger.warning("rotates")
+    assert older.exists() == is_kept
 
 
 def test_a_failed_rotation_is_reported_and_loses_no_line(tmp_path, capsys):
