@@ -12,7 +12,14 @@ from itertools import zip_longest
 from kvstore.check.components import components
 from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import Fields, frozen, items, text
-from kvstore.check.keyspace import Applied, Keyspace, agrees, apply, initial_keyspace
+from kvstore.check.keyspace import (
+    Applied,
+    Keyspace,
+    agrees,
+    apply,
+    apply_operation,
+    initial_keyspace,
+)
 from kvstore.check.linearizability import Call, Part
 from kvstore.check.store_evidence import (
     Seen,
@@ -70,21 +77,22 @@ class EtcdModel:
                     operation.index,
                     operation.invoked,
                     FOREVER,
-                    self._unknown_step(operation.kind, operation.arguments, taken, last),
+                    self._unknown_step(partial(apply_operation, operation=operation), taken, last),
                     is_read_only=is_read_only(operation.kind, operation.arguments, {}),
                     signature=(operation.kind, frozen(operation.arguments)),
                 )
         for expiry in self._expiries:
-            step = self._unknown_step("revoke", {"id": expiry.lease}, taken, last)
+            revoke = partial(apply, kind="revoke", arguments={"id": expiry.lease})
+            step = self._unknown_step(revoke, taken, last)
             yield Call(None, expiry.invoked, FOREVER, step, f"lease {expiry.lease} expires")
 
     def _unknown_step(
-        self, kind: str, arguments: Fields, taken: frozenset[int], last: int | None
+        self, execute: Callable[[Keyspace], Applied | None], taken: frozenset[int], last: int | None
     ) -> Callable[[Keyspace], Keyspace | None]:
         """Return a step of unknown outcome, which cannot create a revision with a known writer."""
 
         def step(state: Keyspace) -> Keyspace | None:
-            applied = apply(state, kind, arguments)
+            applied = execute(state)
             if applied is None:
                 return None
             if applied.effects:
@@ -139,7 +147,7 @@ def _required(operation: Operation) -> Call[Keyspace]:
     result = operation.fields if operation.outcome is Outcome.OK else {}
 
     def step(state: Keyspace) -> Keyspace | None:
-        applied = apply(state, kind, arguments)
+        applied = apply_operation(state, operation)
         if applied is None or not agrees(result, applied.response):
             return None
         return applied.keyspace

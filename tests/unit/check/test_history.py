@@ -1,4 +1,5 @@
 import json
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -6,6 +7,7 @@ import pytest
 
 from kvstore.base.clock import SystemClock
 from kvstore.check import (
+    CHECKS,
     FOREVER,
     Band,
     Event,
@@ -181,6 +183,27 @@ def test_an_operation_that_cannot_be_interpreted_gets_no_verdict(
         check(history(operation))
     assert says in str(refusal.value)
     assert "operation 0" in str(refusal.value)
+
+
+@pytest.mark.parametrize("outcome", [Outcome.OK, Outcome.UNKNOWN])
+def test_the_search_also_names_a_malformed_operation(outcome: Outcome) -> None:
+    txn = comparing(target="age")
+    arguments = {**txn.arguments, "success": [{"kind": "put", "key": "k", "value": "v"}]}
+    malformed = replace(txn, arguments=arguments, outcome=outcome, result=None)
+    read = ok("b", "get", (2, 3), {"kvs": [{"key": "k", "value": "v"}]}, key="k", range_end="l")
+    with pytest.raises(MalformedHistory, match="operation 0: unknown compare target 'age'"):
+        check(history(malformed, read))
+
+
+@pytest.mark.parametrize("name", CHECKS)
+def test_a_check_gives_no_verdict_on_the_kinds_of_the_others(name: str) -> None:
+    mixed = history(
+        ok("a", "write", (0, 1), key="x", value=1),
+        ok("a", "acquire", (2, 3)),
+        ok("a", "transaction", (4, 5), ops=[["w", "y", 1]]),
+        ok("a", "increment", (6, 7)),
+    )
+    assert check(mixed, models=[name]).verdict == "unknown"
 
 
 def test_operations_must_be_numbered_by_their_position() -> None:
