@@ -50,7 +50,7 @@ def save(context: click.Context, words: tuple[str, ...], file_format: str) -> No
     if len(endpoints) != 1:
         listed = " ".join(endpoints)
         text = f"snapshot must be requested to one selected node, not multiple [{listed}]"
-        raise Stop(Exit.INTERRUPTED, text)
+        raise Stop(Exit.INTERRUPTED, text)  # etcdctl counts this as a failed save
     version = ""
 
     def blobs() -> Iterator[bytes]:
