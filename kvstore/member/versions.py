@@ -18,8 +18,6 @@ from kvstore.base.errors import (
     ProposalLeaderLost,
     ProposalTimedOut,
     RpcError,
-    SpaceExceeded,
-    StorageFull,
     TooManyRequests,
     VersionNotRaised,
 )
@@ -127,10 +125,7 @@ class ClusterVersions:
             raise TooManyRequests
         if obstacles := self._obstacles(version):
             raise VersionNotRaised("; ".join(obstacles))
-        try:
-            self._propose(version)
-        except StorageFull as problem:
-            raise SpaceExceeded from problem
+        self._propose(version)
         deadline = member.clock.monotonic() + member.config.request_timeout_s
         self._requests.append((version, deadline, done))
 
@@ -164,10 +159,7 @@ class ClusterVersions:
         due = common if self.rises_in_s() == 0.0 else min(common, self._founding_version())
         if due <= self.version or self._obstacles(due) or self._member.consensus.is_transferring:
             return
-        try:
-            self._propose(due)
-        except StorageFull as problem:  # the next tick tries again
-            logger.debug("no disk space to raise the cluster version", extra={"why": str(problem)})
+        self._propose(due)
 
     def _founding_version(self) -> int:
         """Return the version at which all members expect a new cluster to start."""
