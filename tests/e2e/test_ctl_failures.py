@@ -243,6 +243,14 @@ def test_a_command_that_fails_is_reported_and_its_lock_released(
             assert not client.range(prefix("job")).kvs
 
 
+def test_a_command_that_fails_ends_an_interactive_watch(endpoint: str, client: Client) -> None:
+    revision = client.put("a", "1").header.revision
+    with Terminal([*CTL, "--endpoints", endpoint, "watch", "-i"]) as terminal:
+        terminal.type(f"watch a --rev {revision} -- false\n")
+        assert terminal.ended() == 1
+        assert '["false"] error (exit status 1)' in terminal.text
+
+
 def test_an_invalid_line_does_not_end_an_interactive_watch(endpoint: str) -> None:
     lines = ["watch a --nonsense", "watch a --help", "watch --prefix"]
     code, printed = ctl_in_process(endpoint, "watch -i", "\n".join([*lines, ""]))

@@ -2,6 +2,8 @@
 
 import json
 import re
+import tempfile
+from contextlib import closing
 from dataclasses import replace
 from random import Random
 
@@ -19,6 +21,8 @@ from kvstore.backup.logged_requests import LoggedRequest
 from kvstore.backup.planning import Goal, listings
 from kvstore.ctl.commands import run
 from kvstore.simulation.fakes.simulator import SeededEntropy
+from kvstore.testing import FaultUnavailable
+from kvstore.testing.small_disk import SmallDisk
 from kvstore.wire.pb import rpc_pb2
 from tests.property.test_authors import author_of, put
 from tests.support.simulated.backup_lab import KEY, POLICY, BackupLab, MemoryTarget, restored
@@ -187,3 +191,30 @@ def test_a_full_backup_with_a_malformed_part_is_refused_with_the_way_around_it(l
     archive = rewritten(lab, str, lambda name, data: data[:-1] if name.endswith(".part") else data)
     with pytest.raises(BadPiece, match=r"\.part: .* Move .* away to use an earlier full backup"):
         restored(archive)
+
+
+def test_a_full_backup_of_another_state_than_its_name_says_is_refused(lab):
+    def later(name):
+        return re.sub(
+            r"(?<=/full/)\d+", lambda index: f"{int(index[0]) + 1:0{len(index[0])}}", name
+        )
+
+    with pytest.raises(BadPiece, match=r"is foreign: it holds the state at log entry .* Move "):
+        restored(rewritten(lab, later))
+
+
+def test_a_full_temporary_directory_is_named_and_keeps_no_decrypted_data(
+    audit, tmp_path, monkeypatch
+):
+    try:
+        disk = SmallDisk(tmp_path / "disk", size_mib=1)
+    except FaultUnavailable as why:
+        pytest.skip(str(why))
+    with closing(disk), monkeypatch.context() as patch:
+        disk.fill()
+        patch.setattr(tempfile, "tempdir", str(disk.seen_from_outside))
+        rows, said = audit(code=1)
+        assert not rows
+        assert "no space for the replay: set TMPDIR to a larger disk" in said
+        disk.free()
+        assert not list(disk.seen_from_outside.iterdir())

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import warnings
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from kvstore.client import (
     LeaseNotFound,
     Put,
     RequestRefused,
+    TimeNotInHistory,
     Txn,
     Value,
     Version,
@@ -299,5 +301,13 @@ def test_a_fence_means_the_same_in_every_namespace(holder: str, writer: str) -> 
             assert not await writing.txn([fence])
         written = {f"{writer}{key}".encode() for key in ("k", "nested", "transact")}
         assert written <= store.contents().keys()
+
+    simulate(scenario)
+
+
+def test_a_store_without_writes_has_no_revision_for_a_past_time() -> None:
+    async def scenario(store: VirtualStore) -> None:
+        with pytest.raises(TimeNotInHistory, match="no revision times have been recorded yet"):
+            await store.client().revision_at(datetime(2001, 1, 1, tzinfo=UTC))
 
     simulate(scenario)

@@ -7,17 +7,21 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
+import grpc
 import pytest
 
 from kvstore.apply.backup_file import framed
 from kvstore.apply.snapshot import CorruptSnapshot, head_of, snapshot_chunks
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.base.ids import ClusterId
+from kvstore.ctl.commands import run
 from kvstore.ctl.commands.snapshots import _save
 from kvstore.ctl.failure import Stop
+from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
 
 WHOLE = hashlib.sha256().digest()
 """The smallest valid backup: zero 512-byte blocks and a digest."""
@@ -68,6 +72,28 @@ def test_a_bad_backup_does_not_replace_the_previous_one(
         _save(file, iter([backup[:7], backup[7:]]))
     assert file.read_bytes() == b"old"
     assert list(tmp_path.iterdir()) == [file]
+
+
+@pytest.mark.slow
+def test_a_save_of_a_damaged_stream_fails(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    class Damaging(rpc_pb2_grpc.MaintenanceServicer):
+        def Snapshot(self, *_):  # noqa: N802 - the name of the RPC
+            yield rpc_pb2.SnapshotResponse(blob=bytes(512) + WHOLE)
+
+    with ThreadPoolExecutor(1) as threads:
+        server = grpc.server(threads)
+        rpc_pb2_grpc.add_MaintenanceServicer_to_server(Damaging(), server)
+        endpoint = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        server.start()
+        try:
+            code = run(["--endpoints", endpoint, "snapshot", "save", str(tmp_path / "backup")])
+        finally:
+            server.stop(None).wait()
+    assert code == 5
+    assert "damaged on its way" in capfd.readouterr().err
+    assert not list(tmp_path.iterdir())
 
 
 def test_two_saves_do_not_mix_their_bytes(tmp_path: Path) -> None:

@@ -6,7 +6,9 @@ from random import Random
 
 import pytest
 
+from kvstore.apply import meta
 from kvstore.apply.snapshot import CorruptSnapshot
+from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.base.errors import BirthRefused, CorruptWal, KeyspaceDamaged, LogBehindKeyspace
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.base.limits import Limits
@@ -139,6 +141,20 @@ def test_a_member_without_its_log_offers_its_keyspace_only_to_its_peers():
     ):
         assert donor.serve(replace(request, **wrong).encode(), True) is None, wrong
     assert WaitingDonor(host._storage(), BirthRefused()).serve(request.encode(), True) is None
+
+
+def test_a_member_without_its_log_does_not_offer_the_keyspace_of_a_newer_release(caplog):
+    lab = RepairLab()
+    _, _, request = damaged_follower(lab)
+    host = lab.stopped_follower()
+    backend = host.keyspaces.open(*host.keyspaces.generations())
+    txn = backend.begin_write()
+    meta.set_cluster_version(txn, NEWEST_VERSION + 1)
+    txn.commit()
+    backend.save()
+    donor = WaitingDonor(host._storage(), CorruptWal())
+    assert [donor.serve(request.encode(), True) for _ in range(2)] == [None, None]
+    assert caplog.messages.count("cannot send the keyspace to a peer") == 1
 
 
 def test_a_donor_that_restarts_alone_learns_from_the_request_how_far_to_apply():

@@ -66,6 +66,18 @@ def test_a_disk_error_at_any_step_is_classified_and_loses_nothing(work, number, 
     assert failures
 
 
+def test_an_io_error_while_space_is_made_fails_the_log_for_good(bench):
+    wal, _ = bench.open()
+    append(wal, 1, 3)
+    wal.sync()
+    bench.disk.fault = failing_once(0, errno.EIO)
+    with pytest.raises(WalFailed, match="injected"):
+        wal.ensure_space(2000)
+    with pytest.raises(WalFailed):
+        append(wal, 4, 1)
+    assert indexes(bench.open()[1]) == [1, 2, 3]
+
+
 @pytest.mark.parametrize("name", [".hidden.wal", "old.wal"])
 def test_a_stray_file_is_named_and_the_log_opens_without_it(bench, name):
     wal, _ = bench.open()
