@@ -11,4 +11,6 @@ Internal: not part of the public API.
 
 Heavy imports (grpc, rich, the server) are deferred until a command needs them, so that help and
 usage errors are fast. A test enforces this.
+
+The `etcd` script that `kvstore kube assets` writes runs `server` by name, so that module must stay.
 """

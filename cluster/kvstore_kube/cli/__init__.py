@@ -14,4 +14,6 @@ assets             writes the envtest binaries
 controls           `faults` and `report`, for tests
 kubeconfigs        prints or merges a local cluster's kubeconfig
 history            `history` and `diff`, which read past revisions with `object_history`
+
+The scripts that `assets` has written run `kube_apiserver` by name, so that module must stay.
 """
