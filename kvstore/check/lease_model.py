@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kvstore.check.components import components
 from kvstore.check.history import FOREVER, History, Operation, Outcome
-from kvstore.check.json_value import integer, text
+from kvstore.check.json_value import frozen, integer, text
 from kvstore.check.linearizability import Call, Part
 from kvstore.check.persistent_map import PersistentMap
 from kvstore.check.store_evidence import LEASE_KINDS, revision_of
@@ -73,7 +73,7 @@ def preexisting_leases(history: History) -> set[int]:
     """
     used = {lease_of(o) for o in history.operations if o.outcome is not Outcome.REFUSED}
     granted = {
-        o.arguments.get("id")
+        frozen(o.arguments.get("id"))
         for o in history.operations
         if o.kind == "grant" and history.is_complete and "already exists" not in o.error
     }

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from kvstore.check.history import History, Operation, Outcome, WatchResponse
-from kvstore.check.json_value import integer
+from kvstore.check.json_value import frozen, integer
 from kvstore.check.lease_model import LeaseModel, ttl_of
 from kvstore.check.revisions import Replay
 from kvstore.check.search_report import confirmed
@@ -102,7 +102,7 @@ def _record_ttl(lease: _Lease, operation: Operation) -> None:
 
 def _add_deleted_keys(leases: dict[int, _Lease], history: History, replay: Replay) -> None:
     """Record as expiries the revisions that deleted a lease's keys without a client request."""
-    by_clients = {o.fields.get("revision") for o in history.operations if o.kind != "get"}
+    by_clients = {frozen(o.fields.get("revision")) for o in history.operations if o.kind != "get"}
     first_seen: dict[int, tuple[float, str]] = {}
     for watch in history.watches:
         for response in watch.responses:

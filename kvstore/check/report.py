@@ -138,7 +138,7 @@ def _built_in(
                 findings += checker.run(history, budget)
         except MalformedHistory as problem:
             if reason is None:
-                raise
+                raise MalformedHistory(_located(str(problem), history, checker)) from problem
             findings.append(_undecided(str(problem)))  # it shares only a name with our operation
     if reason is not None:
         unproven = (finding.unproven("some operations are not understood") for finding in findings)
@@ -148,6 +148,17 @@ def _built_in(
             _undecided(f"no check covers operations of the kinds {', '.join(uncovered)}")
         )
     return findings
+
+
+def _located(problem: str, history: History, checker: "Check") -> str:
+    """Add to a problem the first operation that causes it alone, unless it names one."""
+    for operation in () if problem.startswith("operation ") else history.operations:
+        try:
+            checker.run(History(operations=(replace(operation, index=0),)), Budget())
+        except MalformedHistory as own_problem:
+            if str(own_problem).endswith(problem):
+                return f"operation {operation.index}: {problem}"
+    return problem
 
 
 def _uncovered(history: History, chosen: Sequence["Check"], own: set[str]) -> list[str]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from kvstore.check.etcd_model import EtcdModel, SharedEtcdModel, keys_of
 from kvstore.check.history import History, Operation, Outcome
-from kvstore.check.json_value import Fields, Json, frozen, items
+from kvstore.check.json_value import Fields, Json, MalformedHistory, frozen, items
 from kvstore.check.leases import check_leases
 from kvstore.check.revisions import Replay, check_revisions
 from kvstore.check.search_report import confirmed, linearizable, verdict_of
@@ -48,6 +48,7 @@ def check_store(history: History, budget: Budget) -> list[Finding]:
     Raises:
         MalformedHistory: an operation cannot be interpreted.
     """
+    _require_valid_revisions(history)
     finding, replay = check_revisions(history)
     if finding.verdict is Verdict.VIOLATED and _has_unrecorded_lock_keys(history):
         history = replace(history, is_complete=False)
@@ -69,6 +70,18 @@ def check_store(history: History, budget: Budget) -> list[Finding]:
     ):
         findings[0] = confirmed(findings[0], history.operations, StoreModel(history), budget)
     return findings
+
+
+def _require_valid_revisions(history: History) -> None:
+    """Refuse a header's revision that would only look like a violation."""
+    for operation in history.operations:
+        if operation.kind in REPLAYED and operation.outcome is Outcome.OK:
+            revision = operation.fields.get("revision") or 0
+            if not isinstance(revision, int | float) or revision < 0:
+                raise MalformedHistory(
+                    f"operation {operation.index}: the result's 'revision' must be a positive "
+                    f"integer, not {revision!r}"
+                )
 
 
 def _needs_one_order(history: History, replay: Replay) -> bool:

@@ -185,6 +185,29 @@ def test_an_operation_that_cannot_be_interpreted_gets_no_verdict(
     assert "operation 0" in str(refusal.value)
 
 
+@pytest.mark.parametrize(
+    ("malformed", "says"),
+    [
+        (ok("a", "grant", (2, 3), id=[7], ttl=5), "'id' must be an integer"),
+        (refused("a", "grant", (2, 3), id=[7], ttl=5), "'id' must be an integer"),
+        (ok("a", "keep_alive", (2, 3), id="7"), "'id' must be an integer"),
+        (ok("a", "get", (2, 3), key="k", revision="2"), "'revision' must be an integer"),
+        (ok("a", "compact", (2, 3), revision=None), "'revision' must be an integer"),
+        (ok("a", "put", (2, 3), {"revision": -1}, key="k", value=""), "the result's 'revision'"),
+        (ok("a", "put", (2, 3), {"revision": [2]}, key="k", value=""), "the result's 'revision'"),
+        (ok("a", "keep_alive", (2, 3), {"revision": [1], "ttl": 5}, id=7), ""),
+        (ok("a", "lock", (2, 3), name=7), "'name' must be a string"),
+    ],
+)
+def test_a_field_of_the_wrong_type_is_located_or_ignored(malformed: Operation, says: str) -> None:
+    made = history(ok("a", "grant", (0, 1), id=7, ttl=5), malformed)
+    if says:
+        with pytest.raises(MalformedHistory, match=f"^operation 1: {says}"):
+            check(made)
+    else:
+        assert check(made).verdict == "holds"
+
+
 @pytest.mark.parametrize("outcome", [Outcome.OK, Outcome.UNKNOWN])
 def test_the_search_also_names_a_malformed_operation(outcome: Outcome) -> None:
     txn = comparing(target="age")
