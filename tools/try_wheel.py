@@ -118,9 +118,9 @@ def users_folder(directory: Path) -> Path:
 
 
 def free_port() -> int:
-    """Return a random base port that is unlikely to be in use."""
+    """Return a random base port below the ephemeral ones, which any connection may take."""
     with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1]) % 20_000 + 20_000
+        return int(server.getsockname()[1]) % 10_000 + 20_000
 
 
 def smoke_test(programs: Path, folder: Path, *, is_compiled: bool) -> None:
