@@ -24,6 +24,9 @@ jobs:
         run: |
           python -m pip install build
           python -m build --sdist
+      - name: Compare the tag with the version
+        if: github.ref_type == 'tag'
+        run: ls "dist/kvstore_raft-${GITHUB_REF_NAME#v}.tar.gz"
       - name: Install, which compiles, and test
         run: |
           python -m venv "$RUNNER_TEMP/environment"
