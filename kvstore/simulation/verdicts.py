@@ -84,10 +84,10 @@ def check_replay(first: Run, second: Run, run: Callable[..., Run]) -> None:
         return
     pairs = zip_longest(first.timeline, second.timeline, fillvalue="(nothing more)")
     ends = (f"ends with {first.error!r}", f"ends with {second.error!r}")
-    one, two = next(((one, two) for one, two in pairs if one != two), ends)
+    line, replayed = next((pair for pair in pairs if pair[0] != pair[1]), ends)
     raise NotSimulated(
-        f"two runs of the plan '{first.plan}' differ:\n  first:  {one}\n  second: {two}\n"
-        + likely_cause(first, second, str(one), lambda: run(first.plan))
+        f"two runs of the plan '{first.plan}' differ:\n  first:  {line}\n  second: {replayed}\n"
+        + likely_cause(first, second, str(line), lambda: run(first.plan))
     ) from first.error or second.error
 
 

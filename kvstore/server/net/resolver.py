@@ -130,36 +130,37 @@ class UrlComparer:
 
     def are_same(self, some: Sequence[str], others: Sequence[str]) -> bool:
         """Whether the two lists resolve to the same addresses; equal URLs are not resolved."""
-        ones, twos = sorted(map(url, some), key=str), sorted(map(url, others), key=str)
-        if len(ones) != len(twos):
-            self.difference = f"len({_listed(ones)}) != len({_listed(twos)})"
+        some_urls, other_urls = sorted(map(url, some), key=str), sorted(map(url, others), key=str)
+        if len(some_urls) != len(other_urls):
+            self.difference = f"len({_listed(some_urls)}) != len({_listed(other_urls)})"
             return False
-        if sorted(map(_port, ones)) != sorted(map(_port, twos)):
-            one, two = next((one, two) for one, two in zip(ones, twos, strict=True) if one != two)
-            self.difference = f'resolved urls: "{one}" != "{two}"'
+        if sorted(map(_port, some_urls)) != sorted(map(_port, other_urls)):
+            pairs = zip(some_urls, other_urls, strict=True)
+            first, second = next(pair for pair in pairs if pair[0] != pair[1])
+            self.difference = f'resolved urls: "{first}" != "{second}"'
             return False
-        left = [two for two in twos if two not in ones]
-        for one in (one for one in ones if one not in twos):
-            match = next((two for two in left if self._is_same(one, two)), None)
+        left = [second for second in other_urls if second not in some_urls]
+        for first in (first for first in some_urls if first not in other_urls):
+            match = next((second for second in left if self._is_same(first, second)), None)
             if match is None:
                 return False
             left.remove(match)
         return True
 
-    def _is_same(self, one: Url, two: Url) -> bool:
-        if _port(one) != _port(two):
+    def _is_same(self, first: Url, second: Url) -> bool:
+        if _port(first) != _port(second):
             return False
-        if one.scheme.startswith("unix"):
-            hosts, others = frozenset[object]({one.host}), frozenset[object]({two.host})
+        if first.scheme.startswith("unix"):
+            hosts, others = frozenset[object]({first.host}), frozenset[object]({second.host})
         else:
             try:
-                hosts, others = self._addresses(one.host), self._addresses(two.host)
+                hosts, others = self._addresses(first.host), self._addresses(second.host)
             except OSError as problem:
                 self.difference = str(problem)
                 return False
         if hosts & others:
             return True
-        self.difference = f"resolved urls: {_shown(one, hosts)} != {_shown(two, others)}"
+        self.difference = f"resolved urls: {_shown(first, hosts)} != {_shown(second, others)}"
         return False
 
     def _addresses(self, host: str) -> frozenset[object]:

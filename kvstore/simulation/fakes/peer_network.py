@@ -52,9 +52,9 @@ _Lane = tuple[MemberId, MemberId, bool]
 """Sender, receiver, and whether this is the FIFO with priority."""
 
 
-def pair_of(one: MemberId, two: MemberId) -> Pair:
+def pair_of(first: MemberId, second: MemberId) -> Pair:
     """Return the link between two nodes."""
-    return (one, two) if one < two else (two, one)
+    return (first, second) if first < second else (second, first)
 
 
 def _lanes(sender: MemberId, receiver: MemberId) -> tuple[_Lane, _Lane]:
@@ -83,7 +83,7 @@ class SimNetwork:
         self._directions: dict[_Lane, _Direction] = {}
         self._bytes_per_s: dict[MemberId, float | None] = {}
         self._epoch = 0
-        self.can_connect: Callable[[MemberId, MemberId], bool] = lambda one, two: True
+        self.can_connect: Callable[[MemberId, MemberId], bool] = lambda first, second: True
         """Whether two running nodes that are not partitioned can dial each other."""
         self.messages_sent = 0
         self.stale_messages = 0
@@ -100,30 +100,30 @@ class SimNetwork:
 
     # --- links
 
-    def is_up(self, one: MemberId, two: MemberId) -> bool:
+    def is_up(self, first: MemberId, second: MemberId) -> bool:
         """Whether the two are connected."""
-        return pair_of(one, two) in self._up
+        return pair_of(first, second) in self._up
 
-    def is_cut(self, one: MemberId, two: MemberId) -> bool:
+    def is_cut(self, first: MemberId, second: MemberId) -> bool:
         """Whether a partition separates the two."""
-        return pair_of(one, two) in self._cut
+        return pair_of(first, second) in self._cut
 
     def connect_all(self) -> None:
         """Connect all running nodes that are not partitioned."""
         if len(self._up) == self._pairs:
             return
         nodes = [node for node in sorted(self._endpoints) if self._endpoints[node].is_alive]
-        for position, one in enumerate(nodes):
-            for two in nodes[position + 1 :]:
-                self._connect(one, two)
+        for position, first in enumerate(nodes):
+            for second in nodes[position + 1 :]:
+                self._connect(first, second)
 
-    def break_link(self, one: MemberId, two: MemberId, *, loses_all: bool = False) -> None:
+    def break_link(self, first: MemberId, second: MemberId, *, loses_all: bool = False) -> None:
         """Close a link. It may reconnect immediately."""
-        pair = pair_of(one, two)
+        pair = pair_of(first, second)
         if self._up.pop(pair, None) is None:
             return
         rng, now = self._sim.rng, self._sim.now
-        for direction_of in (*_lanes(one, two), *_lanes(two, one)):
+        for direction_of in (*_lanes(first, second), *_lanes(second, first)):
             direction = self._direction(direction_of)
             if not loses_all and direction.queue and rng.random() < self._leftovers:
                 lag = rng.random() * rng.choice((0.0, 0.1, 1.0))
@@ -132,14 +132,14 @@ class SimNetwork:
                     arrival = max(due, direction.stalled_until, now) + lag
                     self._sim.at(arrival, self._hand, direction_of, epoch, message)
             self._directions[direction_of] = _Direction()
-        for node, peer in ((one, two), (two, one)):
+        for node, peer in ((first, second), (second, first)):
             if self._endpoints[node].is_alive:
                 self._endpoints[node].link_down(peer)
 
-    def cut(self, one: MemberId, two: MemberId, *, loses_all: bool = False) -> None:
+    def cut(self, first: MemberId, second: MemberId, *, loses_all: bool = False) -> None:
         """Close a link, and keep it down until `heal`."""
-        self._cut.add(pair_of(one, two))
-        self.break_link(one, two, loses_all=loses_all)
+        self._cut.add(pair_of(first, second))
+        self.break_link(first, second, loses_all=loses_all)
 
     def heal(self) -> None:
         """Remove all partitions, stalls and bandwidth limits."""
@@ -206,14 +206,14 @@ class SimNetwork:
 
     # --- internals
 
-    def _connect(self, one: MemberId, two: MemberId) -> None:
-        pair = pair_of(one, two)
-        if pair in self._up or pair in self._cut or not self.can_connect(one, two):
+    def _connect(self, first: MemberId, second: MemberId) -> None:
+        pair = pair_of(first, second)
+        if pair in self._up or pair in self._cut or not self.can_connect(first, second):
             return
         self._epoch += 1
         self._up[pair] = self._epoch
-        self._endpoints[one].link_up(two)
-        self._endpoints[two].link_up(one)
+        self._endpoints[first].link_up(second)
+        self._endpoints[second].link_up(first)
 
     def _direction(self, direction: _Lane) -> _Direction:
         state = self._directions.get(direction)

@@ -9,11 +9,11 @@ missing() {
 
 # require PROGRAM:DEBIAN_PACKAGE...: check for these, and for the tools that all multi-host tests need.
 require() {
-  local lacking=() one
+  local lacking=() program
   ((UID == 0)) || lacking+=("root's rights, to make networks")
   command -v go >/dev/null || lacking+=("go, to build etcd's client")
-  for one in ip:iproute2 nft:nftables unshare:util-linux "$@"; do
-    command -v "${one%:*}" >/dev/null || lacking+=("${one%:*} (Debian: ${one#*:})")
+  for program in ip:iproute2 nft:nftables unshare:util-linux "$@"; do
+    command -v "${program%:*}" >/dev/null || lacking+=("${program%:*} (Debian: ${program#*:})")
   done
   ((${#lacking[@]} == 0)) || missing "${lacking[@]}"
   unshare --mount --net --pid --fork sh -c 'ip link add type bridge && ip link add type veth && nft add table t' ||
