@@ -278,6 +278,8 @@ def test_commands_that_need_the_leader_find_it_or_say_that_there_is_none() -> No
         status = first.status()
         follower, leader = cluster.members[:: -1 if status.leader == status.header.member_id else 1]
         assert ctl_in_process(follower.endpoint, "cluster-version raise")[0] == 0
+        with_one_down = f"127.0.0.1:{free_ports(1)[0]},{leader.endpoint}"
+        assert ctl_in_process(with_one_down, "--command-timeout 3s cluster-version raise")[0] == 0
         leader.kill()
         with Client(follower.endpoint) as client:
             follower.wait_for(lambda: not client.status().leader, "without a leader", 60)

@@ -1,5 +1,7 @@
 """The `cluster-version` commands."""
 
+from contextlib import suppress
+
 import click
 
 from kvstore.base.go_values import format_duration
@@ -59,8 +61,9 @@ def _leader_endpoints(session: Session) -> list[str]:
 
     leader = session.exchange(calls.status()).leader
     for name in session.settings.endpoints:
-        if session.exchange(calls.status(), name).header.member_id == leader:
-            return [name]
+        with suppress(Stop):  # if a member is down, the leader says so when it is asked to raise
+            if session.exchange(calls.status(), name).header.member_id == leader:
+                return [name]
     # A linearizable list would time out without a leader.
     for member in session.exchange(calls.member_list(linearizable=False)).members:
         if leader == member.ID:
