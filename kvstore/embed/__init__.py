@@ -21,6 +21,7 @@ In a process of its own, one per directory:
 `runtime_directory` has the files and sockets through which they find each other.
 """
 
+from kvstore.base.errors import KvstoreError
 from kvstore.embed.errors import (
     AddressInUse,
     DiskFull,
@@ -44,6 +45,7 @@ __all__ = [
     "Certificates",
     "DiskFull",
     "InvalidOptions",
+    "KvstoreError",
     "LeaveFailed",
     "Node",
     "NodeClosed",
