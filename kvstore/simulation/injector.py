@@ -237,7 +237,8 @@ class Injector:
             elif fate is None:
                 fate = fault
                 self.fired.append(fault)
-                late = f" by {fault.duration_s:g} s" if fault.kind is Fault.DELAY_REQUEST else ""
+                is_late = fault.kind is Fault.DELAY_REQUEST
+                late = f" by {fault.duration_s:g} s past its timeout" if is_late else ""
                 what = "in a lease renewal, " if trigger.is_renewal else ""
                 self.log(actor, what + _FATES[fault.kind] + late, is_fault=True)
         return fate
