@@ -110,7 +110,7 @@ class Plan:
         _require_own_urls(name, advertised, members)
         if bool(revision_bump) != marks_compacted:
             raise RestoreRefused(
-                "--mark-compacted required if --revision-bump"
+                "--mark-compacted required if --bump-revision is given"
                 if revision_bump
                 else "--mark-compacted needs --bump-revision"
             )
