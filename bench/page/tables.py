@@ -177,7 +177,12 @@ def _lone_node(run: Run) -> str:
 
 
 def _summary(run: Run) -> str:
-    rows = [row for rows in TABLES.values() for row in rows if row.sides[0] == REFERENCE]
+    rows = [
+        row
+        for rows in TABLES.values()
+        for row in rows
+        if row.sides[0] == REFERENCE and not row.prefix  # etcd has no such configuration
+    ]
     won = sum(row.ahead(run) == OURS for row in rows)
     lost = [
         f"{row.title} ({_times(median(row.ratios(run)))}{' the CPU' * (row.part == 'shapes')})"

@@ -83,7 +83,7 @@ def test_a_run_replaces_every_block_and_nothing_else(root, run):
         ) in after
     page, readme = (" ".join((root / path).read_text().split()) for path in (PERFORMANCE, README))
     assert "kvstore 9.9.9 (commit abcdef12) and etcd 3.7.4, measured on 2031-02-03" in page
-    assert "is ahead in 3, and etcd in 21: " in readme
+    assert "is ahead in 3, and etcd in 20: " in readme
     assert "command-line get (4.00x)" in readme
 
 
