@@ -21,8 +21,6 @@ from typing import NamedTuple
 
 from mypyc.build import mypycify
 from setuptools import Extension
-from setuptools._distutils.ccompiler import new_compiler
-from setuptools._distutils.sysconfig import customize_compiler
 
 from tools.compile_modules import SETTINGS, sources
 from tools.waiting import progress, say
@@ -109,6 +107,10 @@ def accepts(compiler: Sequence[str], flags: Sequence[str]) -> bool:
 
 def build(folder: Path, library: Extension, shims: Sequence[Extension]) -> None:
     """Compile the C files that changed, and put the extensions next to their sources."""
+    # From Python 3.12 on, mypyc fails if these were imported before it imports them as `distutils`.
+    from setuptools._distutils.ccompiler import new_compiler  # noqa: PLC0415
+    from setuptools._distutils.sysconfig import customize_compiler  # noqa: PLC0415
+
     toolchain = new_compiler()
     customize_compiler(toolchain)  # applies CC, CFLAGS and LDFLAGS
     includes = dict.fromkeys([*library.include_dirs, *map(sysconfig.get_path, _HEADER_PATHS)])

@@ -35,7 +35,8 @@ for specification; do
   echo "conda-forge's $("$python" --version)"
   "$python" -m pip install --quiet --disable-pip-version-check --root-user-action ignore \
     "${package[@]}" pytest-asyncio pytest-timeout &&
-    "$environment/bin/kvstore" --version &&
+    "$environment/bin/kvstore" --version | tee "$scratch/version" &&
+    { [[ -n ${PLAIN:-} ]] || grep -qF '(compiled)' "$scratch/version"; } &&
     "$python" -m pytest -q -p no:cacheprovider \
       tests/e2e/test_readme.py tests/e2e/test_client_failover.py tests/e2e/test_any_python.py ||
     status=1
