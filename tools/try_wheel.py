@@ -103,7 +103,8 @@ def installed(what: str, by: str, python: str, directory: Path) -> Path:
         run("uv", "pip", "install", "--python", programs / "python", wanted)
     else:
         run(python, "-m", "venv", programs.parent)
-        run(programs / "pip", "install", "--quiet", wanted)
+        # Its cache could hold a wheel from an earlier source distribution of the same name.
+        run(programs / "pip", "install", "--quiet", "--no-cache-dir", wanted)
     return programs
 
 
