@@ -11,6 +11,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
 
 from tests.support.clusters.etcd import etcd_program, needed_etcd
 from tests.support.clusters.process import KVSTORED, Program
@@ -85,7 +86,9 @@ def _is_quick(item: pytest.Item) -> bool:
 
 def pytest_collection_finish() -> None:
     """Keep the collected tests, and all that they have imported, out of garbage collections."""
-    gc.freeze()
+    # At its first use Hypothesis looks for the referrers of its RNG, and would find no frozen one.
+    with deterministic_PRNG():
+        gc.freeze()
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -28,6 +28,8 @@ ROUNDS = 6
 CALLS_SLACK = 1.15
 MEMORY_SLACK = 1.3
 """Larger, because the sizes of objects differ between versions of Python."""
+DURABLE_WRITE = 1 if hasattr(os, "RWF_DSYNC") else 2
+"""The system calls that write and sync a batch. conda-forge's Pythons lack the flag."""
 SYSTEM_MODULES = ("posix", "_socket", "select", "time", "fcntl")
 NO_SYSTEM_CALLS = ("monotonic", "fspath")
 """These functions do not enter the kernel."""
@@ -66,14 +68,14 @@ PUT = Shape(
     rpc_pb2.PutRequest(key=b"guard/key", value=b"x" * 128).SerializeToString(),
     calls=44.7,
     allocated_bytes=1380,
-    system_calls_max=1 / BATCH,  # one fsync for the whole batch
+    system_calls_max=DURABLE_WRITE / BATCH,  # one fsync for the whole batch
 )
 ALONE = Shape(
     PUT.path,
     PUT.message,
     calls=885,
     allocated_bytes=9350,
-    system_calls_max=1,
+    system_calls_max=DURABLE_WRITE,
     batch=1,
 )
 """A put with a log entry of its own."""
@@ -116,21 +118,21 @@ TXN = Shape(
     txn(1, or_else_puts=False),
     calls=137.1,
     allocated_bytes=2350,
-    system_calls_max=1 / BATCH,
+    system_calls_max=DURABLE_WRITE / BATCH,
 )
 TXN_PUTS = Shape(
     TXN.path,
     txn(1, or_else_puts=True),
     calls=166.8,
     allocated_bytes=3200,
-    system_calls_max=1 / BATCH,
+    system_calls_max=DURABLE_WRITE / BATCH,
 )
 TXN_THREE = Shape(
     TXN.path,
     txn(3, or_else_puts=False),
     calls=269.2,
     allocated_bytes=4460,
-    system_calls_max=1 / BATCH,
+    system_calls_max=DURABLE_WRITE / BATCH,
 )
 
 
