@@ -70,7 +70,7 @@ def test_a_durable_write_preserves_adjacent_bytes(tmp_path: Path) -> None:
     assert path.read_bytes() == bytes(100_000) + b"onetwo" + bytes(99_994)
 
 
-@pytest.mark.skipif(not hasattr(os, "RWF_DSYNC"), reason="only Linux has the flag")
+@pytest.mark.skipif(not hasattr(os, "RWF_DSYNC"), reason="this Python lacks the flag")
 def test_a_durable_write_falls_back_only_if_the_kernel_lacks_the_flag(tmp_path, monkeypatch):
     synced, errors, path = [], [errno.EIO, errno.EOPNOTSUPP], tmp_path / "log"
 
