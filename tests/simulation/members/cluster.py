@@ -43,6 +43,8 @@ from tests.support.rpc.watch_world import ListHistory
 
 _CONVERGENCE_S = 120.0
 _CALMING_S = 5.0
+_EXPIRY_ROUND_S = 1.0
+"""A leader revokes one entry's worth of leases per round; a slow ReadIndex skips every other."""
 _LAST_OPERATIONS_S = 30.0
 """The final operations may have to wait for a pause or a snapshot to end."""
 _EQUAL_TREES = (
@@ -390,7 +392,7 @@ class Cluster:
             self.sim.run(self.sim.now + 0.5)
         self._alarms.disarm_finally()
         self._serve_a_last_time()
-        self._wait_until_quiet(end)
+        self._wait_until_quiet(end + self._expiry_backlog_s())
         self._slow_links.check_large_writes(self._leaders[0])
         self._wait_until_quiet(self.sim.now + _CONVERGENCE_S)
         self._hung_disks.check_writes_continue(self._leaders[0])
@@ -402,6 +404,11 @@ class Cluster:
         self._check_equality()
         self._upgrades.verify()
         self.oracle.record("converged")
+
+    def _expiry_backlog_s(self) -> float:
+        """Return how long the leases take to expire; a profile's entries may hold one operation."""
+        leases = max(len(machine.node.member.machine.lessor.leases()) for machine in self._alive)
+        return leases / self.profile.limits.entry_operations_max * _EXPIRY_ROUND_S
 
     def _wait_until_quiet(self, end: float) -> None:
         while not (self._is_calm() and self._no_lease_is_left() and self._all_is_watched()):
