@@ -7,6 +7,7 @@
 * `backup.kvstore.xz`: a backup of the stopped member;
 * `continuous_backup.tar.xz`: a continuous backup, with the states that it restores;
 * `contents.json.xz`: the contents of each store, and the last writes that it acknowledged;
+* `embedded.tar.xz`: embedded nodes, with a read replica, rate limits and authors;
 * `history.jsonl.xz`: a history from its `kvstore chaos run`;
 * `surface.json.xz`: its public API, commands, flags and HTTP routes;
 * `examples.json.xz`: the code examples of its documentation;
@@ -16,8 +17,7 @@
 documentation also run the examples that it no longer has (`tests/support/readme.py`). `make
 upgrade` (`upgrade`) does a rolling upgrade of a cluster, a rolling downgrade, and a second upgrade
 that ends with the rise of the cluster version, if it can rise. It starts from each release.
-`deployment` upgrades the cluster of the last release's guide, with users, TLS and a continuous
-backup.
+`deployment` upgrades the cluster of a release's guide, with users, TLS and a continuous backup.
 
 `programs/` has programs in the style of each release's users.
 

@@ -1,4 +1,4 @@
-"""The cluster of the last release's guide is upgraded under writes, and keeps tokens and backups.
+"""The cluster of a release's guide is upgraded under writes, and keeps tokens and backups.
 
 It has users, client and peer TLS, and a continuous backup. One member is also downgraded and
 upgraded again. After each step, every member must accept all JWTs, and the simple tokens that were
@@ -16,7 +16,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from itertools import count
+from itertools import count, product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -33,7 +33,7 @@ from kvstore.client import Client, OutcomeUnknown, Tls, Unavailable, prefix
 from kvstore.testing import KVSTORED, Program, wait_until
 from tests.compatibility import stored
 from tests.compatibility.contents import login
-from tests.compatibility.released import CLUSTER_VERSIONS, Release, released
+from tests.compatibility.released import CLUSTER_VERSIONS, RELEASED, VERSION_0_2, Release, released
 from tests.support.clusters.guide_machines import BIN, Machines, sections
 
 _MACHINES = (1, 2, 3)
@@ -200,7 +200,7 @@ class _Upgrade:
             self._known[machine].clear()
 
     def _downgrade(self, machine: int) -> None:
-        """The release applies a hashed token, and must not take anything else for that token."""
+        """Version 0.2.0 applies a hashed token, and must not take anything else for that token."""
         self._machines.stop(machine)
         token = self._machines.token(machine % len(_MACHINES) + 1)
         self._start(machine, self._machines.released)
@@ -255,7 +255,10 @@ class _Upgrade:
 
         assert _PASSWORD.encode() not in held
         assert not any(map(is_held, hashed))
-        assert self._has_jwt or all(map(is_held, before)), "the search would find no token"
+        if self._release.commit == VERSION_0_2 and not self._has_jwt:
+            assert all(map(is_held, before)), "the search would find no token"
+        else:
+            assert not any(map(is_held, before))
 
     def _check_chain(self) -> None:
         machines = self._machines
@@ -290,9 +293,8 @@ class _Upgrade:
 
 
 def main() -> None:
-    """Run the upgrade with each kind of token. A failure keeps the files."""
-    release = released()
-    for has_jwt in (False, True):
+    """Upgrade 0.2.0 and the last release, with each kind of token. A failure keeps the files."""
+    for release, has_jwt in product(map(released, (VERSION_0_2, RELEASED)), (False, True)):
         directory = Path(tempfile.mkdtemp(prefix="kvstore-deployment-"))
         kind = "JWTs" if has_jwt else "simple tokens"
         print(f"the guide's cluster of {release.commit} with {kind}, in {directory}", flush=True)

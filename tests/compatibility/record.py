@@ -24,7 +24,7 @@ from kvstore.testing import Member, Program, wait_until
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
 from kvstore_bench.drivers import Endpoint, own_client
 from kvstore_bench.workload import call_of
-from tests.compatibility import stored, test_backups
+from tests.compatibility import embedded, stored, test_backups
 from tests.compatibility.contents import contents, login, opened
 from tests.compatibility.released import RELEASED, Release, released
 from tests.support.readme import RELEASES, blocks
@@ -57,6 +57,7 @@ def main() -> None:
         written = json.dumps(found).encode()
         (new / "contents.json.xz").write_bytes(lzma.compress(written, preset=9))
         _continuous_backup(scratch, release.program, new)
+        _embedded(scratch, release, new)
         _history(scratch, release, new)
         _examples(release, new)
         surface = [str(release.python), str(Path(__file__).with_name("surface.py"))]
@@ -268,6 +269,14 @@ def _continuous_backup(scratch: Path, program: Program, folder: Path) -> None:
     directory = scratch / "continuous"
     directory.mkdir()
     test_backups.record(folder / test_backups.SAMPLE, directory, program)
+
+
+def _embedded(scratch: Path, release: Release, folder: Path) -> None:
+    directory = scratch / "embedded"
+    with stored.fixed_addresses():
+        command = [release.python, embedded.__file__, directory]
+        subprocess.run(command, env=release.environment, check=True)
+    stored.pack_paths({path.name: path for path in directory.iterdir()}, folder / embedded.SAMPLE)
 
 
 def _history(scratch: Path, release: Release, folder: Path) -> None:

@@ -7,13 +7,15 @@ from pathlib import Path
 from kvstore.testing import Program
 from tests.support.readme import ROOT
 
-RELEASED = "dab65a95"
+RELEASED = "2f216672"
 """The commit of the last release."""
+VERSION_0_2 = "dab65a95"
+"""The last release that logs tokens in clear, shares host paths, and knows no copies of disks."""
 UNVERSIONED = "785a8b63"
 """The last release without a cluster version, repair, or full validation of Kubernetes objects."""
-UPGRADED_FROM = (UNVERSIONED, RELEASED)
+UPGRADED_FROM = (UNVERSIONED, VERSION_0_2, RELEASED)
 """The releases whose Kubernetes clusters `make upgrade` opens."""
-CLUSTER_VERSIONS = {"a2ce839": 1, "785a8b63": 1, "dab65a95": 3}
+CLUSTER_VERSIONS = {"a2ce839": 1, "785a8b63": 1, "dab65a95": 3, "2f216672": 4}
 """The cluster version of the clusters that each release creates, which is its newest."""
 
 

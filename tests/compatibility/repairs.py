@@ -14,7 +14,7 @@ from pathlib import Path
 from kvstore.client import Client
 from kvstore.testing import KVSTORED, Cluster, Member, Program
 from kvstore.testing.waiting import wait_until
-from tests.compatibility.released import RELEASED, UNVERSIONED, released
+from tests.compatibility.released import RELEASED, UNVERSIONED, VERSION_0_2, released
 from tests.support.clusters.process import READY_LINE, MemberProcess, Place
 from tests.support.ports import free_ports
 
@@ -119,7 +119,8 @@ def check_copies(release: Program) -> None:
 if __name__ == "__main__":
     check(released(UNVERSIONED).program, can_repair=False)
     print(f"a member was repaired once the leader no longer ran {UNVERSIONED}")
-    check(released(RELEASED).program, can_repair=True)
-    print(f"a member was repaired by a leader that runs {RELEASED}")
-    check_copies(released(RELEASED).program)
-    print(f"copies of a disk stopped beside members that run {RELEASED}")
+    for commit in (VERSION_0_2, RELEASED):
+        check(released(commit).program, can_repair=True)
+        print(f"a member was repaired by a leader that runs {commit}")
+    check_copies(released(VERSION_0_2).program)
+    print(f"copies of a disk stopped beside members that run {VERSION_0_2}")

@@ -6,7 +6,7 @@ import lzma
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from kvstore.testing import KVSTORED, Member, Program
@@ -26,11 +26,16 @@ RESTORED = (
 
 
 def pack(members: Iterable[Member], archive: Path) -> None:
-    """Archive the members' data directories by name, as sparse files."""
+    """Archive the members' data directories by name."""
+    pack_paths({member.name: member.data_dir for member in members}, archive)
+
+
+def pack_paths(paths: Mapping[str, Path], archive: Path) -> None:
+    """Archive files and directories under the given names, as sparse files."""
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
-        for member in members:
+        for name, path in paths.items():
             # WAL segments are preallocated; turn their zeros into holes.
-            copy = ["cp", "-r", "--sparse=always", member.data_dir, Path(scratch) / member.name]
+            copy = ["cp", "-r", "--preserve=mode", "--sparse=always", path, Path(scratch) / name]
             subprocess.run(copy, check=True)
         names = ["--owner=0", "--group=0", "--numeric-owner", "--sort=name"]
         packed = subprocess.run(
@@ -108,11 +113,18 @@ def together(
         )
         for (name, address), port in zip(PEERS.items(), ports.ports, strict=True)
     }
-    with (Path(tempfile.gettempdir()) / "kvstore-stored-cluster.lock").open("ab") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with fixed_addresses():
         try:
             yield found
         finally:
             for member in found.values():
                 member.close()
             ports.release()
+
+
+@contextlib.contextmanager
+def fixed_addresses() -> Iterator[None]:
+    """Keep other tests from the peer addresses that stored data contains."""
+    with (Path(tempfile.gettempdir()) / "kvstore-stored-cluster.lock").open("ab") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield

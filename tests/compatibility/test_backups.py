@@ -20,8 +20,10 @@ from kvstore.backup.catalog import list_chains
 from kvstore.backup.directory_target import DirectoryTarget
 from kvstore.backup.location import read_key
 from kvstore.backup.planning import Goal
+from kvstore.base.cluster_version import CHECKSUMS
 from kvstore.base.entropy import SystemEntropy
 from kvstore.ctl.commands import run
+from tests.compatibility.released import CLUSTER_VERSIONS
 from tests.e2e.backups import Place, hash_kv, wait_for_backup
 from tests.support.clients.target import Target
 from tests.support.clusters.process import KVSTORED, ClusterProcess, Program
@@ -48,7 +50,8 @@ def test_a_stored_backup_restores_every_recorded_state(sample: Path, tmp_path: P
         assert list(hash_of(machine.store)[:2]) == state["hash"]
         assert machine.lessor.exists(state["lease"])
         versions.append(machine.cluster_version)
-    assert versions == [1, 3, 3]
+    newest = CLUSTER_VERSIONS.get(sample.parent.name, CHECKSUMS)
+    assert versions == [1, newest, newest]
 
 
 @pytest.mark.slow

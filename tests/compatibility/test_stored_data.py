@@ -14,7 +14,7 @@ from kvstore.check import Verdict, check, read_history
 from kvstore.client import Client, PermissionDenied, Put, RequestRefused, Value, prefix
 from kvstore.testing import Member, wait_until
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
-from tests.compatibility import stored
+from tests.compatibility import embedded, stored
 from tests.compatibility.contents import Contents, Metadata, contents, login, opened
 from tests.compatibility.record import PASSWORDS
 from tests.compatibility.released import CLUSTER_VERSIONS
@@ -117,6 +117,25 @@ def test_a_backup_restores_everything(
             disarm(member)
         assert found == expected["stopped"]["contents"] | {"alarms": found["alarms"]}
         check_writes(member)
+
+
+@pytest.mark.parametrize("kind", [embedded.lone, embedded.clustered])
+@pytest.mark.parametrize(
+    "sample", sorted(RELEASES.glob(f"*/{embedded.SAMPLE}")), ids=lambda file: file.parent.name
+)
+def test_embedded_nodes_keep_their_roles_limits_authors_and_recipes(sample, kind, tmp_path) -> None:
+    stored.unpack(sample, tmp_path)
+    before = json.loads((tmp_path / f"{kind.__name__}.json").read_text())
+
+    with stored.fixed_addresses(), kind(tmp_path) as nodes:
+        for node in nodes:
+            assert embedded.contents(node.client) == before
+        with embedded.as_ada(nodes[-1]) as ada:
+            assert ada.counter("app/starts").add() == before["counter"] + 1
+            with ada.queue("app/jobs").get(timeout=60) as job:
+                assert job.value == b"first"
+            with pytest.raises(PermissionDenied):
+                ada.put("other", "from ada")
 
 
 def test_a_recorded_history_still_passes_the_checker(release: Path) -> None:

@@ -43,6 +43,7 @@ class Stored(NamedTuple):
 STORED = {
     "785a8b63": Stored(33, ("created", "applied", "invalid", "outdated"), 9, 3),
     "dab65a95": Stored(37, ("created", "applied", "validated"), 7, 2),
+    "2f216672": Stored(37, ("created", "applied", "validated"), 7, 2),
 }
 
 

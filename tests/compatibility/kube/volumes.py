@@ -1,4 +1,4 @@
-"""Starts a cluster with network namespaces and volumes that the last release stored.
+"""Starts a cluster with network namespaces and volumes that version 0.2.0 stored.
 
 `make upgrade` runs this, as `python -m tests.compatibility.kube.volumes`. It needs root, and makes
 a network of its own.
@@ -14,7 +14,7 @@ from pathlib import Path
 
 from kvstore.testing import wait_until
 from tests.compatibility.kube.upgrade import running
-from tests.compatibility.released import released
+from tests.compatibility.released import VERSION_0_2, released
 from tests.support.kube.nodes import processes
 from tests.support.readme import ROOT
 
@@ -94,7 +94,7 @@ def main():
     if os.geteuid():
         print("not run: a cluster with network namespaces needs root")
         return
-    release = released()  # first: installing it needs the machine's network
+    release = released(VERSION_0_2)  # first: installing it needs the machine's network
     if "KVSTORE_OWN_NETWORK" not in os.environ:
         os.execvp("bash", ["bash", ROOT / "tests/support/own_network.sh", *sys.orig_argv])
     with tempfile.TemporaryDirectory(prefix="kvstore-kube-") as home:
