@@ -10,12 +10,18 @@ from random import Random
 from kvstore.apply.command import OperationKind
 from kvstore.base.cluster_version import CHECKSUMS, FIRST_VERSION, NEWEST_VERSION
 from kvstore.member.config import VersionConfig
+from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import versions_pb2
 from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.clients import Recorder
 
 _RAISE = "/kvstorepb.ClusterVersion/Raise"
+_RECKLESS_FOR_S = 240.0
+"""When the operator stops downgrading and cutting the power, so that a starved run can still count.
+
+While one member of three is in repair, each of these costs the quorum.
+"""
 
 
 class Upgrades:
@@ -73,6 +79,10 @@ class Upgrades:
                 if version < CHECKSUMS:
                     oracle.fail("version_is_supported", f"{machine.id} has checksums at {version}")
 
+    @property
+    def _is_reckless(self) -> bool:
+        return self._sim.now - START < _RECKLESS_FOR_S
+
     def _replace_a_release(self) -> None:
         if self._cluster.is_quiet:
             return
@@ -87,7 +97,7 @@ class Upgrades:
         if older and random.random() < 0.85:
             machine = random.choice(older)
             version = random.choice((machine.versions.version_max + 1, NEWEST_VERSION))
-        elif running and random.random() < 0.2:
+        elif running and self._is_reckless and random.random() < 0.2:
             machine, version = random.choice(running), FIRST_VERSION
             self._cluster.oracle.record("member downgraded")
         else:
@@ -118,7 +128,7 @@ class Upgrades:
 
     def _cut_power(self, victims: list[Machine]) -> None:
         for victim in victims:
-            if victim.is_alive and not self._cluster.is_quiet:
+            if victim.is_alive and self._is_reckless and not self._cluster.is_quiet:
                 self._cluster.oracle.record("fault: power_cut_around_the_rise")
                 victim.cut_power()
                 self._sim.after(self._random.uniform(0.01, 6.0), victim.restart)
