@@ -20,4 +20,6 @@ MEMBERS = (
     9616,  # a response to an earlier incarnation reported the wrong lease as expired
 )
 
+EVERYTHING = (88,)  # a restore's goal was just before the first full backup of a new chain
+
 RECIPES = (54,)  # a marker's lease was revoked, so the counter could not learn an outcome

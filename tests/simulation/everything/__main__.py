@@ -6,6 +6,7 @@ With `--founding`, the hosts are started with `--peers`, and manage their member
 import sys
 from functools import partial
 
+from tests.simulation import failed_seeds
 from tests.simulation.everything import fleets
 from tests.simulation.everything.episodes import EPISODES
 from tests.simulation.everything.seeds import run_seed
@@ -30,7 +31,11 @@ PROBES = (
 )
 
 SIMULATION = Simulation(
-    "tests.simulation.everything", run_seed, partial(run_seed, is_traced=True), PROBES
+    "tests.simulation.everything",
+    run_seed,
+    partial(run_seed, is_traced=True),
+    PROBES,
+    failed_before=failed_seeds.EVERYTHING,
 )
 
 FOUNDING = Simulation(

@@ -176,7 +176,8 @@ class Site:
             return any(agent.revision >= revision for agent in self.agents())
 
         await self.expect(is_backed_up, f"the backup does not reach revision {revision}")
-        self.history.backed_up = max(self.history.backed_up, revision)
+        # Not `revision` itself: a new chain may begin after it.
+        self._note_backup()
 
     def agents(self) -> list:
         """Return the backup agents of the running members of the cluster in service."""
@@ -196,5 +197,8 @@ class Site:
 
     def _follow_backup(self) -> None:
         self.sim.after(_RETRY_S, self._follow_backup)
+        self._note_backup()
+
+    def _note_backup(self) -> None:
         for agent in self.agents():
             self.history.backed_up = max(self.history.backed_up, agent.revision)
