@@ -14,12 +14,17 @@ MEMBERS = (
     1577,  # a healed machine lost messages again after a restart, so no snapshot arrived whole
     2909,  # a refusal sent to an earlier incarnation caused a batch to be applied twice
     3603,  # a client's message reached a member after a power cut, which applied an entry again
+    3917,  # members had swept a page of authors differently, with the same authors
     4188,  # a large record took the next segment's file, and the member stopped
     9170,  # the disk filled up during a long delete, and the member stopped
     9240,  # a resumed member forwarded a removal during the final client requests
     9616,  # a response to an earlier incarnation reported the wrong lease as expired
 )
 
-EVERYTHING = (88,)  # a restore's goal was just before the first full backup of a new chain
+EVERYTHING = (
+    88,  # a restore's goal was just before the first full backup of a new chain
+    382,  # an emptied member was started as a founder, with a list that had changed since
+    426,  # a log was lost while another member's successor had no vote yet
+)
 
 RECIPES = (54,)  # a marker's lease was revoked, so the counter could not learn an outcome

@@ -170,8 +170,12 @@ class _Restore:
             site.oracle.fail("a_revision_names_one_state", detail)
         site.put_in_service(self.history)
 
-    async def bring_in(self, stray: Host) -> None:
-        """Check that the majority serves beside a stray member, and then correct the mistake."""
+    async def bring_in(self, stray: Host, former_flags: list[str] | None = None) -> None:
+        """Check that the majority serves beside a stray member, and then correct the mistake.
+
+        It needs its former flags in a cluster that was not restored, and whose ID may stem from
+        other members than today's.
+        """
         site = self._site
         await site.linger(1.0, 5.0)
         await site.expect_service(site.others(stray), rounds=3)
@@ -179,6 +183,7 @@ class _Restore:
         stray.wipe()
         stray.endpoint = Endpoint(site.history)
         stray.configure(site.members, site.rng.choice(("new", "existing")))
+        stray.cluster_flags = former_flags or stray.cluster_flags
         stray.start()
 
 
@@ -228,10 +233,11 @@ async def restore_one_by_one(site: Site) -> None:
     """Restore one member while the others run. Then go on with the others, or give up."""
     restore = _Restore(site)
     first, second, third = restore.hosts
+    former_flags = first.cluster_flags
     await first.stop()
     restore.onto(first)
     if site.rng.random() < 0.3:
-        await restore.bring_in(first)
+        await restore.bring_in(first, former_flags)
         return
     await site.linger(1.0, 5.0)
     await second.stop()

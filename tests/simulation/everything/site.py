@@ -165,6 +165,7 @@ class Site:
         await self.calm()
         await self.expect(self._is_whole, f"{self.members} do not all become voters")
         await self.expect_service(self.members)
+        await self.expect(self._none_is_joining, "a new voter is not promoted")
         await rate_limits.expect_limit(self)
         await self.expect_backup()
 
@@ -194,6 +195,11 @@ class Site:
         listed = await self.listed(self.members)
         voters = {url for url, member in listed.items() if member.name and not member.isLearner}
         return voters == {host.peer_url for host in self.members}
+
+    async def _none_is_joining(self) -> bool:
+        """A successor is listed as a voter, and serves, a moment before it has its vote."""
+        running = [host.process.node.member for host in self.members if host.is_alive]
+        return not any(member.cluster.applied.joining for member in running)
 
     def _follow_backup(self) -> None:
         self.sim.after(_RETRY_S, self._follow_backup)

@@ -5,10 +5,12 @@ from collections import Counter
 from collections.abc import Callable
 
 from kvstore.apply import meta, stored_times
+from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex, MemberId
-from kvstore.mvcc import HashResult, ReadView
+from kvstore.mvcc import HashResult, ReadView, authors
+from kvstore.mvcc.revision import mains_of
 from kvstore.raft.consensus import Membership
 from kvstore.simulation.fakes.peer_network import SimNetwork
 from kvstore.simulation.fakes.simulator import Simulator
@@ -494,13 +496,20 @@ class Cluster:
             hashed = _hash(view)
             txn = member.machine.backend.begin_read()
             trees: list[object] = [list(txn.scan(tree)) for tree in _EQUAL_TREES]
-            trees += (meta.cluster_version(txn), list(txn.scan(Tree.META, stored_times.PREFIX)))
+            trees += (meta.cluster_version(txn), _times_and_authors(txn))
             txn.close()
             members = member.cluster.applied
             contents[machine.id] = (store.revision, store.compact_revision, hashed, trees, members)
         first, *others = contents.values()
         if any(other != first for other in others):
             self.oracle.fail("state_equality", f"members differ in the end: {contents}"[:2000])
+
+
+def _times_and_authors(txn: Reader) -> list[object]:
+    """Members sweep their pages of authors at different times, so read the authors instead."""
+    times = list(txn.scan(Tree.META, stored_times.PREFIX, authors.PREFIX))
+    revisions = mains_of([key for key, _ in txn.scan(Tree.REVISIONS)])
+    return [times, [authors.author_of(txn, revision) for revision in revisions]]
 
 
 def _hash(view: ReadView) -> HashResult:
