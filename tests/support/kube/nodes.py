@@ -17,6 +17,7 @@ from kubernetes.config import new_client_from_config
 from kubernetes.stream import portforward, stream
 
 from kvstore_kube.launcher.addresses import Addresses, Network
+from tests.support.interfaces import lock_interfaces
 from tests.support.ports import free_base_port
 
 TIMEOUT_S = 180.0
@@ -223,18 +224,21 @@ def nodes_cluster(
     port = free_base_port(members)
     flags = ["-n", str(members), "--kube", "--nodes", str(nodes), "-d", "--base-port", str(port)]
     flags += ["--network", network, *options]
-    try:
-        printed = local("up", *flags, directory=directory)
-        config = next(line for line in printed.splitlines() if line.startswith("kubeconfig: "))
-        cluster = NodesCluster(
-            directory, Path(config.removeprefix("kubeconfig: ")), Addresses(port, Network(network))
-        )
+    with contextlib.nullcontext() if network == "loopback" else lock_interfaces(to_change=True):
         try:
-            yield cluster
+            printed = local("up", *flags, directory=directory)
+            config = next(line for line in printed.splitlines() if line.startswith("kubeconfig: "))
+            cluster = NodesCluster(
+                directory,
+                Path(config.removeprefix("kubeconfig: ")),
+                Addresses(port, Network(network)),
+            )
+            try:
+                yield cluster
+            finally:
+                cluster.close()
         finally:
-            cluster.close()
-    finally:
-        local("stop", directory=directory)
+            local("stop", directory=directory)
     assert processes(str(directory)) == set(), "processes are left behind"
 
 

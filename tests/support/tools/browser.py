@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, Request, sync_playwright
 
+from tests.support.interfaces import lock_interfaces
 from tests.support.programs import chromium
 
 PROGRAM = chromium()
@@ -24,7 +25,7 @@ _FLAGS = [
 def browser(*, is_root: bool) -> Iterator[Browser]:
     """Yield a browser with an empty profile."""
     flags = [*_FLAGS, "--no-sandbox"] if is_root else _FLAGS
-    with sync_playwright() as playwright:
+    with lock_interfaces(to_change=False), sync_playwright() as playwright:
         running = playwright.chromium.launch(executable_path=PROGRAM, headless=True, args=flags)
         try:
             yield running
@@ -44,7 +45,14 @@ class Visit:
         self.page.on("pageerror", lambda error: self.errors.append(str(error)))
         self.page.on("dialog", lambda dialog: self.errors.append(f"a dialog: {dialog.message}"))
         self.page.on("request", lambda request: self.requests.append(request.url))
+        self.page.on("requestfailed", self._record_failure)
         self.page.goto(url)
+        assert self.errors == []
+
+    def _record_failure(self, request: Request) -> None:
+        # Without one of its modules the page stays blank, and a test would only time out.
+        if request.resource_type == "script":
+            self.errors.append(f"{request.url}: {request.failure}")
 
     @property
     def hosts(self) -> set[str]:
