@@ -384,7 +384,8 @@ class Host(Machine):
         if random.random() < self._site.trouble:
             self._is_repairing = False
             self._oracle.record("crash during a repair")
-            (self.empty() if random.random() < 1 / 3 else self)._restart_later()
+            loses_disk = random.random() < 1 / 3 and not self._has_peer_without_log()
+            (self.empty() if loses_disk else self)._restart_later()
             return
         step = requester.step(responses, self._sim.now)
         self._sim.log(self.id, "repair:", [response.verdict.value for response in responses], step)
@@ -407,6 +408,13 @@ class Host(Machine):
                 self._oracle.record("repair refused: removed" if is_removed else "repair given up")
                 self._is_repairing, self.gave_up, self.is_removed = False, why, is_removed
                 self._restart_later()  # as a supervisor does
+
+    def _has_peer_without_log(self) -> bool:
+        """Whether losing this disk too could leave no majority with its WALs."""
+        return any(
+            host is not self and not host.is_removed and host.is_damaged and host._marked is None
+            for host in self._site.hosts.values()
+        )
 
     def _join(self, join: Join) -> None:
         self._oracle.record("member replaced")
