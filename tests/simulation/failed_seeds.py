@@ -17,6 +17,7 @@ MEMBERS = (
     3917,  # members had swept a page of authors differently, with the same authors
     4188,  # a large record took the next segment's file, and the member stopped
     5083,  # two members lost their keyspaces, and crashes in their repairs emptied both disks
+    8544,  # a log was damaged while the removal of another voter was under way
     9170,  # the disk filled up during a long delete, and the member stopped
     9240,  # a resumed member forwarded a removal during the final client requests
     9616,  # a response to an earlier incarnation reported the wrong lease as expired

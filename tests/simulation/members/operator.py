@@ -87,6 +87,8 @@ class Operator:
 
     def _change(self, request: Message) -> None:
         name = _NAMES[type(request)]
+        if isinstance(request, rpc_pb2.MemberRemoveRequest):
+            self._cluster.repairs.leaving.add(MemberId(request.ID))
 
         def changed(result: CallResult) -> None:
             record = self._cluster.oracle.record

@@ -48,6 +48,8 @@ class Repairs:
         self._sim = site.sim
         self.is_enabled = self._random.random() < _SHARE_OF_SEEDS and profile.voters >= _VOTERS_MIN
         self.removed_on_purpose: set[MemberId] = set()
+        self.leaving: set[MemberId] = set()
+        """The members whose removal was requested: it may take effect at any later time."""
         self._urls = {url for host in site.hosts.values() for url in host.urls}
         self._published_at: dict[MemberId, LogIndex] = {}
         """For each member, an index by which its birth ID was applied."""
@@ -156,7 +158,8 @@ class Repairs:
             if host.is_alive and host.id in (machine := host.node.member.machine).attributes:
                 self._published_at.setdefault(host.id, machine.applied.index)
         ready = [host for host in own if host.is_alive and self._is_birth_durable(host)]
-        if ready and len(own) >= _VOTERS_MIN and self.are_done and self._random.random() < 1 / 3:
+        staying = sum(host.id not in self.leaving for host in own)
+        if ready and staying >= _VOTERS_MIN and self.are_done and self._random.random() < 1 / 3:
             self._damage(self._random.choice(ready))
 
     def _is_birth_durable(self, host: Host) -> bool:
