@@ -21,6 +21,7 @@ MEMBERS = (
     9170,  # the disk filled up during a long delete, and the member stopped
     9240,  # a resumed member forwarded a removal during the final client requests
     9616,  # a response to an earlier incarnation reported the wrong lease as expired
+    9817,  # a removed member did not stop, because only one of the voters that it knew was left
 )
 
 EVERYTHING = (

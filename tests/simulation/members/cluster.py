@@ -223,12 +223,18 @@ class Cluster:
         self.sim.after(0.25, self._connect)
 
     def _stop_removed(self) -> None:
-        """Stop each removed member that is connected to a peer that knows of its removal."""
+        """Stop each removed member that is connected to a peer that knows of its removal.
+
+        In the end, also stop those that too few voters refuse, because the others are gone.
+        """
         for machine in self._alive:
-            for other in self._alive:
-                if other.refuses(machine.id) and self._network.is_up(machine.id, other.id):
-                    machine.post(0.0, machine.stop_as_removed)
-                    break
+            refusing = {other.id for other in self._alive if other.refuses(machine.id)}
+            if not refusing:
+                continue
+            view = machine.node.member.consensus.membership
+            is_told = any(self._network.is_up(machine.id, other) for other in refusing)
+            if is_told or (self.is_quiet and view.has_majority(view.voters - refusing)):
+                machine.post(0.0, machine.stop_as_removed)
 
     # --- faults
 
