@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from kvstore.base.cluster_version import READ_REPLICAS
 from kvstore.base.errors import RpcError
@@ -45,6 +45,14 @@ class _Retirement:
     waiting: list[Callable[[], None]]
 
 
+class _Notice(NamedTuple):
+    """A retiring member's last message to the leader."""
+
+    message: bytes
+    received_at: float
+    incarnation: int | None
+
+
 class VoterKeeper:
     """One member's part. Without `--peers`, it only releases the members that retire."""
 
@@ -55,8 +63,7 @@ class VoterKeeper:
         self._ticked_at = self._leader_changed_at = member.clock.monotonic()
         self._absent_s: dict[MemberId, float] = {}
         """For how long each member has had no link, counting only the time with a leader."""
-        self._retiring: dict[MemberId, tuple[bytes, float]] = {}
-        """On the leader, the last message of each retiring member, and when it came."""
+        self._retiring: dict[MemberId, _Notice] = {}
         self._claimed_at: dict[MemberId, float] = {}
         self._linked_since: dict[MemberId, float] = {}
         """The links at the last tick."""
@@ -202,7 +209,13 @@ class VoterKeeper:
         if self._member.is_leader and self._config is None:
             self._release(sender)
         elif self._member.is_leader:
-            self._retiring[sender] = (message, self._member.clock.monotonic())
+            incarnation = self._member.links.incarnation_of(sender)
+            self._retiring[sender] = _Notice(message, self._member.clock.monotonic(), incarnation)
+
+    def _has_restarted(self, sender: MemberId, notice: _Notice) -> bool:
+        """Whether another process is linked than the one that retired. It can take a vote."""
+        running = self._member.links.incarnation_of(sender)
+        return None not in {running, notice.incarnation} and running != notice.incarnation
 
     def _note_claim(self, sender: MemberId) -> None:
         if self._member.is_leader and self._config is not None:
@@ -217,7 +230,11 @@ class VoterKeeper:
     def _roster(self, config: PeersConfig, now: float) -> Roster:
         member, consensus = self._member, self._member.consensus
         membership, since = consensus.membership, now - member.config.election_timeout_s
-        self._retiring = {other: last for other, last in self._retiring.items() if last[1] > since}
+        self._retiring = {
+            other: notice
+            for other, notice in self._retiring.items()
+            if notice.received_at > since and not self._has_restarted(other, notice)
+        }
         self._claimed_at = {other: at for other, at in self._claimed_at.items() if at > since}
         live = {
             other
@@ -236,7 +253,7 @@ class VoterKeeper:
             forgotten=self._absent_for(config.forget_after_s),
             retiring=frozenset(self._retiring),
             leaving=frozenset(
-                other for other, last in self._retiring.items() if last[0] == _LEAVES
+                other for other, notice in self._retiring.items() if notice.message == _LEAVES
             ),
             listed=frozenset(filter(partial(self._is_listed, config), membership.members)),
             steady=frozenset(

@@ -81,6 +81,28 @@ def test_two_voters_of_five_nodes_can_stop_at_once() -> None:
     assert not outcome.guarantee, outcome.detail
 
 
+def test_a_read_replica_takes_a_vote_right_after_its_restart() -> None:
+    async def restart_the_replicas_and_stop_a_voter(fleet) -> None:
+        await fleet.calm()
+        await fleet.settle()
+        voters = fleet.voters()
+        replicas = [host for host in fleet.members if host not in voters]
+        await asyncio.gather(*(host.stop(is_graceful=True) for host in replicas))
+        for host in replicas:
+            host.start()
+        await fleet.expect_service(replicas)
+        going = next(host for host in voters if not host.process.node.member.is_leader)
+        fleet.members.remove(going)
+        await going.stop(is_graceful=True)
+        await asyncio.sleep(0.5)
+        if going in fleet.voters():
+            fleet.oracle.fail("a_member_hands_over", f"{going} took its vote along")
+
+    episodes = [fleets.scale_up, restart_the_replicas_and_stop_a_voter]
+    outcome = run_seed(0, episodes=episodes, is_founding=True)
+    assert not outcome.guarantee, outcome.detail
+
+
 def test_votes_return_to_the_listed_nodes_after_their_rolling_restart() -> None:
     async def restart_the_listed_and_lose_the_others(fleet) -> None:
         listed, others = fleet.hosts[:3], fleet.hosts[3:]
