@@ -1,6 +1,7 @@
 """The options and steps that the commands share. Imports are deferred, as in `cli`."""
 
 import os
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -24,8 +25,13 @@ directory_option = click.option(
 def _usable_for_results(_context: click.Context, _option: click.Parameter, out: Path) -> Path:
     """Refuse a directory that cannot be written, before looking for etcd or building anything."""
     existing = next(path for path in (out, *out.parents) if os.path.lexists(path))
-    if not (existing.is_dir() and os.access(existing, os.W_OK)):
-        raise click.BadParameter(f"cannot create {out}: {existing} is not a writable directory")
+    try:
+        # `out` itself is created with the results, so that a failed run leaves nothing behind.
+        Path(tempfile.mkdtemp(dir=existing)).rmdir()
+    except OSError as error:
+        raise click.BadParameter(
+            f"cannot create {out}: {existing} is not a writable directory ({error.strerror})"
+        ) from error
     return out
 
 
