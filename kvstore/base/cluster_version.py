@@ -22,5 +22,11 @@ RATE_LIMITS: Final = READ_REPLICAS
 """Users may have rate limits, which have an operation and records of their own."""
 AUTHORS: Final = READ_REPLICAS
 """A batch may name the addresses of its clients, and the keyspace has each revision's author."""
+HISTORIES: Final = 5
+"""Each leader begins its term with a random value, by which peers compare their histories."""
+LEASE_CHECKPOINTS: Final = HISTORIES
+"""The time that a lease has left may be logged, and is stored with it."""
+REQUEST_IDS: Final = HISTORIES
+"""A write may have a request ID, under which the keyspace stores its outcome."""
 
-NEWEST_VERSION: Final = READ_REPLICAS
+NEWEST_VERSION: Final = HISTORIES
