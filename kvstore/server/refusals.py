@@ -120,10 +120,10 @@ class Refusals:
         if member.started_empty or member.id in member.consensus.membership.removed:
             return True
         # --force-new-cluster removes a majority, which must not come back as a second cluster. So
-        # a member that starts believes a peer that has run in its own history, or may have.
+        # a member believes a peer that has run in its own history; at a start, one that may have.
         has_unapplied = member.consensus.last_index > member.keyspace.applied_index
         is_known = peer in member.keyspace.tables.attributes
-        if not member.leader_changes and (is_known or has_unapplied):
+        if is_known or (has_unapplied and not member.leader_changes):
             return True
         return self._leaves_no_quorum(Refusal.REMOVED)
 

@@ -152,6 +152,13 @@ def test_a_starting_member_believes_a_peer_of_its_own_history_that_it_was_remove
     assert isinstance(refused(lab, machine, peers[:1], Refusal.REMOVED, for_s=1), MemberRemoved)
 
 
+def test_a_running_member_believes_a_peer_of_its_own_history_that_it_was_removed() -> None:
+    lab = running()
+    lab.publish()
+    machine, peers = cut_off(lab)
+    assert isinstance(refused(lab, machine, peers[:1], Refusal.REMOVED, for_s=1), MemberRemoved)
+
+
 def test_a_starting_member_does_not_believe_a_peer_that_it_has_never_seen() -> None:
     lab = running()
     machine, peers = restarted(lab)
