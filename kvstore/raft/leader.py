@@ -136,7 +136,13 @@ class Leader:
         if not state.is_leader or sender not in state.matches:
             return
         if acked > state.journal.last_index:
-            raise ProtocolError(f"member {sender:x} acknowledges {acked}, which was never sent")
+            # Once this log is as long, indexes and terms would no longer tell the two apart.
+            state.barred.add(sender)
+            state.refresh_reachable()
+            raise ProtocolError(
+                f"member {sender:x} acknowledges {acked}, which was never sent: it has another "
+                "history, as after a revert of the other disks. Move its data directory away"
+            )
         state.last_contact_at[sender] = state.now
         state.matches[sender] = max(state.matches[sender], acked)
         # Never decrease it, so that entries in flight are not sent again (F8).

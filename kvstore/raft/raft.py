@@ -134,6 +134,8 @@ class Raft(State):
             MemberFailed: the message contradicts a committed entry.
         """
         self._enter()
+        if sender in self.barred:
+            return False
         decoded, term = wire.decode(message), self.term
         if (
             isinstance(decoded, (ReadPing, ReadPong, ReadRequest, ReadReply))

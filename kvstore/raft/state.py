@@ -65,6 +65,8 @@ class State:
         self.last_contact_at: dict[MemberId, float] = {}
         self.heartbeat_at = 0.0
         """When the next heartbeat is due."""
+        self.barred: set[MemberId] = set()
+        """The members that have acknowledged another history's entries. They get no response."""
         self.first_own_index: LogIndex | None = None
         """The index of the no-op entry that began this member's latest term as leader."""
 
@@ -106,6 +108,9 @@ class State:
         """Become a follower, a candidate or a leader."""
         self.role = role
         self.is_leader = role is Role.LEADER
+        if self.barred and not self.is_leader:
+            self.barred.clear()
+            self.refresh_reachable()
 
     def step_down(self) -> None:
         """Become a follower with no known leader."""
@@ -167,4 +172,4 @@ class State:
     def refresh_reachable(self) -> None:
         """Recompute `reachable` after the links or the membership have changed."""
         members = (self.journal.membership.members | set(self._leaving)) - {self.me}
-        self.reachable = sorted(members & self.linked)
+        self.reachable = sorted((members & self.linked) - self.barred)

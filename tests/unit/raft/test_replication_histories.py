@@ -99,6 +99,17 @@ def test_an_ack_beyond_the_leaders_log_is_refused() -> None:
         lab.say(2, 1, wire.Ack(lab[1].engine.term, LogIndex(1000)))
 
 
+def test_a_member_that_acknowledged_too_much_gets_no_entries_and_no_read_index() -> None:
+    lab, reads = led(), []
+    with pytest.raises(ProtocolError, match="another history"):
+        lab.say(2, 1, wire.Ack(lab[1].engine.term, lab[1].engine.last_index + 1))
+    lab.put(1, "x", "y")
+    lab[2].engine.read_index(reads.append)
+    lab.settle()
+    assert (lab[3].commands[-2:], reads) == ([b"x", b"y"], [])
+    assert b"x" not in lab[2].log_commands
+
+
 def test_f06_a_delayed_append_does_not_truncate_newer_entries() -> None:
     lab = led(peer_frame_bytes_max=1)
     lab.put(1, "a", "b", "c")
