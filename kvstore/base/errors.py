@@ -589,6 +589,10 @@ class LogBehindKeyspace(CorruptKeyspace):
     """The keyspace has entries that the log lacks, so the log has lost its end."""
 
 
+class LogEndLost(MemberFailed):
+    """The log of a cluster's only voter lacks entries that it has applied."""
+
+
 class Diverged(MemberFailed):
     """A leader contradicts an entry that this member knows to be committed."""
 

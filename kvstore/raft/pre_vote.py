@@ -89,6 +89,7 @@ class PreVotes:
             not self._is_left_out(sender)
             and request.term >= state.term
             and is_up_to_date
+            and state.reaches_floor(request.last_term, request.last_index)
             and not state.is_leader
             and not follows_another
             and not journal.is_stalled  # a real vote could not be saved

@@ -100,7 +100,8 @@ class Raft(State):
         # RequestVote 1 (§5.1): `_enter_term` has already rejected a lower term.
         # RequestVote 2 (§5.2, §5.4): the library grants the vote if this member has not voted in
         # this term, and the candidate's log is at least as up-to-date as its own.
-        self._library.on_vote_request(candidate, request)
+        if self.reaches_floor(request.last_term, request.last_index):
+            self._library.on_vote_request(candidate, request)
 
     # --- Rules for all servers ------------------------------------------------------------------
 
@@ -229,6 +230,8 @@ class Raft(State):
     def _may_campaign(self) -> bool:
         """Whether this member may campaign now; runs a Pre-Vote round if it needs one."""
         if not self._may_lead() or self.journal.is_stalled:
+            return False
+        if not self.reaches_floor(self.journal.last_term, self.journal.last_index):
             return False
         if self.is_transfer_target or not self.other_voters or self._pre_votes.take_win():
             return True

@@ -47,6 +47,11 @@ class State:
         """The highest index that is both committed and durable locally."""
         self.applied_index = applied.index
         """The last entry passed to the host for applying."""
+        self.floor: tuple[int, int] = (0, 0)
+        """The term and index of a committed entry that this log may lack.
+
+        Every leader has it, so a log that ends earlier gets no vote, not even its own.
+        """
         self.role = Role.FOLLOWER
         self.is_leader = False
         self.leader: MemberId | None = None
@@ -89,6 +94,11 @@ class State:
         """Whether this leader has committed an entry of its own term (thesis §6.4)."""
         first = self.first_own_index
         return self.is_leader and first is not None and self.commit_index >= first
+
+    def reaches_floor(self, last_term: int, last_index: int) -> bool:
+        """Whether a log with this last entry may be a leader's."""
+        term, index = self.floor
+        return last_term > term or (last_term == term and last_index >= index)
 
     def match_index(self, member: MemberId) -> LogIndex:
         """Return the highest index known to be durable on `member`; 0 unless this member leads."""

@@ -4,6 +4,8 @@ A start rolls the keyspace back to its checkpoint, and Raft does not store its c
 without this file, a member that was killed and finds no quorum would serve an older state than
 before. It is never synced: a power failure can still take it back, which is safe.
 
+Only durable entries are applied. So if the log lacks that entry, the log has lost its end.
+
     birth ID (u64) | index (u64) | term (u64) | CRC-32 of these (u32)      (little-endian)
 """
 
@@ -14,7 +16,8 @@ from pathlib import Path
 from struct import Struct
 from typing import Final
 
-from kvstore.base.ids import LogIndex
+from kvstore.base.errors import LogEndLost
+from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.raft.consensus import Entry
 from kvstore.raft.journal import Journal
 
@@ -38,12 +41,41 @@ class CommitHint:
             stored = os.pread(self._file, _POSITION.size + _CRC_BYTES, 0)
         except OSError as problem:
             self._warn(problem)
-        self.at_start = _index_in(stored, birth, journal)
-        """The index that the last run knew to be committed in this log; 0 if none."""
+        self.floor = term, index = _position_in(stored, birth)
+        """The term and index that the last run knew to be committed."""
+        self.at_start = LogIndex(index if journal.term_at(index) == term else 0)
+        """That index, if the log has the entry; otherwise 0."""
+
+    def check_log(self, journal: Journal, member: MemberId, *, is_forced: bool) -> None:
+        """Deal with a log that ends below `floor`. `is_forced`: the operator accepts the loss.
+
+        Raises:
+            LogEndLost: no other voter can have the missing entries.
+        """
+        term, index = self.floor
+        if (journal.last_term, journal.last_index) >= self.floor:
+            return
+        loss = (
+            f"the write-ahead log ends at entry {journal.last_index}, but {self._path} shows that "
+            f"this member has applied entry {index}"
+        )
+        accept = "accept the loss by starting once with --force-new-cluster"
+        if journal.membership.voters == {member} and not is_forced:
+            raise LogEndLost(f"{loss}. Nothing was deleted. Restore a backup, or {accept}")
+        if term > journal.term:  # the record of that term was lost too
+            journal.save_term(term, None)
+        if is_forced:
+            self.floor = Term(0), LogIndex(0)
+            return
+        logger.error(
+            "the log has lost its end: the member votes only for one that has those entries",
+            extra={"why": loss, "fix": f"Start all members. If none has them, {accept}"},
+        )
 
     def store(self, entry: Entry) -> None:
         """Record a committed entry, before any client can see its effect."""
-        if self._file is not None and entry.index > self.at_start:  # a replay must not lower it
+        is_new = (entry.term, entry.index) > self.floor  # a replay must not lower it
+        if self._file is not None and is_new:
             position = _POSITION.pack(self._birth, entry.index, entry.term)
             try:
                 os.pwrite(self._file, _sealed(position), 0)
@@ -66,12 +98,12 @@ class CommitHint:
             )
 
 
-def _index_in(stored: bytes, own_birth: int, journal: Journal) -> LogIndex:
+def _position_in(stored: bytes, own_birth: int) -> tuple[Term, LogIndex]:
     position = stored[: _POSITION.size]
     if len(position) < _POSITION.size or stored != _sealed(position):
-        return LogIndex(0)
+        return Term(0), LogIndex(0)
     birth, index, term = _POSITION.unpack(position)
-    return LogIndex(index if birth == own_birth and journal.term_at(index) == term else 0)
+    return (term, index) if birth == own_birth else (Term(0), LogIndex(0))
 
 
 def _sealed(position: bytes) -> bytes:

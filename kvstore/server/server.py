@@ -193,6 +193,9 @@ class Server:
         founding.check_address(config, identity.member_id, opened.journal.membership)
         if is_restart:
             identity = renew_unused_birth(config.data_dir, opened)
+        hint = CommitHint(config.data_dir, identity.birth, opened.journal)
+        self._closers.append(hint.close)
+        hint.check_log(opened.journal, identity.member_id, is_forced=config.cluster.is_forced_alone)
         give_back_memory()
         incarnation = self._entropy.bits(63)
         peer = PeerIdentity(
@@ -261,7 +264,7 @@ class Server:
         self.peer_message = self._member.receive  # bound directly, to save a call per message
         if identity.member_id in self._member.cluster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
-        self._follow_commits(CommitHint(config.data_dir, identity.birth, opened.journal))
+        self._follow_commits(hint)
         files = RepairDirectory(config.data_dir, config.wal_directory)
         self._peers_file = PeersFile(files, self._member, self._disk_worker)
         if config.cluster.peers is not None:
@@ -328,7 +331,7 @@ class Server:
         transport.birth_of = self._birth_of
 
     def _follow_commits(self, hint: CommitHint) -> None:
-        self._closers.append(hint.close)
+        self._member.consensus.floor = hint.floor
         self._committed_at_start = hint.at_start
         self._member.consensus.commit(hint.at_start)
         self._member.before_apply = hint.store

@@ -401,3 +401,18 @@ def test_only_a_leader_changes_the_membership_and_by_one_voter_at_a_time() -> No
     with pytest.raises(ValueError, match="voter"):
         lab[1].engine.propose_membership(Membership(voters=frozenset({ONE})))
     assert lab[1].engine.membership.voters == {ONE, TWO, THREE}
+
+
+def test_members_that_know_of_a_lost_entry_elect_only_one_that_has_it() -> None:
+    lab = led()
+    lab.put(1, "x")
+    cut(lab, 1, 2, 3)
+    term, index = lab[1].engine.term, lab[1].engine.last_index
+    lab[2].engine.floor = (term, index)
+    lab.settle([2, 3], periods=100)
+    assert (lab[2].engine.term, lab[3].engine.term) == (term, term)
+    lab.say(3, 2, wire.VoteRequest(term + 1, index - 1, term))
+    assert lab[2].engine.journal.vote is None
+    lab.link(ONE)
+    lab.settle(periods=100)
+    assert b"x" in lab[2].commands
