@@ -170,7 +170,7 @@ class Server:
         self._tallies = Tallies(clock=self._clock.monotonic if has_histograms else None)
         self._closers: list[Callable[[], Awaitable[None] | None]] = [self._sockets.close]
 
-    async def start(self) -> None:
+    async def start(self) -> None:  # noqa: PLR0915
         """Open the data directory, start the member, and listen for clients if it is ready."""
         config = self._config
         self._tls = await make_tls(config.listen, config.data_dir, self._clock)
@@ -338,6 +338,7 @@ class Server:
 
     async def _listen(self, services: Services) -> None:
         config, member = self._config, self._member
+        self._closers.append(self._drain)
         checks = HealthChecks(member)
         gateway = Gateway(
             services.methods,
@@ -367,7 +368,6 @@ class Server:
             await self._serve_at(services.methods, client_http, listen.client_urls)
         probes = http_guards.for_metrics(http.handle_probe, listen)
         await self._serve_at({}, probes, listen.metrics_urls)
-        self._closers.append(services.stop)
         self._publish()
 
     def _metrics(self, checks: HealthChecks) -> Callable[[], bytes]:
@@ -421,7 +421,6 @@ class Server:
         self._listeners.append(listener)
         if methods:
             self._grpc_listener = listener
-        self._closers.append(lambda: listener.close(grace_s=_SHUTDOWN_GRACE_S))
         schemes: dict[tuple[str, int], set[str]] = {}
         for url in urls:
             schemes.setdefault((url.host, url.port), set()).add(url.scheme)
@@ -458,6 +457,7 @@ class Server:
                     await self._listen(self._services)
                 await self._ended
                 await hand_over(self._node)
+                await self._drain()
                 peers.cancel()
                 overview.cancel()
                 guard.cancel()
@@ -465,6 +465,15 @@ class Server:
         except ExceptionGroup as group:
             # Only one task can fail here, and its exception is clearer than the group.
             raise group.exceptions[0] from None
+
+    async def _drain(self) -> None:
+        """Send the clients away, and finish their calls, which need the links to the peers."""
+        listeners, self._listeners = self._listeners, []
+        for listener in listeners:
+            listener.begin_closing()  # first, so that no stream is opened here again
+        self._services.stop()
+        for listener in listeners:
+            await listener.close(grace_s=_SHUTDOWN_GRACE_S)
 
     @property
     def has_seen_its_removal(self) -> bool:

@@ -163,13 +163,19 @@ class Listener:
             )
         )
 
-    async def close(self, *, grace_s: float = 5.0) -> None:
-        """Stop accepting, give clients `grace_s` to finish, then abort their connections."""
+    def begin_closing(self) -> None:
+        """Stop accepting, and ask the clients to disconnect."""
+        if self._is_closing:
+            return
         self._is_closing = True
         for port in self._ports:
             port.close()
         for connection in list(self._connections):
             connection.begin_shutdown()
+
+    async def close(self, *, grace_s: float = 5.0) -> None:
+        """Stop accepting, give clients `grace_s` to finish, then abort their connections."""
+        self.begin_closing()
         round_timer = self._loop.call_later(min(SHUTDOWN_ROUND_S, grace_s), self._finish_shutdown)
         if self._connections:
             with contextlib.suppress(TimeoutError):

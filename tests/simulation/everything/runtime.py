@@ -120,6 +120,9 @@ class _ClientPort:
     async def listen(self, sockets) -> None:
         self._host.open_port(*self._handlers)
 
+    def begin_closing(self) -> None:
+        """Do nothing: there are no connections to drain."""
+
     async def close(self, *, grace_s: float) -> None:
         self._host.close_port()
 
