@@ -5,6 +5,9 @@ then searched for intact records, to find the highest durable position that any 
 that position is beyond the end, acknowledged data is lost, and `CorruptWal` is raised. Otherwise
 nothing after the end was ever acknowledged, and it is truncated.
 
+A directory that was copied twice, as by `rsync` without `--delete`, also has segments that were
+released in between. They are ignored if the newer ones hold every entry above the base.
+
 This module does not write: `Recovery` says where to truncate, and `WriteAheadLog.open` does it.
 """
 
@@ -72,7 +75,16 @@ class Recovery:
     """The number of bytes by which the last segment's file is too short."""
     dropped: list[Path]
     """Segments after the end of the log, to be removed newest first."""
+    obsolete: list[Path]
+    """Segments before the start of the log."""
     notes: list[str]
+
+
+class _Hole(NamedTuple):
+    """Records are missing before a segment. That is a loss unless the log can begin there."""
+
+    next_segment: int
+    text: str
 
 
 def recover(
@@ -91,9 +103,27 @@ def recover(
         CorruptWal: acknowledged data is lost; the message has the file and the offset.
         WrongDataDirectory: the log belongs to another member or cluster.
     """
-    paths = [directory / name for name in _segment_names(directory, names)]
+    paths = [directory / name for name in sorted(names) if name.endswith(SUFFIX)]
     if not paths:
         return None
+    found = _missing_segment(paths) or _read(directory, paths, disk, identity, piece_bytes)
+    if not isinstance(found, _Hole):
+        return found
+    rest = [path.name for path in paths[found.next_segment :]]
+    try:
+        recovery = recover(directory, rest, disk, identity, piece_bytes=piece_bytes)
+    except CorruptWal as problem:
+        raise CorruptWal(found.text) from problem
+    if recovery is None:
+        raise CorruptWal(found.text)
+    recovery.obsolete[:0] = paths[: found.next_segment]
+    recovery.notes.append(f"{directory}: removed the obsolete segments before {rest[0]}")
+    return recovery
+
+
+def _read(
+    directory: Path, paths: list[Path], disk: Disk, identity: WalIdentity, piece_bytes: int
+) -> Recovery | _Hole | None:
     replay = _Replay()
     segments: list[Segment] = []
     dropped: list[Path] = []
@@ -118,10 +148,13 @@ def recover(
             dropped.append(path)
     tail = segments[-1]
     if watermark > position:
-        raise CorruptWal(
+        text = (
             f"{directory / tail.name}: offset {HEADER_BYTES + tail.used}: damaged, "
             f"though {watermark - position} bytes from there on were durable"
         )
+        if dropped and tail_until <= HEADER_BYTES + tail.used:  # it may be an early copy
+            return _Hole(len(segments), text)
+        raise CorruptWal(text)
     _check_not_cut(directory, tail, zeros_from=tail_until, file_bytes=tail_length)
     if tail.used == 0:
         if len(segments) == 1:
@@ -151,18 +184,19 @@ def recover(
         dirty_until=max(0, tail_until - HEADER_BYTES),
         missing_bytes=max(0, HEADER_BYTES + tail.capacity - tail_length),
         dropped=dropped,
+        obsolete=[],
         notes=notes,
     )
 
 
-def _segment_names(directory: Path, names: list[str]) -> list[str]:
-    segments = sorted(name for name in names if name.endswith(SUFFIX))
-    numbers = [_sequence_of(directory / name) for name in segments]
-    for older, newer in zip(numbers, segments[1:], strict=False):
-        if newer != (expected := segment_name(older + 1)):
-            # Segments are created and removed one at a time, durably, so a crash leaves no gap.
-            raise CorruptWal(f"{directory / expected}: missing, though {newer} is there")
-    return segments
+def _missing_segment(paths: list[Path]) -> _Hole | None:
+    """Find a gap. Segments are created and removed one at a time, so no crash leaves one."""
+    numbers = [_sequence_of(path) for path in paths]
+    for position, newer in enumerate(paths[1:], 1):
+        expected = newer.with_name(segment_name(numbers[position - 1] + 1))
+        if newer != expected:
+            return _Hole(position, f"{expected}: missing, though {newer.name} is there")
+    return None
 
 
 def _sequence_of(path: Path) -> int:

@@ -129,6 +129,9 @@ class WriteAheadLog:
         try:
             with translate_disk_full(f"{directory}: {MAKE_SPACE}"):
                 return wal, wal._open()
+        except StorageFull:
+            wal.close()  # the caller tries again
+            raise
         except OSError as error:
             raise place.fail(error) from error
 
@@ -502,6 +505,8 @@ class WriteAheadLog:
         for segment in recovery.segments:
             if segment.end > recovery.watermark or segment is recovery.segments[-1]:
                 self._settle_segment(segment, recovery)
+        for path in recovery.obsolete:
+            disk.unlink(path)
         self._durable_position = self._segments[-1].end
         self._release_segments()
         while self._released:

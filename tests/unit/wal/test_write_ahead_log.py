@@ -229,6 +229,29 @@ def test_a_missing_first_segment_is_corruption_unless_it_was_released(bench: Ben
         bench.open()
 
 
+@pytest.mark.parametrize("released", range(10, 60, 7))
+def test_an_early_copy_of_a_released_segment_is_ignored(bench: Bench, released: int) -> None:
+    wal, _ = bench.open()
+    append(wal, 1, 2)
+    wal.sync()
+    (first,) = bench.paths()
+    early = bench.disk.read(first)
+    append(wal, 3, 58)
+    wal.sync()
+    wal.release(released, 1, b"")
+    wal.sync()
+    run_maintenance(wal)
+    kept = bench.paths()
+    if first not in kept:
+        bench.disk.create(first).write(early, 0)
+        assert indexes(bench.open()[1]) == list(range(released + 1, 61))
+        assert bench.paths() == kept
+    else:
+        bench.disk.open(first).write(early, 0)
+        with pytest.raises(CorruptWal, match="were durable"):
+            bench.open()
+
+
 def test_an_intact_record_from_another_chain_is_truncated(bench: Bench) -> None:
     """A record left by an earlier truncation must not reappear when the offsets line up again."""
     wal, _ = bench.open()
