@@ -15,8 +15,8 @@ from tempfile import gettempdir
 from typing import NamedTuple
 
 from bench.store.servers import BENCH_KVSTORED
+from kvstore.base import system_calls
 from kvstore.client import Client
-from kvstore.server.net.open_files import raise_limit
 from kvstore_bench.drivers.watchers import Watchers
 from kvstore_bench.machine import machine
 from kvstore_bench.usage import exact_cpu_time_s
@@ -100,7 +100,7 @@ def parsed(arguments: Sequence[str] | None) -> argparse.Namespace:
 
 def costs(given: argparse.Namespace, places: Sequence[str]) -> Iterator[tuple[str, list[Cost]]]:
     """Yield each place of the watchers with its rounds. `ON_REPLICAS` must be the last."""
-    raise_limit()
+    system_calls.raise_open_files_limit()
     with ClusterProcess(BENCH_KVSTORED, 3, flags=FLAGS, directory=given.directory) as cluster:
         leader = leader_of(cluster)
         for place in places:

@@ -1,10 +1,12 @@
 """The lock that limits a keyspace directory to one process at a time."""
 
-import fcntl
 import os
+from contextlib import ExitStack
 from pathlib import Path
 
 from kvstore.base.errors import MemberFailed
+from kvstore.base.platforms import require_unix
+from kvstore.base.system_calls import try_lock
 
 LOCK_FILE = "keyspace.lock"
 
@@ -19,10 +21,11 @@ def lock_directory(directory: Path) -> int:
     Raises:
         KeyspaceInUse: the directory is already locked, by this or another process.
     """
-    descriptor = os.open(directory / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError as error:
-        os.close(descriptor)
-        raise KeyspaceInUse(f"{directory} is open in another process") from error
+    require_unix("opening a data directory")
+    with ExitStack() as on_failure:
+        descriptor = os.open(directory / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+        on_failure.callback(os.close, descriptor)
+        if not try_lock(descriptor):
+            raise KeyspaceInUse(f"{directory} is open in another process")
+        on_failure.pop_all()
     return descriptor

@@ -9,11 +9,8 @@ filesystems (btrfs) allocate new blocks for each write; others (XFS) do so for b
 shares with a reflink copy, such as `cp` creates.
 """
 
-import ctypes
 import errno
-import fcntl
 import os
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 from struct import Struct
@@ -22,10 +19,9 @@ from typing import BinaryIO, Final
 from kvstore.base import system_calls
 from kvstore.base.full_disk import translate_disk_full
 from kvstore.base.limits import MIB
-from kvstore.base.write_back import c_library, write_back
+from kvstore.base.system_calls import control_file
+from kvstore.base.write_back import write_back
 
-_UNSUPPORTED = {errno.EOPNOTSUPP, errno.ENOSYS}
-_UNKNOWN_REQUEST = {errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS, errno.EINVAL}
 _CLONE: Final = 0x40049409
 _GET_FLAGS, _SET_FLAGS = 0x80086601, 0x40086602
 _NO_COPY_ON_WRITE: Final = 0x00800000
@@ -39,24 +35,10 @@ _EXTENT: Final = Struct("=Q8xQ16xI12x")
 """Offset, length, flags."""
 _LAST, _NOT_OWN = 0x0001, 0x0002 | 0x0004 | 0x2000
 """Extent flags: the last extent; an extent that is delayed, of unknown location, or shared."""
-_KEEP_SIZE = 1
 _SETTLED_BYTES = 4 * MIB
 _FREED_BYTES = 4 * MIB
 _BLOCK_BYTES = 512
 """The unit of `st_blocks` on every filesystem."""
-
-
-def _fallocate(descriptor: int, mode: int, offset: int, size: int) -> int:
-    """Return 0 or the error number."""
-    if sys.platform != "linux":
-        return errno.ENOSYS
-    call = c_library().fallocate
-    call.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
-    while call(descriptor, mode, offset, size) != 0:
-        number = ctypes.get_errno()
-        if number != errno.EINTR:
-            return number
-    return 0
 
 
 def can_allocate(descriptor: int) -> bool:
@@ -65,11 +47,8 @@ def can_allocate(descriptor: int) -> bool:
     Raises:
         StorageFull: there is no space for that block.
     """
-    number = _fallocate(descriptor, _KEEP_SIZE, 0, 1)
-    if number in _UNSUPPORTED:
-        return False
-    _raise(number)
-    return True
+    with translate_disk_full():
+        return system_calls.allocate(descriptor, 0, 1)
 
 
 def allocate(descriptor: int, offset: int, size: int, *, is_longer: bool = False) -> None:
@@ -81,7 +60,10 @@ def allocate(descriptor: int, offset: int, size: int, *, is_longer: bool = False
         StorageFull: the filesystem or the quota has too little space.
         OSError: any other failure.
     """
-    _raise(_fallocate(descriptor, 0 if is_longer else _KEEP_SIZE, offset, size))
+    with translate_disk_full():
+        if not system_calls.allocate(descriptor, offset, size, is_longer=is_longer):
+            refusal = OSError(errno.EOPNOTSUPP, "refused, although it worked before")
+            raise system_calls.failure("fallocate", descriptor, refusal)
 
 
 def write_in_place(descriptor: int) -> bool:
@@ -91,28 +73,21 @@ def write_in_place(descriptor: int) -> bool:
     Copy-on-write filesystems accept the flag only on empty files.
     """
     flags = bytearray(_FLAGS.size)
-    try:
-        fcntl.ioctl(descriptor, _GET_FLAGS, flags)
-        (current,) = _FLAGS.unpack(flags)
-        if current & _NO_COPY_ON_WRITE:
-            return True
-        fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(current | _NO_COPY_ON_WRITE))
-        fcntl.ioctl(descriptor, _GET_FLAGS, flags)
-    except OSError as error:
-        if error.errno in _UNKNOWN_REQUEST:
-            return True  # the filesystem has no such flag: it always overwrites
-        raise
+    error = control_file(descriptor, _GET_FLAGS, flags)
+    (current,) = _FLAGS.unpack(flags)
+    if not error and not current & _NO_COPY_ON_WRITE:
+        error = control_file(descriptor, _SET_FLAGS, _FLAGS.pack(current | _NO_COPY_ON_WRITE))
+        error = error or control_file(descriptor, _GET_FLAGS, flags)
+    if error:
+        # A filesystem that has no such flag always overwrites. Other errors tell nothing.
+        return error in system_calls.REFUSALS and error != errno.EPERM
     return bool(_FLAGS.unpack(flags)[0] & _NO_COPY_ON_WRITE)
 
 
 def can_share(descriptor: int) -> bool:
     """Whether files of this filesystem can share their blocks with copies."""
-    try:
-        # Cloning a file onto itself fails with EINVAL only where cloning is supported.
-        fcntl.ioctl(descriptor, _CLONE, descriptor)
-    except OSError as error:
-        return error.errno == errno.EINVAL
-    return True
+    # Cloning a file onto itself fails with EINVAL only where cloning is supported.
+    return control_file(descriptor, _CLONE, descriptor) in {0, errno.EINVAL}
 
 
 def own_bytes(descriptor: int) -> int:
@@ -121,12 +96,8 @@ def own_bytes(descriptor: int) -> int:
     while True:
         query = bytearray(_EXTENTS_HEADER.size + _EXTENTS_PER_CALL * _EXTENT.size)
         _EXTENTS_HEADER.pack_into(query, 0, own, (1 << 64) - 1 - own, 0, 0, _EXTENTS_PER_CALL, 0)
-        try:
-            fcntl.ioctl(descriptor, _EXTENTS, query)
-        except OSError as error:
-            if error.errno in _UNKNOWN_REQUEST:
-                return 0
-            raise
+        if control_file(descriptor, _EXTENTS, query):
+            return 0
         extents = _EXTENTS_HEADER.unpack_from(query)[3]
         for number in range(extents):
             place = _EXTENTS_HEADER.size + number * _EXTENT.size
@@ -149,12 +120,6 @@ def free_bytes(descriptor: int) -> int:
     """Return the available space on the filesystem of a file."""
     status = os.fstatvfs(descriptor)
     return status.f_bavail * status.f_frsize
-
-
-def _raise(number: int) -> None:
-    if number:
-        with translate_disk_full():
-            raise OSError(number, os.strerror(number))
 
 
 def write_through(file: BinaryIO, pieces: Iterable[bytes]) -> int:

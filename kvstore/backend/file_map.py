@@ -9,6 +9,8 @@ import os
 import weakref
 from typing import Protocol, cast
 
+from kvstore.base import system_calls
+
 
 class Mapped(Protocol):
     """Slices are copies. One that lies beyond the end of the file is a SIGBUS."""
@@ -32,7 +34,7 @@ def map_file(descriptor: int, size: int) -> Mapped:
     if address.value is None or address.value == pointer(-1).value:
         error = ctypes.get_errno()
         raise OSError(error, f"cannot map {size} bytes of the keyspace: {os.strerror(error)}")
-    libc.madvise(address, length(size), mmap.MADV_RANDOM)
+    system_calls.avoid_readahead(address.value, size)
     mapped = (ctypes.c_char * size).from_address(address.value)
     weakref.finalize(mapped, libc.munmap, address, length(size)).atexit = False
     return cast("Mapped", mapped)

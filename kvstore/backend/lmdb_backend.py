@@ -40,7 +40,7 @@ from kvstore.backend.schema import INDEXES, Tree
 from kvstore.base.errors import CheckpointPending, DiskSpaceLost, MemberFailed, StorageFull
 from kvstore.base.full_disk import FULL, translate_disk_full
 from kvstore.base.limits import GIB, MIB
-from kvstore.base.system_calls import memory_file
+from kvstore.base.system_calls import memory_file, try_symlink
 
 _ENGINE: Final = 0
 """`lib_version` of LMDB 0.9. py-lmdb also ships LMDB 1.0, which writes another format."""
@@ -53,7 +53,6 @@ _QUOTAS_PER_AMPLE_MAP: Final = 4
 """The factor beyond that size, so that a quota that is meant as "none" fits the address space."""
 _READERS_MAX: Final = 4096
 _SPARE_TXNS: Final = 64
-_DESCRIPTORS: Final = Path("/proc/self/fd")
 
 _PAGES_PER_KEY: Final = 3
 """Dirty pages for one change in one tree: a leaf, an unshared branch, and a split."""
@@ -580,19 +579,11 @@ def _readers_in_memory(directory: Path) -> Iterator[None]:
     LMDB writes its lock file through a memory map, so on a full disk a new reader could cause a
     SIGBUS. No other process needs the file, because the keyspace is locked.
     """
-    table = memory_file("readers") if _DESCRIPTORS.is_dir() else None
-    if table is None:
+    place = directory / ENGINE_LOCK_FILE
+    with memory_file("readers") as table, ExitStack() as linked:
+        if table is not None and try_symlink(table, place):
+            linked.callback(place.unlink)
         yield
-        return
-    try:
-        place = directory / ENGINE_LOCK_FILE
-        place.symlink_to(_DESCRIPTORS / str(table))
-        try:
-            yield
-        finally:
-            place.unlink()
-    finally:
-        os.close(table)
 
 
 def _refusal(error: lmdb.Error) -> Exception:

@@ -9,8 +9,10 @@ Internal, except for what docs/reference/api.md lists.
 * `go_values` and `urls` parse flag values as etcd does; `saved_text` detects a file's encoding.
 * `client_flags` lists etcdctl's global flags, and `srv_records` finds members through DNS.
 * `trust` loads CA bundles, and `certificate_files` certificates and keys.
-* `system_calls` hides platform differences, `full_disk` recognizes out-of-space errors,
-  `whole_file` replaces a file atomically, and `write_back` flushes a large file incrementally.
+* `system_calls` has every optional call, `platforms` refuses members on Windows, `socket_paths`
+  finds short addresses, and `member_http` reaches members without a proxy.
+* `full_disk` recognizes out-of-space errors, `atomic_file` replaces a file atomically, and
+  `write_back` flushes a large file incrementally.
 * `histogram` and `log_fields` support metrics and structured logs.
 * `fast_paths` is the switch that disables the fast paths.
 """

@@ -8,7 +8,7 @@ import os
 import re
 import ssl
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from os import PathLike
 from pathlib import Path
 
@@ -97,17 +97,11 @@ def _error(text: str) -> ssl.SSLError:
 @contextmanager
 def _file_of(content: bytes) -> Iterator[str]:
     """Yield the path of a private temporary file, in memory if the system supports that."""
-    descriptor = memory_file("certificate")
-    if descriptor is None:
-        from tempfile import NamedTemporaryFile  # noqa: PLC0415  # rarely needed
+    with ExitStack() as stack:
+        path = stack.enter_context(memory_file("certificate"))
+        if path is None:
+            from tempfile import TemporaryDirectory  # noqa: PLC0415  # rarely needed
 
-        with NamedTemporaryFile() as file:
-            file.write(content)
-            file.flush()
-            yield file.name
-        return
-    try:
-        os.write(descriptor, content)
-        yield f"/proc/self/fd/{descriptor}"
-    finally:
-        os.close(descriptor)
+            path = str(Path(stack.enter_context(TemporaryDirectory()), "pair.pem"))
+        Path(path).write_bytes(content)  # and closed, or Windows would not open it again
+        yield path

@@ -1,10 +1,7 @@
 """Flushes a large file in small steps, so that fsyncs of other files wait for one step at most."""
 
-import ctypes
 import mmap
 import os
-import sys
-from functools import cache
 from typing import Final
 
 from kvstore.base import system_calls
@@ -23,18 +20,9 @@ _DOUBLING_S: Final = 4.0
 Larger pieces delay the WAL and so throttle writers, which would otherwise leave more dirty pages
 for each successive sync.
 """
-_WRITE_AND_WAIT: Final = 1 | 2 | 4
-"""SYNC_FILE_RANGE_WAIT_BEFORE, _WRITE and _WAIT_AFTER."""
 _SYNCED_BYTES: Final = 16 * MIB
 _SYNCS_MAX: Final = 100
 """Each sync flushes the drive's cache, however little was written."""
-_MS_SYNC: Final = 4
-
-
-@cache
-def c_library() -> ctypes.CDLL:
-    """Return the C library. Cached, because each load creates classes that only the GC frees."""
-    return ctypes.CDLL(None, use_errno=True)
 
 
 def write_back(descriptor: int, size: int, *, start: int = 0) -> None:
@@ -46,8 +34,6 @@ def write_back(descriptor: int, size: int, *, start: int = 0) -> None:
     Raises:
         OSError: the disk failed.
     """
-    if sys.platform != "linux":
-        return
     _write_pieces(descriptor, start, size, _step(size - start, _PIECE_BYTES, _PIECES_MAX))
 
 
@@ -61,22 +47,18 @@ def sync_in_steps(descriptor: int, size: int, clock: Clock) -> None:
     Raises:
         OSError: the disk failed.
     """
-    if sys.platform != "linux":
-        system_calls.sync_data(descriptor)
-        return
-    call = c_library().msync
-    call.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
     size = min(size, os.fstat(descriptor).st_size)
     began = clock.monotonic()
-    # `msync` can sync part of a file, but needs an address; `mmap.flush` would hold the GIL.
-    with mmap.mmap(descriptor, size) as pages:
-        address = ctypes.addressof(ctypes.c_char.from_buffer(pages))
-        step = _step(size, _SYNCED_BYTES, _SYNCS_MAX)
-        for start in range(0, size, step):
-            end = min(start + step, size)
-            _write_pieces(descriptor, start, end, piece_bytes(size, clock.monotonic() - began))
-            if call(address + start, end - start, _MS_SYNC):
-                _raise_last_error()
+    step = _step(size, _SYNCED_BYTES, _SYNCS_MAX)
+    for start in range(0, size, step):
+        end = min(start + step, size)
+        piece = piece_bytes(size, clock.monotonic() - began)
+        if not (
+            _write_pieces(descriptor, start, end, piece)
+            and system_calls.sync_range(descriptor, start, end - start)
+        ):
+            system_calls.sync_data(descriptor)
+            return
 
 
 def piece_bytes(size: int, taken_s: float) -> int:
@@ -85,19 +67,13 @@ def piece_bytes(size: int, taken_s: float) -> int:
     return min(size, piece << int(taken_s / _DOUBLING_S))
 
 
-def _write_pieces(descriptor: int, start: int, end: int, piece: int) -> None:
-    call = c_library().sync_file_range
-    call.argtypes = [ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint]
-    for offset in range(start, end, piece):
-        if call(descriptor, offset, min(piece, end - offset), _WRITE_AND_WAIT):
-            _raise_last_error()
+def _write_pieces(descriptor: int, start: int, end: int, piece: int) -> bool:
+    return all(
+        system_calls.write_range(descriptor, offset, min(piece, end - offset))
+        for offset in range(start, end, piece)
+    )
 
 
 def _step(size: int, least: int, steps_max: int) -> int:
     """Return a page-aligned step size of at least `least` that needs at most `steps_max` steps."""
     return max(least, -(-size // steps_max // mmap.PAGESIZE) * mmap.PAGESIZE)
-
-
-def _raise_last_error() -> None:
-    number = ctypes.get_errno()
-    raise OSError(number, os.strerror(number))

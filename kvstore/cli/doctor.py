@@ -2,26 +2,22 @@
 
 import asyncio
 import contextlib
-import ctypes
 import datetime
 import email.utils
 import errno
-import http.client
 import json
 import os
-import resource
 import shutil
 import ssl
 import tempfile
 import time
-import urllib.request
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 
 import click
 
-from kvstore.base import system_calls
+from kvstore.base import member_http, system_calls
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
 from kvstore.cli.doctor_peers import of_peer_ports
@@ -33,15 +29,12 @@ from kvstore.ctl.session import Session
 from kvstore.ctl.settings import settings_from
 from kvstore.local.ports import owner, taken_ports
 from kvstore.server.data_directory import unusable_because
-from kvstore.server.net.open_files import raise_limit
 from kvstore.server.tls.contexts import TlsFiles, TlsRules, own_certificate_problem
 
 _SYNCS = 200
 _WRITE_BYTES = 4096
 _LOOP_S = 1.0
 _LOOP_STEP_S = 0.005
-_TIME_ERROR = 5
-"""The result of adjtimex(2) while the clock is not synchronized."""
 _MARKS = {Grade.OK: "ok  ", Grade.NOTE: "note", Grade.BAD: "BAD "}
 
 
@@ -118,12 +111,12 @@ def _lines(results: Sequence[Finding]) -> list[str]:
 def _of_machine(data_dir: Path | None, ports: Sequence[int]) -> list[Finding]:
     directory = data_dir or Path.cwd()
     taken = set(taken_ports(ports))
-    raise_limit()  # as a member does at startup
-    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    system_calls.raise_open_files_limit()  # as a member does at startup
+    limit = system_calls.open_files_limit()
     return [
         *_of_directory(directory),
         findings.loop(asyncio.run(_wake_delays())),
-        findings.clock(is_synchronized=_clock_is_synchronized()),
+        findings.clock(is_synchronized=system_calls.is_clock_synchronized()),
         findings.files(limit),
         *(findings.port(port, owner(port), is_free=port not in taken) for port in ports),
     ]
@@ -199,15 +192,6 @@ async def _wake_delays() -> list[float]:
         await asyncio.sleep(_LOOP_STEP_S)
         delays_s.append(time.perf_counter() - started - _LOOP_STEP_S)
     return delays_s
-
-
-def _clock_is_synchronized() -> bool | None:
-    """Return whether the kernel's clock is synchronized; None if that is unknown."""
-    library = ctypes.CDLL(None)
-    if not hasattr(library, "adjtimex"):
-        return None
-    state: int = library.adjtimex(ctypes.create_string_buffer(512))
-    return None if state < 0 else state != _TIME_ERROR
 
 
 # --- files and members
@@ -339,22 +323,18 @@ def _metrics(settings: Settings, endpoint: str) -> str:
     """Return the text of `/metrics`; empty if the endpoint does not serve it."""
     url = _url(settings, endpoint)
     context = settings.tls_context() if url.startswith("https") else None
-    with (
-        contextlib.suppress(OSError, ValueError, http.client.HTTPException),
-        urllib.request.urlopen(f"{url}/metrics", context=context, timeout=5) as response,  # noqa: S310 - the operator's own endpoint
-    ):
-        return str(response.read().decode())
+    with contextlib.suppress(OSError, ValueError):
+        return member_http.get(f"{url}/metrics", context=context, timeout_s=5).text
     return ""
 
 
 def _clock_ahead_s(settings: Settings, endpoint: str) -> float | None:
     url = _url(settings, endpoint)
     context = settings.tls_context() if url.startswith("https") else None
-    with contextlib.suppress(OSError, TypeError, ValueError, http.client.HTTPException):
+    with contextlib.suppress(OSError, TypeError, ValueError):
         sent_at = time.time()
-        with urllib.request.urlopen(f"{url}/version", context=context, timeout=5) as response:  # noqa: S310 - the operator's own endpoint
-            headers: Mapping[str, str] = response.headers
-            there = email.utils.parsedate_to_datetime(headers["Date"]).timestamp()
+        page = member_http.get(f"{url}/version", context=context, timeout_s=5)
+        there = email.utils.parsedate_to_datetime(page.headers["Date"]).timestamp()
         # The Date header is truncated to whole seconds, so it is 0.5 s behind on average.
         return round(there + 0.5 - (sent_at + time.time()) / 2, 1)
     return None

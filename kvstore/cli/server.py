@@ -26,13 +26,14 @@ from kvstore.base.errors import (
     StorageFull,
 )
 from kvstore.base.full_disk import is_full
+from kvstore.base.platforms import require_unix
+from kvstore.base.system_calls import raise_open_files_limit
 from kvstore.base.version import ETCD_VERSION
 from kvstore.server.config import parser
 from kvstore.server.config.log import LogConfig
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 from kvstore.server.data_directory import unusable_because
 from kvstore.server.logs import logging_to
-from kvstore.server.net.open_files import raise_limit
 from kvstore.server.net.sockets import reserved
 
 EXIT_FAILED = 1
@@ -67,6 +68,7 @@ logger = logging.getLogger(__name__)
 
 def main() -> None:
     """Run the console script. While the disk is full, it retries instead of exiting."""
+    require_unix("kvstored", SystemExit)
     gc.set_threshold(_GC_THRESHOLD)
     code = kvstored(sys.argv[1:], os.environ)
     if code == EXIT_DISK_FULL:
@@ -129,7 +131,7 @@ def _serve(config: ServerConfig) -> int:
     logger.info("starting a member", extra={"config": config.shown()})
     for note in config.notes:
         logger.warning("setting without effect", extra={"note": note})
-    raise_limit()
+    raise_open_files_limit()
     try:
         if why := unusable_because(config.data_dir, config.wal_directory):
             return _failed(ForeignDataDirectory(why))

@@ -7,6 +7,7 @@ messages without yielding to the loop, which saves a task switch per message.
 import asyncio
 from typing import cast
 
+from kvstore.base import system_calls
 from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import CANCELED, CLOSED, AttemptFailed, connect_failure
@@ -116,6 +117,7 @@ class AsyncChannel:
         loop = asyncio.get_running_loop()
         tls = self._tls.context() if self._tls else None
         if (path := self._endpoint.path) is not None:
+            system_calls.unix_family()  # or asyncio would raise a bare NotImplementedError
             await loop.create_unix_connection(
                 lambda: connection, path, ssl=tls, server_hostname=self._server_name
             )

@@ -1,7 +1,6 @@
 """The asyncio client's connections: one channel per endpoint, and the probes of their health."""
 
 import contextlib
-import os
 import weakref
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
@@ -9,6 +8,7 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
+from kvstore.base import system_calls
 from kvstore.base.clock import Clock
 from kvstore.base.errors import Code, RpcError
 from kvstore.client import calls
@@ -285,4 +285,4 @@ def _restart_all_in_child() -> None:
         connection.restart_in_child()
 
 
-os.register_at_fork(after_in_child=_restart_all_in_child)
+system_calls.after_fork(_restart_all_in_child)

@@ -32,11 +32,12 @@ def ready_sockets(
 ) -> list[socket.socket]:
     """Wait until any of `readers` has data, or `writer`, which is one of them, has room."""
     timeout_s = min(timeout_s, _POLL_S_MAX)
-    if not hasattr(select, "poll"):  # eventlet removes it, and its `select` takes any descriptor
-        readable, writable, _ = select.select(readers, [writer] if writer else [], [], timeout_s)
-        return readable + writable
-    poll = select.poll()  # unlike epoll, it shares no state with a forked child
-    for reader in readers:
-        poll.register(reader, select.POLLIN | (select.POLLOUT if reader is writer else 0))
-    ready = dict(poll.poll(timeout_s * 1000))
-    return [reader for reader in readers if reader.fileno() in ready]
+    if sys.platform != "win32" and hasattr(select, "poll"):  # eventlet removes it
+        poll = select.poll()  # unlike epoll, it shares no state with a forked child
+        for reader in readers:
+            poll.register(reader, select.POLLIN | (select.POLLOUT if reader is writer else 0))
+        ready = dict(poll.poll(timeout_s * 1000))
+        return [reader for reader in readers if reader.fileno() in ready]
+    # The `select` of Windows and that of eventlet take any descriptor.
+    readable, writable, _ = select.select(readers, [writer] if writer else [], [], timeout_s)
+    return readable + writable

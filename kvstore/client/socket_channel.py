@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from kvstore.base import system_calls
 from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.channel_interface import Channel, Stream, notify
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
@@ -146,7 +147,7 @@ class _Dialer:
         """Return a connected, non-blocking socket, or raise OSError."""
         with contextlib.ExitStack() as on_failure:
             if self._endpoint.path is not None:
-                opened = on_failure.enter_context(socket.socket(socket.AF_UNIX))
+                opened = on_failure.enter_context(socket.socket(system_calls.unix_family()))
                 opened.settimeout(self._timeout_s)
                 opened.connect(self._endpoint.path)
             else:

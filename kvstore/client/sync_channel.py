@@ -7,9 +7,9 @@ under gevent or eventlet, for TLS without verification, for very many calls at o
 that end sooner than grpcio is imported.
 """
 
-import os
 import sys
 
+from kvstore.base import system_calls
 from kvstore.client.channel_interface import Channel, Stream
 from kvstore.client.endpoints import Endpoint, Timing, Tls
 from kvstore.client.greenlets import are_threads_green
@@ -26,7 +26,7 @@ def _after_fork() -> None:
     _Process.has_inherited_grpcio = "grpc" in sys.modules
 
 
-os.register_at_fork(after_in_child=_after_fork)
+system_calls.after_fork(_after_fork)
 
 
 def open_channel(endpoint: Endpoint, tls: Tls, timing: Timing, *, use_grpcio: bool) -> Channel:

@@ -2,7 +2,6 @@
 """The blocking client's connections: one channel per endpoint, and the probes of their health."""
 
 import contextlib
-import os
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -10,6 +9,7 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
+from kvstore.base import system_calls
 from kvstore.base.clock import Clock
 from kvstore.base.errors import Code, RpcError
 from kvstore.client import calls
@@ -286,4 +286,4 @@ def _restart_all_in_child() -> None:
         connection.restart_in_child()
 
 
-os.register_at_fork(after_in_child=_restart_all_in_child)
+system_calls.after_fork(_restart_all_in_child)

@@ -45,17 +45,12 @@ def metrics_of(
     Raises:
         OSError: the endpoint is unreachable or does not serve metrics.
     """
-    import http.client  # slow to load
-    import urllib.request
+    from kvstore.base import member_http  # slow to load
 
     scheme = "https" if settings.is_tls else "http"
     url = endpoint if "://" in endpoint else f"{scheme}://{endpoint}"
     context = settings.tls_context() if url.startswith("https") else None
-    try:
-        with urllib.request.urlopen(f"{url}/metrics", timeout=timeout_s, context=context) as page:  # noqa: S310 - a member's own address
-            text = page.read().decode()
-    except http.client.HTTPException as error:  # as from a port that serves only gRPC
-        raise OSError(f"no valid HTTP response from {url}: {error!r}") from error
+    text = member_http.get(f"{url}/metrics", timeout_s=timeout_s, context=context).text
     return {name: float(value) for name, value in _METRIC.findall(text)}
 
 

@@ -1,7 +1,6 @@
 """One process's use of a member: holds the shared lock, and keeps in touch with the supervisor."""
 
 import atexit
-import fcntl
 import json
 import logging
 import os
@@ -13,10 +12,10 @@ from datetime import datetime
 from typing import TYPE_CHECKING, cast
 
 from kvstore.base.full_disk import is_full
+from kvstore.base.system_calls import try_lock, unlock
 from kvstore.embed import errors
 from kvstore.embed import runtime_directory as files
 from kvstore.embed.options import Options
-from kvstore.embed.runtime_directory import try_lock
 from kvstore.embed.spawning import start_supervisor
 
 if TYPE_CHECKING:
@@ -95,7 +94,7 @@ class Attachment:
         self._lock.append(self._directory.open_lock(files.USERS_LOCK))
         waiting = "the previous member of this directory to stop"
         while not self._closing.is_set():
-            report = self._poll("open") if try_lock(self._lock[0], fcntl.LOCK_SH) else None
+            report = self._poll("open") if try_lock(self._lock[0], is_shared=True) else None
             if report is not None:
                 self._check(report)
                 if report["is_ready"]:
@@ -171,9 +170,9 @@ class Attachment:
     def _is_supervised(self) -> bool:
         lock = self._directory.open_lock(files.SUPERVISOR_LOCK)
         try:
-            return not try_lock(lock, fcntl.LOCK_EX)
+            return not try_lock(lock)
         finally:
-            fcntl.flock(lock, fcntl.LOCK_UN)  # closing is not enough if another thread has forked
+            unlock(lock)  # closing is not enough if another thread has forked
             os.close(lock)
 
     def _check_directory(self) -> None:

@@ -1,12 +1,12 @@
 """`Node` and `AsyncNode`: a member that runs while the application does, and a client for it."""
 
-import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Generic, Self, TypedDict, TypeVar
 
+from kvstore.base.platforms import require_unix
 from kvstore.embed import runtime_directory as files
 from kvstore.embed.attachment import Attachment
-from kvstore.embed.errors import NodeClosed
+from kvstore.embed.errors import NodeClosed, StartFailed
 from kvstore.embed.options import Certificates, Options, StrPath, checked_seconds
 
 if TYPE_CHECKING:
@@ -44,6 +44,7 @@ class _BaseNode(Generic[AnyClient]):
         password: str = "",
         timing: "Timing | None" = None,
     ) -> None:
+        require_unix("an embedded node", StartFailed)
         self._options = Options.of(
             directory,
             address=address,
@@ -91,17 +92,12 @@ class _BaseNode(Generic[AnyClient]):
     @property
     def endpoint(self) -> str:
         """The URL of the member's Unix socket, for other clients and tools of the same user."""
-        path = self._options.directory.socket_path(files.CLIENT_SOCKET, process=os.getpid())
-        return f"unix://{path}"
+        return f"unix://{self._options.directory.socket_path(files.CLIENT_SOCKET)}"
 
     @property
     def pid(self) -> int | None:
         """The member's process ID as of the last second; None while it does not run."""
         return self._attachment.pid
-
-    def _own_endpoint(self) -> str:
-        """Return the endpoint in a form that stays valid in forked processes."""
-        return f"unix://{self._options.directory.socket_path(files.CLIENT_SOCKET)}"
 
 
 class Node(_BaseNode["Client"]):
@@ -144,7 +140,7 @@ class Node(_BaseNode["Client"]):
             from kvstore.client import Client
 
             # grpcio is slow to import, and does not survive a fork.
-            self._client = Client(self._own_endpoint(), use_grpcio=False, **self._client_options)
+            self._client = Client(self.endpoint, use_grpcio=False, **self._client_options)
         except BaseException:
             self._attachment.close()
             raise
@@ -202,7 +198,7 @@ class AsyncNode(_BaseNode["AsyncClient"]):
         opened = asyncio.get_running_loop().run_in_executor(None, self._open, attachment)
         try:
             kind = await asyncio.shield(opened)
-            self._client = kind(self._own_endpoint(), **self._client_options)
+            self._client = kind(self.endpoint, **self._client_options)
         except BaseException:
             attachment.abort()
             await asyncio.gather(opened, return_exceptions=True)

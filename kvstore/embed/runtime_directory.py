@@ -12,10 +12,11 @@ The kernel releases a lock when its last holder ends, however it ends, and a for
 its parent's locks too. So no list of processes is needed.
 """
 
-import fcntl
 import os
-import re
+from contextlib import suppress
 from pathlib import Path
+
+from kvstore.base import socket_paths
 
 NAME = "embed"
 USERS_LOCK = "users.lock"
@@ -23,13 +24,6 @@ SUPERVISOR_LOCK = "supervisor.lock"
 SUPERVISOR_SOCKET = "supervisor.sock"
 CLIENT_SOCKET = "client.sock"
 PEER_SOCKET = "peer.sock"
-MEMBER_DESCRIPTOR = 3
-"""The descriptor under which the supervisor and the member have this directory open."""
-_PLAIN_PATH = re.compile(r"[\w./@+-]{1,87}", re.ASCII)
-"""Needs no quoting in a list of URLs, and leaves room for a name in the 104 bytes of an address."""
-
-_descriptors: dict[tuple[int, int], int] = {}
-"""By device and inode. Never closed: a client that reconnects must not reach another directory."""
 
 
 class RuntimeDirectory:
@@ -38,8 +32,8 @@ class RuntimeDirectory:
     def __init__(self, data: Path) -> None:
         self.data = data
         self.path = data / NAME
-        self.is_plain = _PLAIN_PATH.fullmatch(str(self.path)) is not None
-        """Whether the path can be part of a socket's address. If not, /proc provides an alias."""
+        self.is_plain = socket_paths.is_plain(self.path)
+        """Whether the path can be part of a socket's address. If not, a link is its alias."""
 
     def create(self) -> None:
         """Create both directories if needed, and close this one to other users."""
@@ -52,26 +46,28 @@ class RuntimeDirectory:
         """Return a new descriptor of a lock file."""
         return os.open(self.path / name, os.O_RDWR | os.O_CREAT, 0o600)
 
-    def socket_path(self, name: str, *, process: int | str = "self") -> str:
-        """Return a socket's address. An alias is valid only while `process`, this one, runs."""
-        if self.is_plain:
-            return str(self.path / name)
-        status = self.path.stat()
-        key = (status.st_dev, status.st_ino)
-        if key not in _descriptors:
-            _descriptors.setdefault(key, os.open(self.path, os.O_RDONLY | os.O_DIRECTORY))
-        return f"/proc/{process}/fd/{_descriptors[key]}/{name}"
+    def socket_path(self, name: str) -> str:
+        """Return a socket's address, which is valid now."""
+        self.link()
+        return self.member_socket_path(name)
 
     def member_socket_path(self, name: str) -> str:
-        """Return a socket's address in the supervisor and the member."""
-        folder = self.path if self.is_plain else f"/proc/self/fd/{MEMBER_DESCRIPTOR}"
-        return f"{folder}/{name}"
+        """Return a socket's address, which is valid after `link`."""
+        return str((self.path if self.is_plain else self._alias()) / name)
 
+    def link(self) -> None:
+        """Create the alias if one is needed, or again after a cleanup of temporary files."""
+        if not self.is_plain:
+            with suppress(FileExistsError):
+                self._alias().symlink_to(self.path)
 
-def try_lock(descriptor: int, kind: int) -> bool:
-    """Take a lock of the kind `LOCK_SH` or `LOCK_EX` without waiting; return whether it worked."""
-    try:
-        fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
+    def unlink(self) -> None:
+        """Remove the alias, unless a supervisor uses it."""
+        if not self.is_plain and not (self.path / SUPERVISOR_SOCKET).exists():
+            self._alias().unlink(missing_ok=True)
+
+    def _alias(self) -> Path:
+        import hashlib  # loads OpenSSL, for which the supervisor has no other use
+
+        digest = hashlib.sha256(os.fsencode(self.path)).hexdigest()
+        return socket_paths.short_directory() / digest[: socket_paths.NAME_LENGTH_MAX]

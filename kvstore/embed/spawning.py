@@ -6,7 +6,6 @@ leaves a thread's blocked signals blocked in the child. The module `posix` is ne
 
 import json
 import os
-import posix
 import signal
 import socket
 import sys
@@ -17,12 +16,15 @@ from typing import TYPE_CHECKING
 
 from kvstore.embed.errors import StartFailed
 
+if sys.platform != "win32":  # where a node refuses to start
+    import posix
+
 if TYPE_CHECKING:
     from kvstore.embed.supervisor import Launch
 
 _START_TIMEOUT_S = 60.0
 _REAP_INTERVAL_S = 0.005
-_RESET_SIGNALS = (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+_RESET_SIGNALS = ("SIGCHLD", "SIGTERM", "SIGINT", "SIGHUP")
 """An ignored signal would stay ignored."""
 
 
@@ -47,7 +49,7 @@ def start_supervisor(launch: "Launch") -> None:
                 file_actions=[(os.POSIX_SPAWN_DUP2, theirs.fileno(), fd) for fd in range(3)],
                 setpgroup=0,
                 setsigmask=(),
-                setsigdef=_RESET_SIGNALS,
+                setsigdef=[signal.Signals[name] for name in _RESET_SIGNALS],
             )
         try:
             output = _exchange(ours, launch)

@@ -7,7 +7,6 @@ on answers each connection with one `Report`. It imports little, because its mem
 toward that of every application.
 """
 
-import fcntl
 import json
 import os
 import signal
@@ -22,12 +21,14 @@ from pathlib import Path
 from typing import Literal, TypedDict
 
 from kvstore.base.atomic_file import write_atomically
+from kvstore.base.system_calls import try_lock
 from kvstore.embed import runtime_directory as files
-from kvstore.embed.runtime_directory import RuntimeDirectory, try_lock
+from kvstore.embed.runtime_directory import RuntimeDirectory
 from kvstore.embed.status import Record, Status, ending
-from kvstore.local.launch import MEMBER_COMMAND, STOP_TIMEOUT_S, start_member
+from kvstore.local.launch import STOP_TIMEOUT_S, start_member
 from kvstore.local.supervision import SupervisedProcess, stop_processes
 
+_MEMBER_COMMAND = (sys.executable, "-P", "-m", "kvstore.cli.supervised_server")
 _TICK_S = 0.2
 _REQUEST_TIMEOUT_S = 1.0
 _REQUEST_BYTES_MAX = 1024
@@ -82,6 +83,7 @@ class Supervisor:
     def __init__(self, launch: Launch, directory: RuntimeDirectory, lock: int) -> None:
         self._launch = launch
         self._directory = directory
+        self._opened = os.open(directory.path, os.O_RDONLY | os.O_DIRECTORY)
         self._lock = lock
         self._users = directory.open_lock(files.USERS_LOCK)
         self._status = Status()
@@ -97,7 +99,7 @@ class Supervisor:
             write_atomically(directory.path / name, content.encode(), is_secret=True)
         (directory.path / files.SUPERVISOR_SOCKET).unlink(missing_ok=True)
         self._listener = socket.socket(socket.AF_UNIX)
-        self._listener.bind(directory.member_socket_path(files.SUPERVISOR_SOCKET))
+        self._listener.bind(directory.socket_path(files.SUPERVISOR_SOCKET))
         self._listener.listen()
         self._member = SupervisedProcess(self._start)
 
@@ -128,22 +130,22 @@ class Supervisor:
     def _is_unused(self) -> bool:
         """Whether to stop. The lock then keeps new users waiting until this process has ended."""
         is_deleted = os.fstat(self._users).st_nlink == 0
-        return is_deleted or try_lock(self._users, fcntl.LOCK_EX)
+        return is_deleted or try_lock(self._users)
 
     # --- the member
 
     def _start(self) -> subprocess.Popen[bytes]:
+        self._directory.link()
         if self._lifeline is not None:
             os.close(self._lifeline)
         stdin, self._lifeline = os.pipe()
         try:
             process = start_member(
-                [*MEMBER_COMMAND, *self._launch["flags"]],
+                [*_MEMBER_COMMAND, *self._launch["flags"]],
                 output=subprocess.PIPE,
                 stdin=stdin,
-                pass_fds=(files.MEMBER_DESCRIPTOR, self._lock),
+                pass_fds=(self._lock,),
             )
-            _terminate_on_hangup(stdin, process.pid)
         finally:
             os.close(stdin)
         self._status = Status()
@@ -188,7 +190,8 @@ class Supervisor:
         for name in (*self._launch["files"], *sockets):
             # By descriptor, because the path may lead to a new directory by now.
             with suppress(FileNotFoundError):
-                os.unlink(name, dir_fd=files.MEMBER_DESCRIPTOR)
+                os.unlink(name, dir_fd=self._opened)
+        self._directory.unlink()
 
     def _keep(self, record: Record) -> None:
         while len(self._records) >= _RECORDS_MAX:
@@ -252,17 +255,9 @@ class Supervisor:
         return taken
 
 
-def _terminate_on_hangup(pipe: int, pid: int) -> None:
-    """Have the kernel signal `pid` when the pipe's writer, this process, ends or is killed."""
-    fcntl.fcntl(pipe, fcntl.F_SETOWN, pid)
-    if (set_signal := getattr(fcntl, "F_SETSIG", None)) is not None:  # only on Linux
-        fcntl.fcntl(pipe, set_signal, signal.SIGTERM)
-    fcntl.fcntl(pipe, fcntl.F_SETFL, os.O_ASYNC)
-
-
 def _detach() -> None:
     """Keep nothing of the application: its sockets, its terminal, its place as a parent."""
-    os.closerange(files.MEMBER_DESCRIPTOR, os.sysconf("SC_OPEN_MAX"))
+    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
     if os.fork():
         os._exit(0)  # so the application has no child to reap later, whenever this one ends
     os.setsid()
@@ -275,10 +270,8 @@ def _detach() -> None:
 def _prepare(launch: Launch) -> Supervisor | None:
     """Return the supervisor, with its member started; None if the directory already has one."""
     directory = RuntimeDirectory(Path(launch["directory"]))
-    descriptor = os.open(directory.path, os.O_RDONLY | os.O_DIRECTORY)
-    assert descriptor == files.MEMBER_DESCRIPTOR
     lock = directory.open_lock(files.SUPERVISOR_LOCK)
-    if not try_lock(lock, fcntl.LOCK_EX):
+    if not try_lock(lock):
         return None
     with suppress(FileNotFoundError):  # a deployment may have replaced it since
         os.chdir(launch["working_directory"])

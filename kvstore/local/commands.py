@@ -20,6 +20,7 @@ from kvstore.local.members import (
     PROFILE_FILE,
     STATE_FILE,
     is_healthy,
+    members_in_use,
     read_state,
     running_members,
     up_lock,
@@ -226,6 +227,11 @@ def stop(directory: Path) -> None:
     stop_pids(running_members(state).values(), timeout_s=STOP_TIMEOUT_S)
     place = _place(directory, state)
     names = [*map(companion.short, companions), *pids, *companion.stop_leftovers(place)]
+    if others := [name for name in members_in_use(state) if name not in pids]:
+        raise click.ClickException(
+            f"the data of {', '.join(others)} is locked by a process that was not started from "
+            f"{directory}: find it with `lsof +D`, and stop it"
+        )
     click.echo(f"stopped: {', '.join(names)}" if names or launcher_pid else "nothing is running")
 
 
@@ -307,10 +313,9 @@ def _place(directory: Path, state: LocalState) -> companion.Place:
 def rm(directory: Path, *, yes: bool) -> None:
     """Delete a stopped cluster and all its data."""
     state = _existing(directory)
-    running = running_members(state)
-    if running:
-        stop_it = local_command("stop", "--dir", directory)
-        raise click.ClickException(f"still running: {', '.join(running)}; run `{stop_it}` first")
+    # Held to the end, so that no `up` starts or restarts a member meanwhile.
+    is_alone = click.get_current_context().with_resource(up_lock(directory))
+    _require_stopped(state, is_alone=is_alone)
     plans = state.topology.members
     if not yes:
         removed = [f"the data and logs of {', '.join(plan.name for plan in plans)}"]
@@ -319,6 +324,7 @@ def rm(directory: Path, *, yes: bool) -> None:
             removed.append(_ADD_ON_FILES.get(add_on, f"the files of {add_on}"))
         click.echo("This removes " + ",\nand ".join(removed))
         click.confirm(f"in {directory}. Continue?", abort=True)
+        _require_stopped(state, is_alone=is_alone)
     companion.clean_up(_place(directory, state))
     for plan in plans:
         for data in (plan.data_dir, *old_data_dirs(plan)):
@@ -334,6 +340,12 @@ def rm(directory: Path, *, yes: bool) -> None:
     if not any(directory.iterdir()):  # keep the user's own files
         directory.rmdir()
     click.echo(f"removed: {directory}")
+
+
+def _require_stopped(state: LocalState, *, is_alone: bool) -> None:
+    if running := members_in_use(state) or ([] if is_alone else ["the launcher"]):
+        stop_it = local_command("stop", "--dir", state.topology.directory)
+        raise click.ClickException(f"still running: {', '.join(running)}; run `{stop_it}` first")
 
 
 def _origins(text: str) -> tuple[str, ...]:
@@ -429,13 +441,13 @@ def _existing(directory: Path) -> LocalState:
 
 
 def _members(state: LocalState) -> list[MemberStatus]:
-    running = running_members(state)
+    running, in_use = running_members(state), members_in_use(state)
     return [
         MemberStatus(
             plan,
             running.get(plan.name, 0),
             "stopped"
-            if plan.name not in running
+            if plan.name not in in_use
             else "healthy"
             if is_healthy(plan)
             else "not answering",

@@ -277,4 +277,4 @@ def _remember(directory: Path, pids: dict[str, int]) -> None:
 
 def _is_of(directory: Path, pid: int) -> bool:
     """Whether the process is running and has the cluster's directory in its command line."""
-    return any(str(directory) in word for word in command_line(pid))
+    return str(directory) in command_line(pid)

@@ -1,7 +1,5 @@
 """Starts, monitors and stops the member processes of a local cluster."""
 
-import fcntl
-import http.client
 import json
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -9,14 +7,17 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
+from kvstore.backend import directory_lock
+from kvstore.base import member_http
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.certificate_files import load_key_pair_files
+from kvstore.base.system_calls import try_lock
 from kvstore.base.trust import client_context
 from kvstore.local.launch import MEMBER_COMMAND, STOP_TIMEOUT_S, start_member
 from kvstore.local.removal import Membership, move_aside, query_membership
 from kvstore.local.supervision import SupervisedProcess, command_line, stop_processes
 from kvstore.local.tls_directory import TlsDirectory
-from kvstore.local.topology import HOST, LocalState, MemberPlan, Topology
+from kvstore.local.topology import LocalState, MemberPlan, Topology
 
 STATE_FILE = "cluster.json"
 PROFILE_FILE = "profile.json"
@@ -136,25 +137,16 @@ class LocalCluster:
 
 def is_healthy(member: MemberPlan) -> bool:
     """Whether the member's `GET /health` succeeds."""
-    connection = _connection(member)
+    context = None
+    if member.tls_directory is not None:
+        files = TlsDirectory(member.tls_directory).client()
+        context = client_context(file=files["cacert"])
+        load_key_pair_files(context, files["cert"], files["key"])
     try:
-        connection.request("GET", "/health")
-        return connection.getresponse().status == http.client.OK
-    except (OSError, http.client.HTTPException):
+        member_http.get(f"{member.client_url}/health", timeout_s=HEALTH_TIMEOUT_S, context=context)
+    except OSError:
         return False
-    finally:
-        connection.close()
-
-
-def _connection(member: MemberPlan) -> http.client.HTTPConnection:
-    if member.tls_directory is None:
-        return http.client.HTTPConnection(HOST, member.client_port, timeout=HEALTH_TIMEOUT_S)
-    files = TlsDirectory(member.tls_directory).client()
-    context = client_context(file=files["cacert"])
-    load_key_pair_files(context, files["cert"], files["key"])
-    return http.client.HTTPSConnection(
-        HOST, member.client_port, timeout=HEALTH_TIMEOUT_S, context=context
-    )
+    return True
 
 
 def write_profile(topology: Topology) -> Path:
@@ -193,8 +185,23 @@ def running_members(state: LocalState) -> dict[str, int]:
         member.name: pid
         for member in state.topology.members
         if (pid := state.member_pids.get(member.name)) is not None
-        and f"--data-dir={member.data_dir}" in command_line(pid)
+        and f" --data-dir={member.data_dir} " in command_line(pid)
     }
+
+
+def members_in_use(state: LocalState) -> list[str]:
+    """Return the members that run, also if they were started by hand or under another path."""
+    started = running_members(state)  # asked first: trying the lock could fail a member's start
+    plans = state.topology.members
+    return [plan.name for plan in plans if plan.name in started or _is_locked(plan)]
+
+
+def _is_locked(member: MemberPlan) -> bool:
+    try:
+        with (member.data_dir / "member" / directory_lock.LOCK_FILE).open("rb") as file:
+            return not try_lock(file.fileno(), is_shared=True)
+    except (FileNotFoundError, NotADirectoryError):
+        return False
 
 
 @contextmanager
@@ -205,9 +212,4 @@ def up_lock(directory: Path) -> Iterator[bool]:
     """
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / LOCK_FILE).open("a") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            yield False
-        else:
-            yield True
+        yield try_lock(file.fileno())

@@ -114,14 +114,19 @@ def read_list(file: Path) -> list[ProcessInfo]:
     ]
 
 
-def command_line(pid: int) -> list[str]:
-    """Return a process's argv; empty if it has exited."""
-    if _PROC.joinpath("self").exists():
-        return [word.decode(errors="replace") for word in _argv(_PROC / str(pid))]
-    listed = subprocess.run(
-        ["ps", "-o", "command=", "-p", str(pid)], check=False, capture_output=True, text=True
-    )
-    return listed.stdout.split()
+def command_line(pid: int) -> str:
+    """Return a process's arguments with a space around each; empty if it has exited.
+
+    They are no list, because `ps` does not show which spaces are part of an argument.
+    """
+    if _PROC.joinpath("self").exists():  # a container may have no `ps`
+        line = b" ".join(_argv(_PROC / str(pid)))
+    else:
+        query = ["/bin/ps", "-ww", "-o", "stat=", "-o", "command=", "-p", str(pid)]
+        listed = subprocess.run(query, check=False, capture_output=True).stdout
+        state, _, line = listed.strip().partition(b" ")
+        line = b"" if state.startswith(b"Z") else line.lstrip()
+    return f" {os.fsdecode(line)} " if line else ""
 
 
 def _argv(process: Path) -> list[bytes]:

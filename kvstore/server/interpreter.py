@@ -3,8 +3,8 @@
 import gc
 import sys
 
+from kvstore.base import system_calls
 from kvstore.base.limits import MIB
-from kvstore.base.write_back import c_library
 
 _SWITCH_INTERVAL_S = 0.0001
 """The GIL switch interval: how long a busy event loop may delay the WAL thread."""
@@ -37,9 +37,7 @@ def give_back_memory() -> None:
     By itself glibc shrinks only the top of its heap, so a member would stay as large as its
     recovery or its largest burst of writes made it.
     """
-    trim = getattr(c_library(), "malloc_trim", None)
-    if trim is not None:  # glibc only
-        trim(0)
+    system_calls.trim_heap()
 
 
 def _keep_freed_memory() -> None:
@@ -48,7 +46,5 @@ def _keep_freed_memory() -> None:
     By default it unmaps the buffer of a large range response as soon as that is sent, and the
     kernel has to zero new pages for the next one.
     """
-    set_option = getattr(c_library(), "mallopt", None)
-    if set_option is not None:  # glibc only
-        set_option(_M_TRIM_THRESHOLD, _FREE_BYTES_KEPT)
-        set_option(_M_MMAP_THRESHOLD, _HEAP_BYTES_MAX)
+    system_calls.tune_allocator(_M_TRIM_THRESHOLD, _FREE_BYTES_KEPT)
+    system_calls.tune_allocator(_M_MMAP_THRESHOLD, _HEAP_BYTES_MAX)

@@ -4,6 +4,7 @@ import contextlib
 import math
 import os
 import signal
+import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -110,7 +111,11 @@ def interruptible() -> Iterator[None]:
     """Let `interrupt` end a system call of this thread, which is possible for the main one only."""
     with contextlib.ExitStack() as undo:
         is_main = threading.current_thread() is threading.main_thread()
-        if is_main and signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
+        if (
+            sys.platform != "win32"
+            and is_main
+            and signal.getsignal(signal.SIGURG) == signal.SIG_DFL
+        ):
             undo.callback(signal.signal, signal.SIGURG, signal.SIG_DFL)
             signal.signal(signal.SIGURG, lambda *_: None)
         yield

@@ -7,8 +7,8 @@
         cluster.partition(cluster.leader())
         cluster.heal()
 
-Servers are started as subprocesses, so they can be kvstore or a real etcd. The client and the
-checker are imported lazily, to keep startup fast. No fault needs privileges: proxies partition the
+Servers are started as subprocesses, so they can be kvstore or a real etcd. Every pytest run loads
+this package, so it imports its names lazily. No fault needs privileges: proxies partition the
 network, small disks are mounted in user namespaces, and libfaketime skews clocks. If a machine does
 not support a fault, `FaultUnavailable` says why.
 
@@ -34,15 +34,14 @@ a machine share a port or a directory.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from kvstore.testing.cluster import QUICK_ELECTIONS, Cluster
-from kvstore.testing.errors import FaultUnavailable, MemberDidNotStart
-from kvstore.testing.member import Member
-from kvstore.testing.program import KVSTORED, Program, etcd
-from kvstore.testing.waiting import wait_until, wait_until_async
-
 if TYPE_CHECKING:
+    from kvstore.testing.cluster import QUICK_ELECTIONS, Cluster
+    from kvstore.testing.errors import FaultUnavailable, MemberDidNotStart
+    from kvstore.testing.member import Member
+    from kvstore.testing.program import KVSTORED, Program, etcd
     from kvstore.testing.recorded_watch import RecordedWatch
     from kvstore.testing.recording import AsyncRecordingClient, RecordingClient, SharedRecorder
+    from kvstore.testing.waiting import wait_until, wait_until_async
 
 __all__ = [
     "KVSTORED",
@@ -62,6 +61,16 @@ __all__ = [
 ]
 
 _LAZY_IMPORTS = {
+    "Cluster": "cluster",
+    "QUICK_ELECTIONS": "cluster",
+    "FaultUnavailable": "errors",
+    "MemberDidNotStart": "errors",
+    "Member": "member",
+    "KVSTORED": "program",
+    "Program": "program",
+    "etcd": "program",
+    "wait_until": "waiting",
+    "wait_until_async": "waiting",
     "AsyncRecordingClient": "recording",
     "RecordedWatch": "recorded_watch",
     "RecordingClient": "recording",
@@ -70,9 +79,15 @@ _LAZY_IMPORTS = {
 
 
 def __getattr__(name: str) -> object:
-    """Import the recording classes when they are first used."""
+    """Import a name when it is first used."""
+    if name in _LAZY_IMPORTS.values():
+        return import_module(f"{__name__}.{name}")
     if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = import_module(f"{__name__}.{_LAZY_IMPORTS[name]}")
     attribute = globals()[name] = getattr(module, name)
     return attribute
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *__all__})

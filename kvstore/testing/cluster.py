@@ -9,6 +9,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
+from kvstore.base.platforms import require_unix
 from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.member import Member, MemberPlan
 from kvstore.testing.peer_network import Direction, PeerNetwork
@@ -67,6 +68,7 @@ class Cluster:
         Raises:
             FaultUnavailable: this machine does not support such disks or clocks.
         """
+        require_unix("a test cluster", MemberDidNotStart)
         if not 1 <= size <= MEMBERS_MAX:
             raise ValueError(f"a cluster has 1 to {MEMBERS_MAX} members, not {size}")
         if not 0 <= read_replicas <= MEMBERS_MAX:

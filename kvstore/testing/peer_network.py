@@ -1,8 +1,8 @@
 """The network between the members of a cluster, which can be partitioned without privileges.
 
 Peers reach each member through a TCP proxy in this process. The proxy identifies the connecting
-member by looking up the socket's owner in /proc, so each direction between two members can be
-blocked separately. As with TCP, blocked data is held back and delivered after healing.
+member (see `peer_identity`), so each direction between two members can be blocked separately.
+As with TCP, blocked data is held back and delivered after healing.
 """
 
 import asyncio
@@ -10,8 +10,11 @@ import contextlib
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
-from pathlib import Path
+from functools import partial
 from typing import Any
+
+from kvstore.testing import peer_identity
+from kvstore.testing.errors import FaultUnavailable
 
 _HOST = "127.0.0.1"
 _CHUNK = 64 * 1024
@@ -38,6 +41,10 @@ class PeerNetwork:
         self.ports: Mapping[str, int] = {
             name: listening.getsockname()[1] for name, listening in self._sockets.items()
         }
+        self._by_id: dict[int, str] = {}
+        """Learned from the hellos that are addressed to each member."""
+        self._sees_owners = peer_identity.shows_socket_owners()
+        self._has_anonymous_peers = False
         self._loop = asyncio.new_event_loop()
         self._relays: set[asyncio.Task[None]] = set()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
@@ -49,7 +56,13 @@ class PeerNetwork:
         self._do(self._listen())
 
     def cut(self, directions: Iterable[Direction]) -> None:
-        """Block these directions; no data passes after this returns."""
+        """Block these directions; no data passes after this returns.
+
+        Raises:
+            FaultUnavailable: the members' connections cannot be told apart.
+        """
+        if self._has_anonymous_peers:
+            raise FaultUnavailable("partitioning etcd needs /proc/net/tcp: run the test on Linux")
         self._do(self._set(directions, is_open=False))
 
     def heal(self, directions: Iterable[Direction] | None = None) -> None:
@@ -125,22 +138,34 @@ class PeerNetwork:
             relay.add_done_callback(lambda _: connection.close())
 
     async def _relay(self, connection: socket.socket, port: int, target: str) -> None:
-        source = self._source(port, target)
-        if source is None or source == target:
-            return
-        # Members that joined later are unknown here, and are never blocked.
-        there = self._open.get((source, target), self._never_cut)
-        back = self._open.get((target, source), self._never_cut)
-        await there.wait()
-        await back.wait()
         async with contextlib.AsyncExitStack() as ends:
             try:
                 near = await ends.enter_async_context(_connected(sock=connection))
+                first = await near[0].read(_CHUNK)
+            except OSError:
+                return
+            caller = peer_identity.introduction(first)
+            source = self._source(caller, port, target) if first else None
+            if source is None or source == target:
+                return
+            if not source and not self._sees_owners and first.startswith(b"GET /raft/"):
+                self._has_anonymous_peers = True
+
+            def gate(*, is_back: bool) -> asyncio.Event:
+                # An ID may become known later. Members without a proxy are never blocked.
+                name = source or self._by_id.get(caller.sender, "")
+                way = (target, name) if is_back else (name, target)
+                return self._open.get(way, self._never_cut)
+
+            there, back = partial(gate, is_back=False), partial(gate, is_back=True)
+            await there().wait()
+            await back().wait()
+            try:
                 far = await ends.enter_async_context(_connected(_HOST, self._targets[target]))
             except OSError:
                 return
             pumps = [
-                asyncio.ensure_future(_pump(near[0], far[1], there)),
+                asyncio.ensure_future(_pump(near[0], far[1], there, first)),
                 asyncio.ensure_future(_pump(far[0], near[1], back)),
             ]
             try:
@@ -150,47 +175,55 @@ class PeerNetwork:
                     pump.cancel()
                 await asyncio.gather(*pumps, return_exceptions=True)
 
-    def _source(self, port: int, target: str) -> str | None:
+    def _source(self, caller: peer_identity.Introduction, port: int, target: str) -> str | None:
         """Return the member that connects from `port`: "" if none does, None if it has left."""
-        inode = _socket_inode(port, self.ports[target])
+        if caller.receiver:
+            self._by_id[caller.receiver] = target
+        for name, proxy in self.ports.items():
+            has_url = f"http://{_HOST}:{proxy}" in caller.urls
+            if name != target and (has_url or self._by_id.get(caller.sender) == name):
+                return name
+        return self._owner(port, target) if self._sees_owners else ""
+
+    def _owner(self, port: int, target: str) -> str | None:
+        inode = peer_identity.socket_inode(port, self.ports[target])
         if inode is None:
             return None
-        wanted = f"socket:[{inode}]"
         for name in self._names:
             pid = self._pid_of(name)
-            if pid is not None and wanted in _descriptors(pid):
+            if pid is not None and peer_identity.has_socket(pid, inode):
                 return name
         return ""
 
 
 class ClientNetwork(PeerNetwork):
-    """Proxies between one client and the members.
-
-    They need no lookup in /proc, which is too slow for a client that reconnects in a loop.
-    """
+    """Proxies between one client and the members."""
 
     def __init__(self, client: str, members: Iterable[str]) -> None:
         """Listen for every member; all connections count as those of `client`."""
         super().__init__([client, *members], lambda _: None)
         self._client = client
 
-    def _source(self, port: int, target: str) -> str:
+    def _source(self, caller: peer_identity.Introduction, port: int, target: str) -> str:
         return self._client
 
 
 async def _pump(
-    source: asyncio.StreamReader, target: asyncio.StreamWriter, is_open: asyncio.Event
+    source: asyncio.StreamReader,
+    target: asyncio.StreamWriter,
+    gate: Callable[[], asyncio.Event],
+    first: bytes = b"",
 ) -> None:
     """Copy bytes in one direction while it is not blocked, until the source closes."""
     with contextlib.suppress(OSError):
         while True:
-            data = await source.read(_CHUNK)
-            await is_open.wait()
+            data, first = first or await source.read(_CHUNK), b""
+            await gate().wait()
             if not data:
                 return
             target.write(data)
             await target.drain()
-    await is_open.wait()  # a partition also holds back the connection's close
+    await gate().wait()  # a partition also holds back the connection's close
 
 
 @contextlib.asynccontextmanager
@@ -204,25 +237,3 @@ async def _connected(*address: Any, **options: Any) -> AsyncIterator[_Streams]:
             await writer.wait_closed()
     finally:
         writer.transport.abort()
-
-
-def _socket_inode(port: int, remote_port: int) -> str | None:
-    """Return the inode of the socket from `port` to `remote_port` on loopback.
-
-    The local port alone is ambiguous: Linux reuses it for connections to different destinations.
-    """
-    ends = [f"0100007F:{number:04X}" for number in (port, remote_port)]
-    for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
-        columns = line.split()
-        if columns[1:3] == ends and columns[9] != "0":
-            return columns[9]
-    return None
-
-
-def _descriptors(pid: int) -> Iterable[str]:
-    targets = set()
-    with contextlib.suppress(OSError):
-        for entry in Path(f"/proc/{pid}/fd").iterdir():
-            with contextlib.suppress(OSError):
-                targets.add(str(entry.readlink()))
-    return targets

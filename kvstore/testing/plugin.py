@@ -137,8 +137,10 @@ def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 
 def _cluster(size: int, program: "Program", options: dict[str, Any]) -> Iterator["Cluster"]:
+    from kvstore.base.platforms import require_unix
     from kvstore.testing.cluster import Cluster
 
+    require_unix("a test cluster", lambda line: pytest.fail.Exception(line, pytrace=False))
     with Cluster(**{"size": size, "program": program, **options}) as started:
         yield started
 

@@ -1,13 +1,14 @@
 """Reserves free ports for members, so that no other test process takes them."""
 
 import contextlib
-import fcntl
 import os
 import random
 import socket
 import tempfile
 from pathlib import Path
 from typing import IO
+
+from kvstore.base.system_calls import try_lock
 
 _RANGE = range(20_000, 32_000)
 """Below the kernel's range of ephemeral ports."""
@@ -44,12 +45,7 @@ class ReservedPorts:
 
     def _try(self, directory: Path, port: int) -> None:
         lock = (directory / str(port)).open("ab")
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            lock.close()
-            return
-        if not _is_free(port):
+        if not (try_lock(lock.fileno()) and _is_free(port)):
             lock.close()
             return
         self._locks.append(lock)

@@ -4,12 +4,11 @@ import os
 import signal
 import subprocess
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from kvstore.base import member_http
 from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.program import Program
 from kvstore.testing.watchdog import Watchdog
@@ -165,10 +164,7 @@ def member_environment(program: Program, failpoints: Path) -> dict[str, str]:
 def reports_healthy(endpoint: str, timeout_s: float = 3.0) -> bool:
     """Whether `GET /health` reports that the member serves linearizable reads."""
     try:
-        with urllib.request.urlopen(f"http://{endpoint}/health", timeout=timeout_s) as response:
-            return b'"health":"true"' in response.read()
-    except urllib.error.HTTPError as error:
-        error.close()
-        return False
+        page = member_http.get(f"http://{endpoint}/health", timeout_s=timeout_s)
     except OSError:
         return False
+    return '"health":"true"' in page.text

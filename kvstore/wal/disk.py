@@ -9,7 +9,6 @@ Callers rely only on these guarantees; `kvstore/simulation/fakes/disk.py` simula
 * After a failed `sync` the state is unknown, and a later successful one proves nothing.
 """
 
-import errno
 import os
 from pathlib import Path
 from typing import Final, Protocol
@@ -20,9 +19,6 @@ from kvstore.base.write_back import write_back
 _ZEROS: Final = bytes(64 * 1024)
 """Zeros are written in small pieces: a write creates page cache folios of its own size, and each
 later write to a folio dirties all of it."""
-_DSYNC: int = getattr(os, "RWF_DSYNC", 0) if hasattr(os, "pwritev") else 0
-_NO_SUCH_FLAG: Final = (errno.EOPNOTSUPP, errno.ENOSYS)
-"""Errors from kernels and filesystems that do not support RWF_DSYNC; nothing was written."""
 _DIRECTORY_MODE: Final = 0o700
 _FILE_MODE: Final = 0o600
 
@@ -158,15 +154,9 @@ class RealFile:
 
     def write_durably(self, data: bytes, offset: int) -> None:
         """Write and sync in one system call if possible, so that the GIL is released only once."""
-        if _DSYNC:
-            try:
-                if os.pwritev(self._descriptor, [data], offset, _DSYNC) == len(data):
-                    return
-            except OSError as error:
-                if error.errno not in _NO_SUCH_FLAG:
-                    raise
-        self.write(data, offset)
-        self.sync()
+        if not system_calls.write_durably(self._descriptor, data, offset):
+            self.write(data, offset)
+            self.sync()
 
     def write_zeros(self, offset: int, size: int, *, in_steps: bool = False) -> None:
         """Write zeros, a bounded buffer at a time."""

@@ -7,7 +7,6 @@ but on a Unix socket: a TLS handshake for each of their watches would double the
 
 import asyncio
 import logging
-import os
 import re
 import tempfile
 from collections.abc import AsyncIterator, Coroutine
@@ -18,6 +17,7 @@ from typing import Any
 
 from aiohttp import web
 
+from kvstore.base import socket_paths
 from kvstore_kube.apiserver.exchange import Exchange, Filter, Handler
 from kvstore_kube.apiserver.filters.facts import BUILT_IN_USER
 from kvstore_kube.apiserver.request.user import AUTHENTICATED, MASTERS, User
@@ -44,7 +44,6 @@ FOR_GARBAGE_COLLECTION = (
     "persistentvolumeclaim-protection",
     "volumeattributesclass-protection",
 )
-_SOCKET_PATH_BYTES_MAX = 100
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\s*")
 
 
@@ -92,12 +91,11 @@ async def running(server: ApiServer, *, nodes: int | None) -> AsyncIterator[None
 
 
 def _socket_path(directory: Path, stack: ExitStack) -> str:
-    """Return a path in `directory` that is short enough for a socket, whatever TMPDIR is."""
-    if len(os.fsencode(path := directory / "socket")) <= _SOCKET_PATH_BYTES_MAX:
-        return str(path)
-    descriptor = os.open(directory, os.O_RDONLY)
-    stack.callback(os.close, descriptor)
-    return f"/proc/self/fd/{descriptor}/{path.name}"
+    """Return a private path that is short enough for a socket, in `directory` if possible."""
+    if not socket_paths.is_plain(directory):
+        parent = socket_paths.short_directory()
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
+    return str(directory / "socket")
 
 
 def _certificates(server: ApiServer) -> str:

@@ -84,7 +84,7 @@ def _enter(directory: Path, port: int, command: Sequence[str]) -> None:
         fcntl.flock(file, fcntl.LOCK_EX)
         file.seek(0)
         pid = file.read()
-        if not pid or str(state) not in command_line(int(pid)):
+        if not pid or f" {state} " not in command_line(int(pid)):
             keeper = subprocess.Popen(
                 sys.orig_argv[: -len(command)], stdout=subprocess.PIPE, start_new_session=True
             )

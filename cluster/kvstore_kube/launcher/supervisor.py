@@ -60,9 +60,11 @@ class Supervisor:
         """Kill the processes left by a supervisor that was killed, so that none runs twice."""
         # Not by their whole command line: the flags or the number of nodes may have changed. After
         # a reboot, the API server or a kubectl may have a listed pid.
-        own = re.compile(rf"--kubeconfig={re.escape(str(self._list_file.parent))}/.+\.kubeconfig")
+        own = re.compile(
+            rf" --kubeconfig={re.escape(str(self._list_file.parent))}/\S+\.kubeconfig "
+        )
         for _, pid, _ in read_list(self._list_file):
-            if any(map(own.fullmatch, command_line(pid))):
+            if own.search(command_line(pid)):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
 

@@ -71,8 +71,8 @@ class KubeCluster:
         }
         if version:
             flags = (f"--emulated-version=1.{release.minor_of(str(version))}", *flags)
-        self.directory = Path(tempfile.mkdtemp(prefix="kvstore-kube-"))
         self._store = Cluster(1, program=program)
+        self.directory = Path(tempfile.mkdtemp(prefix="kvstore-kube-"))
         self._flags = (*(f"{flag}=true" for flag, is_on in switches.items() if is_on), *flags)
         self._process: subprocess.Popen[bytes] | None = None
         self._files, self._ca = pki.ensure(_key_directory(), [HOST, "localhost"])

@@ -32,6 +32,9 @@ def kube_cluster(
     request: pytest.FixtureRequest, kube_cluster_options: Mapping[str, Any]
 ) -> Iterator["KubeCluster"]:
     """A Kubernetes API server, started on first use and shared by the session."""
+    from kvstore.base.platforms import require_unix
+
+    require_unix("a test cluster", lambda line: pytest.fail.Exception(line, pytrace=False))
     from kvstore_kube.testing.kube_cluster import KubeCluster
 
     used = {name for item in request.session.items for name in getattr(item, "fixturenames", ())}

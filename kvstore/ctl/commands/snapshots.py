@@ -1,6 +1,5 @@
 """The `snapshot` commands: save, convert, status and restore."""
 
-import fcntl
 import os
 import signal
 import sys
@@ -12,6 +11,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kvstore.base.platforms import require_unix
+from kvstore.base.system_calls import try_lock
 from kvstore.ctl.failure import Exit, Stop, text_of_file
 from kvstore.ctl.framework import GoGroup, get_session, integer_option
 from kvstore.ctl.go_text import size
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from kvstore.apply.backup_file import Progress
 
 _PRIVATE = 0o600
+_ENDING_SIGNALS = ("SIGINT", "SIGTERM", "SIGHUP")
 
 
 @click.group(cls=GoGroup, help="Save, convert, inspect and restore backups")
@@ -137,8 +139,8 @@ def _removed_on_signal(directory: str) -> Iterator[None]:
 
     with ExitStack() as handlers:
         if threading.current_thread() is threading.main_thread():
-            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                if signal.getsignal(number) is signal.SIG_DFL:
+            for number in signal.Signals:
+                if number.name in _ENDING_SIGNALS and signal.getsignal(number) is signal.SIG_DFL:
                     handlers.callback(signal.signal, number, signal.signal(number, end))
         yield
 
@@ -148,6 +150,7 @@ def _convert(backup: Path, path: Path, scratch: Path) -> None:
     from kvstore.server.restore.etcd_export import etcd_snapshot
 
     try:
+        require_unix("etcd's format")
         with _bar("converting", 3 * backup.stat().st_size) as progress:
             _save(path, etcd_snapshot(backup, scratch, progress))
     except KvstoreError as problem:
@@ -173,13 +176,19 @@ def _replace(path: Path, blobs: Iterator[bytes]) -> None:
     from kvstore.backend.disk_space import write_through
 
     part = path.with_name(path.name + ".part")
-    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT, _PRIVATE), "wb") as file:
+    with (
+        ExitStack() as lock,
+        os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT, _PRIVATE), "wb") as file,
+    ):
         if not _claim(file.fileno(), part):
             raise Stop(Exit.INTERRUPTED, f"another snapshot save is writing {part}: wait for it")
+        if sys.platform != "win32":  # which neither renames nor removes an open file
+            lock.callback(os.close, os.dup(file.fileno()))
         try:
-            file.truncate()
-            write_through(file, blobs)  # a member's WAL may share this disk
-            part.rename(path)
+            with file:
+                file.truncate()
+                write_through(file, blobs)  # a member's WAL may share this disk
+            part.replace(path)
         except BaseException:
             part.unlink(missing_ok=True)
             raise
@@ -188,9 +197,10 @@ def _replace(path: Path, blobs: Iterator[bytes]) -> None:
 def _claim(descriptor: int, part: Path) -> bool:
     """Lock an open file; return False if another process has it, or has just renamed it."""
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as problem:
-        return not isinstance(problem, BlockingIOError)  # some network filesystems have no locks
+        if not try_lock(descriptor):
+            return False
+    except OSError:  # some network filesystems have no locks
+        return True
     return part.exists() and os.path.samestat(os.fstat(descriptor), part.stat())
 
 
@@ -313,6 +323,7 @@ def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
         raise Stop(Exit.BAD_ARGS, "snapshot restore requires exactly one argument")
     path = _snapshot_file(words[0], instead="restore")
     try:
+        require_unix("restoring a data directory")
         plan = Plan.of(
             data_dir=Path(data_dir or f"{name}.etcd"),
             wal_dir=Path(wal_dir) if wal_dir else None,

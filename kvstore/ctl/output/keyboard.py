@@ -4,9 +4,8 @@ import contextlib
 import os
 import select
 import sys
-import termios
 import threading
-import tty
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from typing import Final, TypeVar
@@ -35,21 +34,29 @@ def started(function: Callable[[], Result]) -> Future[Result]:
 @contextlib.contextmanager
 def cbreak_mode() -> Iterator[None]:
     """Put the terminal in cbreak mode: keys are read without Enter and are not echoed."""
-    if not sys.stdin.isatty():
+    with contextlib.ExitStack() as undo:
+        if sys.platform != "win32" and sys.stdin.isatty():  # Windows reads keys so in any mode
+            import termios
+            import tty
+
+            before = termios.tcgetattr(sys.stdin)
+            undo.callback(termios.tcsetattr, sys.stdin, termios.TCSADRAIN, before)
+            tty.setcbreak(sys.stdin)
         yield
-        return
-    before = termios.tcgetattr(sys.stdin)
-    tty.setcbreak(sys.stdin)
-    try:
-        yield
-    finally:
-        termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
 
 
 def pressed_keys() -> str:
     """Wait briefly for key presses, and return them. The end of the input reads as Ctrl-D."""
-    ready, _, _ = select.select([sys.stdin] if sys.stdin.isatty() else [], [], [], _POLL_S)
-    if not ready:
-        return ""
-    keys = os.read(sys.stdin.fileno(), 1024).decode(errors="replace") or "\x04"
+    keys = ""
+    if not sys.stdin.isatty():
+        time.sleep(_POLL_S)
+    elif sys.platform == "win32":
+        import msvcrt
+
+        time.sleep(_POLL_S)
+        while msvcrt.kbhit():
+            key = msvcrt.getwch()
+            keys += "\x1b" if key in "\x00\xe0" else key
+    elif select.select([sys.stdin], [], [], _POLL_S)[0]:
+        keys = os.read(sys.stdin.fileno(), 1024).decode(errors="replace") or "\x04"
     return keys.partition("\x1b")[0]  # function keys send sequences with letters such as Q and S

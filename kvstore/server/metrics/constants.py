@@ -1,13 +1,13 @@
 """etcd metrics that are constant in kvstore, mostly 0, and the file descriptor gauges."""
 
 import platform
-import resource
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
+from kvstore.base import system_calls
 from kvstore.base.histogram import DISK_BOUNDS_S, Histogram
 from kvstore.server.config.feature_gates import FEATURES
 from kvstore.server.metrics.families import counter, gauge, gauges, histogram, labelled
@@ -65,7 +65,7 @@ class FixedCollector(Collector):
         runtime = f"none ({platform.python_implementation()} {platform.python_version()})"
         name, help_text = "etcd_server_go_version", "The Python runtime; kvstore has no Go."
         yield labelled(name, help_text, {"server_go_version": runtime}, 1.0)
-        limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        limit = system_calls.open_files_limit()
         yield gauge("os_fd_limit", "Limit on open file descriptors.", limit)
         yield gauge("os_fd_used", "Number of open file descriptors.", _open_files())
         for name in ZERO_HISTOGRAMS:

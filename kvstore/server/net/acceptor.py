@@ -14,6 +14,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from kvstore.base import system_calls
 from kvstore.server.net.open_files import RESERVED_FROM_CLIENTS, has_free_descriptors
 from kvstore.server.net.sockets import BACKLOG
 
@@ -196,5 +197,4 @@ def _keep_alive(connection: socket.socket) -> None:
     """Enable TCP keepalive, so that the kernel detects dead clients."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name in ("TCP_KEEPIDLE", "TCP_KEEPINTVL"):
-        if (option := getattr(socket, name, None)) is not None:  # not on macOS
-            connection.setsockopt(socket.IPPROTO_TCP, option, _KEEPALIVE_S)
+        system_calls.tune_tcp(connection, name, _KEEPALIVE_S)

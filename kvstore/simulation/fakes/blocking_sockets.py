@@ -14,11 +14,12 @@ from collections.abc import Callable, Iterable
 from typing import Any, NoReturn
 
 from kvstore.simulation.fakes.patches import Patch, either, refusing
-from kvstore.simulation.fakes.sockets import Address, NetworkLoop, address_of
+from kvstore.simulation.fakes.sockets import AF_UNIX, Address, NetworkLoop, address_of
 from kvstore.simulation.fakes.threads import Waiters, here, simulating, wait_until
 
 FIRST_DESCRIPTOR = 1_000_000
 """Above any real one, so that a system call with it fails."""
+_MSG_DONTWAIT: int = getattr(socket, "MSG_DONTWAIT", 0)
 
 
 def network() -> NetworkLoop:
@@ -116,7 +117,7 @@ class Socket(socket.socket):
 
     def _wait(self, what: str, is_ready: Callable[[], bool], flags: int = 0) -> None:
         self._check_open()
-        timeout_s = 0.0 if flags & socket.MSG_DONTWAIT else self._timeout_s
+        timeout_s = 0.0 if flags & _MSG_DONTWAIT else self._timeout_s
         if not wait_until(f"socket.{what}()", is_ready, [self.inbox.changes], timeout_s):
             raise TimeoutError("timed out") if timeout_s else _error(errno.EAGAIN)
 
@@ -192,7 +193,7 @@ class Socket(socket.socket):
         if self.inbox.is_lost or self._is_shut:
             raise _error(errno.EPIPE)
         if self.inbox.transport is None:
-            raise _error(errno.ENOTCONN if self._family == socket.AF_UNIX else errno.EPIPE)
+            raise _error(errno.ENOTCONN if self._family == AF_UNIX else errno.EPIPE)
         data = bytes(memoryview(data))
         self.inbox.transport.write(data)
         return len(data)
@@ -306,7 +307,7 @@ def _new(cls: type[socket.socket], *_: object, **__: object) -> socket.socket:
 
 
 def _socketpair(*_: object, **__: object) -> tuple[Socket, Socket]:
-    first, second = Socket(socket.AF_UNIX), Socket(socket.AF_UNIX)
+    first, second = Socket(AF_UNIX), Socket(AF_UNIX)
     first.inbox.transport, second.inbox.transport = _Pipe(second.inbox), _Pipe(first.inbox)
     first._peer = second._peer = ""  # noqa: SLF001
     return first, second

@@ -57,7 +57,7 @@ def _any_clock(real: Callable[[int], Any]) -> object:
     def virtual(clock: int) -> Any:
         if (loop := here.loop) is None:
             return real(clock)
-        now = _unix(loop) if clock == time.CLOCK_REALTIME else _monotonic(loop)
+        now = _unix(loop) if clock == vars(time)["CLOCK_REALTIME"] else _monotonic(loop)
         return int(now * 1e9) if real.__name__.endswith("_ns") else now
 
     return staticmethod(virtual)
@@ -81,10 +81,11 @@ def _formatter(real: Callable[..., str], arguments_with_time: int) -> object:
 
 _WALL = (time.time, time.time_ns)
 _MONOTONIC = (time.monotonic, time.monotonic_ns, time.perf_counter, time.perf_counter_ns)
+_BY_ID = [real for name, real in vars(time).items() if name.startswith("clock_gettime")]
 REPLACEMENTS: list[tuple[object, object]] = [
     *((real, _clock(real, _unix)) for real in _WALL),
     *((real, _clock(real, _monotonic)) for real in _MONOTONIC),
-    *((real, _any_clock(real)) for real in (time.clock_gettime, time.clock_gettime_ns)),
+    *((real, _any_clock(real)) for real in _BY_ID),
     *((real, _calendar(real)) for real in (time.gmtime, time.localtime, time.ctime)),
     (time.strftime, _formatter(time.strftime, 2)),
     (time.asctime, _formatter(time.asctime, 1)),

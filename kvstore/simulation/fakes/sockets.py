@@ -20,6 +20,8 @@ Address = tuple[str, int] | str
 Acceptor = Callable[[Process], tuple[Callable[[], asyncio.BaseProtocol], Process] | None]
 """Takes the connecting process. Returns the server's protocol factory and process, if it is up."""
 
+AF_UNIX: int = getattr(socket, "AF_UNIX", 1)
+"""Simulated on Windows too."""
 _LOCAL_HOSTS = frozenset({None, "", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104
 _FIRST_EPHEMERAL_PORT = 49152
 
@@ -150,7 +152,7 @@ class _Server(asyncio.AbstractServer):
         taken = loop.acceptors[address](process) if address in loop.acceptors else None
         if taken is not None and taken[1].is_alive:
             raise OSError(errno.EADDRINUSE, f"Address already in use: {address}")
-        self.family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET
+        self.family = AF_UNIX if isinstance(address, str) else socket.AF_INET
         self.sockets = (self,)
         self._loop = loop
         self._address = address

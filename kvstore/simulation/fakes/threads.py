@@ -98,7 +98,7 @@ def simulating() -> "ThreadLoop | None":
 def interrupt(ident: int) -> None:
     """Raise `Killed` in a real thread, as soon as it runs Python code."""
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(ident), ctypes.py_object(Killed))
-    if ident == threading.main_thread().ident:
+    if sys.platform != "win32" and ident == threading.main_thread().ident:
         signal.pthread_kill(ident, signal.SIGURG)  # ends a system call, if it has a handler
 
 

@@ -33,6 +33,7 @@ def like_macos(monkeypatch: pytest.MonkeyPatch, error: int = 0) -> list[str]:
 
     monkeypatch.setattr(fcntl, "F_FULLFSYNC", FULL_SYNC, raising=False)
     monkeypatch.setattr(fcntl, "fcntl", control)
+    monkeypatch.delattr(os, "fdatasync", raising=False)
     monkeypatch.setattr(os, "fsync", lambda _: synced.append("fsync"))
     return synced
 
@@ -89,9 +90,6 @@ def test_without_fallocate_a_file_gets_its_blocks_and_keeps_its_data(
 
 def test_a_python_without_memfd_create_still_has_files_in_memory(monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
-    descriptor = system_calls.memory_file("secret")
-    try:
-        assert Path(f"/proc/self/fd/{descriptor}").readlink().name.startswith("memfd:secret")
-        assert not os.get_inheritable(descriptor)
-    finally:
-        os.close(descriptor)
+    with system_calls.memory_file("secret") as path:
+        assert Path(path).readlink().name.startswith("memfd:secret")
+        assert not os.get_inheritable(int(Path(path).name))

@@ -8,7 +8,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from kvstore.testing.peer_network import PeerNetwork, _socket_inode
+from kvstore.testing.peer_identity import socket_inode
+from kvstore.testing.peer_network import PeerNetwork
 
 
 @pytest.mark.slow
@@ -58,4 +59,4 @@ def test_connections_from_the_same_local_port_are_distinguished() -> None:
             client.connect(server.getsockname())
             port = client.getsockname()[1]
             inodes[server.getsockname()[1]] = str(os.fstat(client.fileno()).st_ino)
-        assert {remote: _socket_inode(port, remote) for remote in inodes} == inodes
+        assert {remote: socket_inode(port, remote) for remote in inodes} == inodes

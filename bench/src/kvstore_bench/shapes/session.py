@@ -36,7 +36,9 @@ class Session:
         """The revisions of the first object, and of the last one in each of its versions."""
         self.filled_at = 0
         self._endpoint = endpoint
-        self._channel = grpc.insecure_channel(endpoint, [("grpc.max_receive_message_length", -1)])
+        self._channel = grpc.insecure_channel(
+            endpoint, [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
+        )
         self._http = http.client.HTTPConnection(endpoint, timeout=TIMEOUT_S)
         self._ranges = count()
         self.kv = rpc_pb2_grpc.KVStub(self._channel)

@@ -282,7 +282,7 @@ async def _grpc_check(address: str, service: str) -> str | None:
     if len(service.encode()) > _GRPC_SERVICE_BYTES_MAX:
         return f"the name of the service has more than {_GRPC_SERVICE_BYTES_MAX} bytes"
     request = b"\x0a" + bytes([len(service.encode())]) + service.encode() if service else b""
-    async with aio.insecure_channel(address) as channel:
+    async with aio.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
         check: aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(_GRPC_METHOD)
         try:
             response = await check(request)
