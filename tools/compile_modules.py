@@ -31,7 +31,7 @@ MODULES = {
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
     " kernel_tree lmdb_backend lmdb_page lmdb_txn replaced_pages slices",
     "base": "fair_queue histogram key_range",
-    "lease": "expiry_queue lease_keys lessor",
+    "lease": "checkpointer expiry_queue lease_keys lessor",
     "member": "cluster failures keyspace lease_keeper member node",
     "member/loop": "admission applier commit_announcer forwarding proposals"
     " proposer publisher reads ready syncer",

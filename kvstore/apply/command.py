@@ -77,6 +77,8 @@ class OperationKind(IntEnum):
     """A revoke that the leader proposes because the lease has expired."""
     AS_USER = 17
     """Wraps another operation with the user who requested it: see `as_user`."""
+    LEASE_CHECKPOINT = 18
+    """See `lease.checkpoints`. From cluster version 5 on."""
     AUTH_ENABLE = 20
     AUTH_DISABLE = 21
     AUTH_ASSIGN_TOKEN = 22

@@ -16,6 +16,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB
+from kvstore.lease.checkpoints import records_written
 from kvstore.lease.lease_keys import held_key_slices
 from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, scan_heads
@@ -107,6 +108,9 @@ class Demand:
             self._add_txn(decode_txn(payload))
         elif kind == OperationKind.MAPPED_TXN:
             self._add_txn(decode_txn(without_map(payload)))
+        elif kind == OperationKind.LEASE_CHECKPOINT:
+            self.changes += records_written(payload)
+            self.adds_data = True  # it must not use up the space that is kept for deletes
         else:
             self.changes += 1
             self.adds_data |= kind == OperationKind.LEASE_GRANT

@@ -37,10 +37,11 @@ from kvstore.auth import ANONYMOUS, AuthStore, Identity
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import VERSIONED_FORMAT, Tree
 from kvstore.base import fast_paths
-from kvstore.base.cluster_version import AUTHORS, VALUES_ONCE
+from kvstore.base.cluster_version import AUTHORS, LEASE_CHECKPOINTS, VALUES_ONCE
 from kvstore.base.errors import Corrupt, LeaseNotFound, RequestRefused, SpaceExceeded
 from kvstore.base.ids import LeaseId, LogIndex, MemberId, Term
 from kvstore.lease import Lessor
+from kvstore.lease.checkpoints import decode_checkpoint
 from kvstore.mvcc import Changes, Counts, Store
 from kvstore.mvcc.authors import AuthorLog
 from kvstore.wire.pb import raft_pb2, rpc_pb2
@@ -176,9 +177,12 @@ class ApplyTxn:
         assert index == self._applied.index + 1, f"{index} applied after {self._applied.index}"
         self._applied = meta.Applied(index, term)
 
-    def forget(self, members: Iterable[MemberId]) -> None:
-        """Delete the attributes of members that were removed from the cluster."""
-        for member in members:
+    def set_membership(self, encoded: bytes, removed: Iterable[MemberId], members: int) -> None:
+        """Store a membership of `members` members, and delete the attributes of removed ones."""
+        meta.set_membership(self._txn, encoded)
+        if members == 1:  # the only trace of --force-new-cluster, which may lose committed entries
+            self._machine.lessor.void_marks(self._txn, self._applied.index)
+        for member in removed:
             if self._machine.attributes.pop(member, None) is not None:
                 self._txn.delete(Tree.MEMBERS, _MEMBER_ID.pack(member))
 
@@ -280,6 +284,7 @@ class ApplyTxn:
             OperationKind.PUT: self._operations.put,
             OperationKind.COMPACT: self._operations.compact,
             OperationKind.LEASE_GRANT: self._grant,
+            OperationKind.LEASE_CHECKPOINT: self._checkpoint_leases,
             OperationKind.ALARM: self._apply_alarm,
             OperationKind.MEMBER_ATTRIBUTES: self._publish,
             OperationKind.REVISION_TIMES: self._store_times,
@@ -313,12 +318,18 @@ class ApplyTxn:
 
     def _grant(self, payload: bytes) -> Reply:
         request = rpc_pb2.LeaseGrantRequest.FromString(payload)
-        self._machine.lessor.grant(self._txn, LeaseId(request.ID), request.TTL)
+        index = self._applied.index + 1 if self._cluster_version >= LEASE_CHECKPOINTS else 0
+        self._machine.lessor.grant(self._txn, LeaseId(request.ID), request.TTL, index)
         self._writer.counts.leases_granted += 1
         self._result.granted_ttls_s.append(request.TTL)
         return Reply(
             self._writer.revision, varint_field(2, request.ID) + varint_field(3, request.TTL)
         )
+
+    def _checkpoint_leases(self, payload: bytes) -> Reply:
+        checkpoint = decode_checkpoint(payload)
+        self._machine.lessor.apply_checkpoint(self._txn, checkpoint, self._applied.index + 1)
+        return Reply(self._writer.revision, b"")
 
     def _revoke(self, payload: bytes) -> Generator[None, None, Reply]:
         lease = LeaseId(rpc_pb2.LeaseRevokeRequest.FromString(payload).ID)

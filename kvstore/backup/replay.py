@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final, NamedTuple, assert_never
 
-from kvstore.apply import ApplyTxn, StateMachine, meta
+from kvstore.apply import ApplyTxn, StateMachine
 from kvstore.apply.attribution import address_at
 from kvstore.apply.command import count_operations, decode_entry, encode_batch, encode_entry
 from kvstore.apply.snapshot import CorruptSnapshot, SnapshotBuilder, SnapshotHeader
@@ -230,8 +230,8 @@ def apply_entry(txn: ApplyTxn, entry: Entry) -> None:
             for _ in txn.apply(entry.index, entry.term, entry.data):
                 pass
         case EntryKind.MEMBERSHIP:
-            meta.set_membership(txn.txn, entry.data)
-            txn.forget(decode_membership(entry.data).removed)
+            membership = decode_membership(entry.data)
+            txn.set_membership(entry.data, membership.removed, len(membership.members))
             txn.skip(entry.index, entry.term)
         case EntryKind.NOOP:
             txn.skip(entry.index, entry.term)

@@ -5,6 +5,7 @@ import math
 import os
 import re
 import socket
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -187,6 +188,7 @@ class Options:
                 f"--listen-peer-urls=unix://{self.directory.member_socket_path(files.PEER_SOCKET)}",
                 # The member's ID derives from this, and must survive a move of the directory.
                 f"--initial-advertise-peer-urls=unix://{files.PEER_SOCKET}",
+                f"--opened-at-unix-ms={time.time_ns() // 1_000_000}",
             ]
         flags = [
             f"--listen-peer-urls={self.listen_address}",

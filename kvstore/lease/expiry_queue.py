@@ -1,6 +1,6 @@
 """A priority queue of lease deadlines, in which a renewal is one dictionary update."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from heapq import heapify, heappop, heappush
 
 from kvstore.base.ids import LeaseId
@@ -46,9 +46,14 @@ class ExpiryQueue:
         if len(self._heap) > 2 * len(self._deadlines) + _STALE_MIN:
             self._rebuild()
 
-    def extend(self, lease_id: LeaseId, deadline: float) -> None:
-        """Postpone a deadline; an earlier time is ignored."""
-        self._deadlines[lease_id] = max(deadline, self._deadlines[lease_id])
+    def set(self, lease_id: LeaseId, deadline: float) -> None:
+        """Add a lease, or move its deadline."""
+        current = self._deadlines.get(lease_id)
+        if current is not None and current <= deadline:
+            self._deadlines[lease_id] = deadline
+        else:
+            self.discard(lease_id)
+            self.add(lease_id, deadline)
 
     def discard(self, lease_id: LeaseId) -> None:
         """Remove a lease if it is present."""
@@ -97,19 +102,3 @@ class ExpiryQueue:
             for lease_id, deadline in self._deadlines.items()
         ]
         heapify(self._heap)
-
-
-def spread(
-    deadlines: Iterable[tuple[LeaseId, float]], *, per_second_max: int
-) -> dict[LeaseId, float]:
-    """Postpone deadlines so that at most `per_second_max` of them fall within any second.
-
-    No deadline moves to an earlier time, and their order is preserved.
-    """
-    ordered = sorted(deadlines, key=lambda item: item[1])
-    instants: list[float] = []
-    for position, (_, deadline) in enumerate(ordered):
-        crowded = position >= per_second_max
-        earliest = instants[position - per_second_max] + 1.0 if crowded else deadline
-        instants.append(max(deadline, earliest))
-    return {lease_id: instant for (lease_id, _), instant in zip(ordered, instants, strict=True)}

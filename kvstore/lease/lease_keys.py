@@ -1,11 +1,14 @@
 """The storage format of the trees `LEASES` and `LEASE_KEYS`.
 
-    LEASES       lease id (8)                           -> granted TTL in seconds (8, signed)
+    LEASES       lease id (8)                           -> TTL in seconds (8) [index (8) mark (8)]
     LEASE_KEYS   lease id (8) | 00 | key                -> nothing
                  lease id (8) | 01 | SHA-256(key) (32)  -> key
 
 The second form is for keys that are too long to fit in a tree key (an address). IDs are big endian
 with the sign bit flipped, so that they sort numerically.
+
+From cluster version 5 on, a lease is written with the index of the entry that does so, and with its
+mark or -1 (see `checkpoints`).
 """
 
 from collections.abc import Callable, Iterator
@@ -19,9 +22,11 @@ from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, Reader, Records, Write
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import CorruptKeyspace
 from kvstore.base.ids import LeaseId
+from kvstore.lease.checkpoints import NO_MARK
 
 _UNSIGNED: Final = Struct(">Q")
 _TTL: Final = Struct(">q")
+_MARKED: Final = Struct(">qQq")
 _SIGN: Final = 1 << 63
 _ID_BYTES: Final = 8
 _INLINE: Final = b"\x00"
@@ -45,6 +50,26 @@ def store_lease(txn: WriteTxn, lease_id: LeaseId, ttl_s: int) -> None:
     txn.put(Tree.LEASES, encode_id(lease_id), _TTL.pack(ttl_s))
 
 
+def store_with_mark(txn: WriteTxn, lease_id: LeaseId, ttl_s: int, index: int, mark: int) -> None:
+    """Write a lease in the form of cluster version 5."""
+    txn.put(Tree.LEASES, encode_id(lease_id), _MARKED.pack(ttl_s, index, mark))
+
+
+def written_at(txn: Reader, lease_id: LeaseId) -> int:
+    """Return the index of the entry that last wrote a lease; 0 before cluster version 5."""
+    value = txn.get(Tree.LEASES, encode_id(lease_id)) or b""
+    return int(_MARKED.unpack(value)[1]) if len(value) == _MARKED.size else 0
+
+
+def stored_marks(txn: Reader, first_index: int) -> Iterator[tuple[LeaseId, int]]:
+    """Yield every (lease, mark) that was written at `first_index` or later."""
+    for address, value in txn.scan(Tree.LEASES):
+        if len(value) == _MARKED.size:
+            _, index, mark = _MARKED.unpack(value)
+            if mark != NO_MARK and index >= first_index:
+                yield decode_id(address), mark
+
+
 def remove_lease(txn: WriteTxn, lease_id: LeaseId) -> None:
     """Remove a lease, but not its attached keys."""
     txn.delete(Tree.LEASES, encode_id(lease_id))
@@ -57,9 +82,9 @@ def stored_leases(txn: Reader) -> Iterator[tuple[LeaseId, int]]:
         CorruptKeyspace: an entry is malformed.
     """
     for address, value in txn.scan(Tree.LEASES):
-        if len(address) != _ID_BYTES or len(value) != _TTL.size:
+        if len(address) != _ID_BYTES or len(value) not in (_TTL.size, _MARKED.size):
             raise CorruptKeyspace(f"lease {address.hex()}: {value.hex()}")
-        yield decode_id(address), _TTL.unpack(value)[0]
+        yield decode_id(address), _TTL.unpack_from(value)[0]
 
 
 def attach(txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:

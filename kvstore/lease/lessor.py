@@ -1,24 +1,23 @@
 """One member's view of the cluster's leases."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from math import ceil
 from typing import NamedTuple
 
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.base.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge, NotPrimaryLessor
 from kvstore.base.ids import LeaseId
-from kvstore.lease import lease_keys
-from kvstore.lease.expiry_queue import ExpiryQueue, spread
+from kvstore.lease import checkpoints, lease_keys
+from kvstore.lease.checkpointer import Checkpointer, Renewed
+from kvstore.lease.checkpoints import NO_MARK, Checkpoint, LeaseClock
+from kvstore.lease.expiry_queue import ExpiryQueue
 from kvstore.lease.standby import MARKER, MARKER_TTL_S
 
 TTL_MAX_S = 9_000_000_000
 EXPIRIES_PER_S_MAX = 1000
 EXPIRY_RETRY_S = 3.0
-_PILE_PER_S_MAX = EXPIRIES_PER_S_MAX * 3 // 4
-"""`promote` schedules at most this many expiries per second, to leave capacity for new leases."""
-
-Renewed = Callable[[int | NotPrimaryLessor], None]
-"""Called once, with the renewed TTL in seconds, 0 if the lease is gone, or an error."""
+_ON_TIME_S_MAX = 5.0
+"""A new leader restarts a lease that was idle for at most this long, and half of its TTL."""
 
 
 class TimeToLive(NamedTuple):
@@ -44,7 +43,11 @@ class Lessor:
 
     def __init__(self) -> None:
         self._granted: dict[LeaseId, int] = {}
+        self._marks: dict[LeaseId, int] = {}
+        self.clock = LeaseClock(0, 0, 0)
         self._deadlines: ExpiryQueue | None = None
+        self.checkpointer: Checkpointer | None = None
+        """Exists while the deadlines do."""
         self._fresh: list[LeaseId] = []
         self._expiring: set[LeaseId] = set()
         self._waiting: dict[LeaseId, list[Renewed]] = {}
@@ -60,6 +63,8 @@ class Lessor:
         """Return the leases stored in the backend, without deadlines."""
         lessor = cls()
         lessor._granted = dict(lease_keys.stored_leases(txn))
+        lessor.clock = checkpoints.load_clock(txn)
+        lessor._marks = dict(lease_keys.stored_marks(txn, lessor.clock.first_valid_index))
         lessor.is_standby = lessor._granted.get(MARKER) == MARKER_TTL_S
         return lessor
 
@@ -73,8 +78,10 @@ class Lessor:
         """Return the lease's granted TTL; raise KeyError if the lease is unknown."""
         return self._granted[lease_id]
 
-    def grant(self, txn: WriteTxn, lease_id: LeaseId, ttl_s: int) -> None:
+    def grant(self, txn: WriteTxn, lease_id: LeaseId, ttl_s: int, index: int = 0) -> None:
         """Add a lease. The proposer has chosen the ID and raised the TTL to the minimum.
+
+        `index` is that of the entry, or 0 if the cluster version allows no checkpoints.
 
         Raises:
             LeaseExists: the ID is in use.
@@ -87,7 +94,10 @@ class Lessor:
             raise LeaseTtlTooLarge
         if lease_id in self._granted:
             raise LeaseExists
-        lease_keys.store_lease(txn, lease_id, ttl_s)
+        if index:
+            lease_keys.store_with_mark(txn, lease_id, ttl_s, index, NO_MARK)
+        else:
+            lease_keys.store_lease(txn, lease_id, ttl_s)
         self._granted[lease_id] = ttl_s
         if self._deadlines is not None:
             self._fresh.append(lease_id)
@@ -124,12 +134,40 @@ class Lessor:
         assert not lease_keys.held_keys(txn, lease_id), "keys are deleted, and so detached, first"
         lease_keys.remove_lease(txn, lease_id)
         del self._granted[lease_id]
+        self._marks.pop(lease_id, None)
         if self.is_standby and lease_id == MARKER:
             self.is_standby, self._needs_restart = False, True
         if self._deadlines is not None:
             self._deadlines.discard(lease_id)
         self._expiring.discard(lease_id)
         self._revoked_waiters.extend(self._waiting.pop(lease_id, ()))
+        if self.checkpointer is not None:
+            self._revoked_waiters.extend(self.checkpointer.discard(lease_id))
+
+    def apply_checkpoint(self, txn: WriteTxn, checkpoint: Checkpoint, index: int) -> None:
+        """Apply the checkpoint in the entry at `index`."""
+        if checkpoint.time_ms >= self.clock.time_ms:
+            first_valid_index = self.clock.first_valid_index
+            self.clock = LeaseClock(checkpoint.time_ms, checkpoint.unix_ms, first_valid_index)
+            checkpoints.store_clock(txn, self.clock)
+        for lease_id, mark in checkpoint.marks:
+            if lease_id not in self._granted:
+                continue
+            if mark == NO_MARK:
+                self._marks.pop(lease_id, None)
+            elif lease_keys.written_at(txn, lease_id) > checkpoint.applied_index:
+                continue  # the ID may have been revoked and granted again
+            else:
+                self._marks[lease_id] = mark
+                if self.checkpointer is not None:
+                    self.checkpointer.marked(lease_id)
+            lease_keys.store_with_mark(txn, lease_id, self._granted[lease_id], index, mark)
+
+    def void_marks(self, txn: WriteTxn, index: int) -> None:
+        """Give all leases their full TTL under the next leader; see `checkpoints.void_marks`."""
+        checkpoints.void_marks(txn, index)
+        self.clock = checkpoints.load_clock(txn)
+        self._marks = {}
 
     # --- deadlines: on the leader only
 
@@ -138,20 +176,31 @@ class Lessor:
         """Whether this lessor tracks deadlines."""
         return self._deadlines is not None
 
-    def promote(self, now: float, extension_s: float) -> None:
-        """Become primary: restart every lease at its full TTL plus `extension_s`.
+    def promote(
+        self, now: float, extension_s: float, *, is_lone: bool = False, closed_ms: int = 0
+    ) -> None:
+        """Become primary, after all entries of earlier terms have been applied.
 
-        The extension is an election timeout, which gives clients time to find the new leader.
-        Deadlines that coincide are spread out, so that expiry can keep up.
+        Each lease gets the time that it has left, plus `extension_s`: an election timeout, which
+        gives clients time to find the new leader. A lone embedded node marks every lease at once,
+        so that it can count the time for which it was closed.
         """
         self._forget_deadlines()
         self._needs_restart = False
-        self._deadlines = ExpiryQueue(
-            spread(
-                [(lease, now + ttl_s + extension_s) for lease, ttl_s in self._granted.items()],
-                per_second_max=_PILE_PER_S_MAX,
-            )
-        )
+        time_ms = self.clock.time_ms + closed_ms
+        checkpointer = Checkpointer(now, time_ms, self._marks, marks_at_once=is_lone)
+        deadlines: dict[LeaseId, float] = {}
+        for lease_id, ttl_s in self._granted.items():
+            if lease_id not in self._marks:
+                checkpointer.add(lease_id, now)
+            idle_s = max(time_ms - self._marks.get(lease_id, time_ms), 0) / 1000
+            if closed_ms:
+                deadlines[lease_id] = now + ttl_s - idle_s
+            elif idle_s <= min(ttl_s / 2, _ON_TIME_S_MAX):
+                deadlines[lease_id] = now + ttl_s + extension_s
+            else:
+                deadlines[lease_id] = now + max(ttl_s - idle_s, 0.0) + extension_s
+        self._deadlines, self.checkpointer = ExpiryQueue(deadlines), checkpointer
         self._allowance = float(EXPIRIES_PER_S_MAX)
         self._allowance_at = now
 
@@ -164,18 +213,20 @@ class Lessor:
 
         Starts the deadlines of new leases, and notifies pending renewals of revoked ones.
         """
-        if self._deadlines is None:
+        if self._deadlines is None or self.checkpointer is None:
             return
         if self._needs_restart:  # the holders have been renewing their leases at the other cluster
             self._needs_restart = False
             for lease_id in self._deadlines.by_deadline():
-                self._deadlines.extend(lease_id, now + self._granted[lease_id])
+                self._deadlines.set(lease_id, now + self._granted[lease_id])
+                self.checkpointer.add(lease_id, now)
         if self._revoked_waiters:
             self._notify_revoked()
         for lease_id in self._fresh:
             ttl_s = self._granted.get(lease_id)
             if ttl_s is not None and lease_id not in self._deadlines:
                 self._deadlines.add(lease_id, now + ttl_s)
+                self.checkpointer.add(lease_id, now)
         self._fresh.clear()
 
     def renew(self, lease_id: LeaseId, now: float, done: Renewed) -> None:
@@ -184,8 +235,8 @@ class Lessor:
         An expired lease is not revived: `done` is called once its revoke is applied. The caller
         must have confirmed its leadership after the request arrived.
         """
-        deadlines = self._deadlines
-        if deadlines is None:
+        deadlines, checkpointer = self._deadlines, self.checkpointer
+        if deadlines is None or checkpointer is None:
             done(NotPrimaryLessor())
             return
         self.settle(now)
@@ -195,13 +246,13 @@ class Lessor:
         elif self._is_over(deadlines, lease_id, now):
             self._waiting.setdefault(lease_id, []).append(done)
         else:
-            deadlines.extend(lease_id, now + ttl_s)
-            done(ttl_s)
+            deadlines.set(lease_id, now + ttl_s)
+            checkpointer.renew(lease_id, ttl_s, now, done)
 
     def time_to_live(self, lease_id: LeaseId, now: float) -> TimeToLive | None:
         """Return the lease's remaining time, or None if it does not exist.
 
-        An expired lease has no time left, but exists until it is revoked: a new leader renews it.
+        An expired lease has no time left, but exists until it is revoked: a new leader extends it.
 
         Raises:
             NotPrimaryLessor: this lessor does not track deadlines.
@@ -268,6 +319,8 @@ class Lessor:
         self._fresh.clear()
         self._expiring.clear()
         waiting, self._waiting = self._waiting, {}
-        for callbacks in waiting.values():
+        renewals = [] if self.checkpointer is None else self.checkpointer.close()
+        self.checkpointer = None
+        for callbacks in [renewals, *waiting.values()]:
             for done in callbacks:
                 done(NotPrimaryLessor())

@@ -89,6 +89,8 @@ class MemberConfig:
     auto_compaction: AutoCompactionConfig = field(default_factory=AutoCompactionConfig)
     auto_defragmentation_bytes: int = 0
     """Defragment when this much of the data file is free, and two thirds of it; 0: never."""
+    opened_at_ms: int = 0
+    """The Unix time at which a lone embedded node was opened; 0 for any other member."""
     corruption: CorruptionConfig = field(default_factory=CorruptionConfig)
     versions: VersionConfig = field(default_factory=VersionConfig)
     limits: Limits = field(default_factory=Limits)

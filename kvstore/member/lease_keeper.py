@@ -10,10 +10,12 @@ deposed leader can neither renew nor revoke a lease.
 import logging
 from collections.abc import Callable
 from functools import partial
+from math import ceil
 from struct import Struct
 
 from kvstore.apply import Outcome
 from kvstore.apply.command import OperationKind
+from kvstore.base.cluster_version import LEASE_CHECKPOINTS
 from kvstore.base.errors import (
     NoLeader,
     NotPrimaryLessor,
@@ -26,6 +28,8 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import LeaseId, MemberId
 from kvstore.lease import TimeToLive
+from kvstore.lease.checkpointer import Checkpointer
+from kvstore.lease.checkpoints import Checkpoint, encode_checkpoint
 from kvstore.member.loop.proposals import first_number
 from kvstore.member.member import Member
 from kvstore.transport.session import Channel
@@ -77,6 +81,8 @@ class LeaseKeeper:
         self._next_id = first_number(member.incarnation)
         self._expiry_due = self._log_not_before = 0.0
         self._expiry_under_way = False
+        self._checkpointing: Checkpointer | None = None
+        """The checkpointer of the term that has a checkpoint under way."""
         member.register(
             receivers={Channel.LEASE: self._receive},
             on_leader_change=self._leadership_changed,
@@ -93,6 +99,16 @@ class LeaseKeeper:
 
     def tick(self) -> None:
         """Resend lost requests, fail those that timed out, and revoke expired leases."""
+        self._resend()
+        now = self._member.clock.monotonic()
+        self._checkpoint(now)
+        if now >= self._expiry_due:
+            self._expiry_due = now + _EXPIRY_INTERVAL_S
+            self._expire(now)
+
+    # --- on any member
+
+    def _resend(self) -> None:
         now = self._member.clock.monotonic()
         for number, request in list(self._requests.items()):
             if request.deadline <= now:
@@ -103,18 +119,10 @@ class LeaseKeeper:
                 request.sent_to = None  # possibly lost; the request is idempotent
             if request.sent_to is None:
                 self._dispatch(number, request)
-        if now >= self._expiry_due:
-            self._expiry_due = now + _EXPIRY_INTERVAL_S
-            self._expire(now)
-
-    # --- on any member
 
     def _submit(self, lease: LeaseId, done: LeaseCallback, *, renew: bool) -> None:
         deadline = self._member.clock.monotonic() + self._member.config.request_timeout_s
         request = _LeaseRequest(lease, done, renew=renew, deadline=deadline)
-        if self._member.is_leader:
-            self._confirm_and_respond(request)
-            return
         number = self._next_id
         self._next_id += 1
         self._requests[number] = request
@@ -124,7 +132,9 @@ class LeaseKeeper:
         member = self._member
         if member.is_leader:
             del self._requests[number]
-            self._confirm_and_respond(request)
+            done = partial(self._on_own_response, number, request)
+            own = _LeaseRequest(request.lease, done, renew=request.renew, deadline=0.0)
+            self._confirm_and_respond(own)
             return
         leader = member.consensus.leader
         if leader is None or not member.links.is_linked(leader):
@@ -133,19 +143,94 @@ class LeaseKeeper:
         message = _REQUEST.pack(_REQUEST_KIND, number, request.renew, request.lease)
         member.links.send(leader, Channel.LEASE, message)
 
-    def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001
-        lessor, config = self._member.machine.lessor, self._member.config
-        if is_leader:
-            lessor.promote(self._member.clock.monotonic(), config.election_timeout_s)
+    def _on_own_response(
+        self, number: int, request: _LeaseRequest, result: TimeToLive | RpcError
+    ) -> None:
+        if isinstance(result, (NotPrimaryLessor, ReadLeaderChanged)):
+            self._requests[number] = request  # for the next leader
         else:
-            lessor.demote()
+            request.done(result)
+
+    def _leadership_changed(self, _: bool) -> None:  # noqa: FBT001
+        self._member.machine.lessor.demote()
         for request in self._requests.values():
             request.sent_to = None  # resend: the requests are idempotent
+        if self._requests:
+            self._member.scheduler.soon(self._resend)
 
     def _settle(self) -> None:
-        self._member.machine.lessor.settle(self._member.clock.monotonic())
+        member = self._member
+        if not member.is_leader:
+            return
+        machine, now = member.machine, member.clock.monotonic()
+        # An entry of an earlier term may still remove a mark.
+        if not machine.lessor.is_primary and machine.applied.term == member.consensus.term:
+            self._promote(now)
+        machine.lessor.settle(now)
+        if member.config.opened_at_ms:  # it may be closed before the next tick
+            self._checkpoint(now)
 
     # --- on the leader
+
+    def _promote(self, now: float) -> None:
+        member = self._member
+        lessor, config = member.machine.lessor, member.config
+        is_lone = config.opened_at_ms > 0 and len(member.cluster.applied.members) == 1
+        closed_ms = 0
+        # A later checkpoint means that only the member has restarted, under living holders.
+        if is_lone and 0 < lessor.clock.unix_ms < config.opened_at_ms:
+            closed_ms = max(int(1000 * member.clock.unix()) - lessor.clock.unix_ms, 0)
+        lessor.promote(now, config.election_timeout_s, is_lone=is_lone, closed_ms=closed_ms)
+        self._expire(now)
+
+    def _checkpoint(self, now: float) -> None:
+        member = self._member
+        machine = member.machine
+        checkpointer = machine.lessor.checkpointer
+        if (
+            checkpointer is None
+            or checkpointer is self._checkpointing
+            or machine.cluster_version < LEASE_CHECKPOINTS
+            or machine.lessor.is_standby
+            or not checkpointer.is_due(now)
+        ):
+            return
+        self._checkpointing = checkpointer
+        unix_ms = ceil(1000 * member.clock.unix()) if member.config.opened_at_ms else 0
+        # Time counts only if holders could have renewed, which takes a quorum.
+        member.read(partial(self._propose_checkpoint, checkpointer, now, unix_ms))
+
+    def _propose_checkpoint(
+        self, checkpointer: Checkpointer, now: float, unix_ms: int, error: RpcError | None
+    ) -> None:
+        member = self._member
+        if checkpointer is not member.machine.lessor.checkpointer:
+            return
+        if error is not None:
+            self._checkpointing = None
+            checkpointer.failed(member.clock.monotonic())
+            return
+        checkpoint = checkpointer.take(now, member.machine.applied.index, unix_ms)
+        member.propose(
+            OperationKind.LEASE_CHECKPOINT,
+            encode_checkpoint(checkpoint),
+            partial(self._checkpointed, checkpointer, checkpoint),
+            leader_only=True,
+        )
+
+    def _checkpointed(
+        self, checkpointer: Checkpointer, checkpoint: Checkpoint, outcome: Outcome
+    ) -> None:
+        member = self._member
+        if checkpointer is not member.machine.lessor.checkpointer or not member.is_leader:
+            return
+        now = member.clock.monotonic()
+        if isinstance(outcome, RpcError):
+            checkpointer.failed(now)
+        else:
+            checkpointer.applied(checkpoint)
+        self._checkpointing = None
+        self._checkpoint(now)
 
     def _confirm_and_respond(self, request: _LeaseRequest) -> None:
         """Respond from the local deadlines, once a ReadIndex round has confirmed leadership."""
@@ -172,6 +257,7 @@ class LeaseKeeper:
                     request.done(TimeToLive(ttl_s, ttl_s))
 
             lessor.renew(request.lease, now, renewed)
+            self._checkpoint(now)
         else:
             request.done(lessor.time_to_live(request.lease, now) or _GONE)
 

@@ -230,6 +230,7 @@ class Server:
                 peers=config.cluster.peers,
                 auto_compaction=config.auto_compaction,
                 auto_defragmentation_bytes=config.auto_defragmentation_bytes,
+                opened_at_ms=config.opened_at_ms,
                 corruption=config.corruption,
                 versions=config.versions,
                 limits=config.limits,

@@ -87,7 +87,7 @@ class LessorMachine(RuleBasedStateMachine):
             if result:
                 assert lease not in self.doomed, "resurrected"
                 assert result == self.granted[lease]
-                self.safe_until[lease] = max(self.safe_until[lease], self.now + result)
+                self.safe_until[lease] = self.now + result
             else:
                 assert not self.lessor.exists(lease), "0 is said once it is gone"
 

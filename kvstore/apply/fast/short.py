@@ -12,6 +12,7 @@ from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.runs import Run, split_runs
 from kvstore.backend.backend import SLICE, Backend
 from kvstore.base.ids import LeaseId
+from kvstore.lease.checkpoints import records_written
 from kvstore.lease.lease_keys import few_keys
 from kvstore.wire.pb import rpc_pb2
 
@@ -99,6 +100,8 @@ def _changes_max(kind: int, request: bytes) -> int | None:
         txn = decode_txn(request)
         steps = max(len(txn.compare), len(txn.success), len(txn.failure))
         return steps if steps <= _TXN_STEPS_MAX and _is_short_txn(txn) else None
+    if kind == OperationKind.LEASE_CHECKPOINT:
+        return records_written(request)
     return 1 if kind in _SHORT_KINDS else None
 
 

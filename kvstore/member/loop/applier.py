@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from kvstore.apply import ApplyResult, ApplyTxn, StateMachine, meta
+from kvstore.apply import ApplyResult, ApplyTxn, StateMachine
 from kvstore.apply.command import BatchId, count_operations
 from kvstore.apply.fast.short import ShortEntry, read_short, short_demand
 from kvstore.backend.backend import Backend
@@ -184,8 +184,7 @@ class Applier:
                 continue
             if entry.kind is EntryKind.MEMBERSHIP:
                 membership = decode_membership(entry.data)
-                meta.set_membership(txn.txn, entry.data)
-                txn.forget(membership.removed)
+                txn.set_membership(entry.data, membership.removed, len(membership.members))
             txn.skip(entry.index, entry.term)
         yield True
         committing = clock()

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from kvstore.apply import StateMachine, meta
+from kvstore.apply import StateMachine
 from kvstore.apply.command import count_operations
 from kvstore.backend.backend import Backend
 from kvstore.base import failpoint
@@ -203,8 +203,10 @@ class Defragmentation:
                 yield from apply_txn.apply(entry.index, entry.term, entry.data)
             else:
                 if entry.kind is EntryKind.MEMBERSHIP:
-                    meta.set_membership(apply_txn.txn, entry.data)
-                    apply_txn.forget(decode_membership(entry.data).removed)
+                    membership = decode_membership(entry.data)
+                    apply_txn.set_membership(
+                        entry.data, membership.removed, len(membership.members)
+                    )
                 apply_txn.skip(entry.index, entry.term)
             yield
         try:

@@ -21,15 +21,13 @@ class Feature:
     older_flag: str = ""
     effect: str = ""
     """What the feature does in kvstore; empty if it has no effect."""
-    refusal: str = ""
-    """Why the feature cannot be enabled; empty if it can."""
 
     @property
     def is_on_by_default(self) -> bool:
         return self.stage is Stage.BETA
 
 
-_LEASES = "a new leader resets every lease to its full TTL"
+_LEASES = "leases keep their remaining time, as they do without it"
 FEATURES: Mapping[str, Feature] = {
     "CompactHashCheck": Feature(
         Stage.ALPHA, "experimental-compact-hash-check-enabled", "compare hashes after compactions"
@@ -37,11 +35,9 @@ FEATURES: Mapping[str, Feature] = {
     "InitialCorruptCheck": Feature(
         Stage.ALPHA, "experimental-initial-corrupt-check", "compare hashes with peers at startup"
     ),
-    "LeaseCheckpoint": Feature(
-        Stage.ALPHA, "experimental-enable-lease-checkpoint", refusal=_LEASES
-    ),
+    "LeaseCheckpoint": Feature(Stage.ALPHA, "experimental-enable-lease-checkpoint", _LEASES),
     "LeaseCheckpointPersist": Feature(
-        Stage.ALPHA, "experimental-enable-lease-checkpoint-persist", refusal=_LEASES
+        Stage.ALPHA, "experimental-enable-lease-checkpoint-persist", _LEASES
     ),
     "FastLeaseKeepAlive": Feature(Stage.BETA),
     "PriorityRequest": Feature(Stage.ALPHA),
@@ -73,11 +69,6 @@ def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list
                 )
             wanted[name] = values.boolean(feature.older_flag)
     changed = [name for name, is_on in wanted.items() if is_on != DEFAULTS[name]]
-    problems += [
-        f"feature {name} is not supported: {FEATURES[name].refusal}"
-        for name in changed
-        if FEATURES[name].refusal and not given.get("AllAlpha")
-    ]
     warnings = [
         f"feature {name}={str(wanted[name]).lower()} has no effect on this server"
         for name in changed

@@ -218,6 +218,9 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("bootstrap-defrag-threshold-megabytes", "0",
             "Defragment at startup if that frees at least this many megabytes (0: disabled).",
             natural, aliases=("experimental-bootstrap-defrag-threshold-megabytes",)),
+        Flag("opened-at-unix-ms", "0",
+            "Set by a lone embedded node: if the member stopped before this time, its downtime"
+            " counts against leases (0: it never does). Not in etcd.", natural),
         Flag("auto-defrag-threshold-megabytes", "0",
             "Defragment, at most hourly, when that frees at least this many megabytes and two"
             " thirds of the file (0: disabled). Not in etcd.", natural),

@@ -256,6 +256,8 @@ class ServerConfig:
     """Defragment at startup if this much of the data file is free; 0 disables this."""
     auto_defragmentation_bytes: int = 0
     """The same at any time, if that is also two thirds of the file."""
+    opened_at_ms: int = 0
+    """See `MemberConfig`."""
     notes: tuple[str, ...] = ()
     """Warnings about settings that have no effect, which are logged at startup."""
 
@@ -488,6 +490,7 @@ def _config(
         busy_poll_s=values.duration_s("busy-poll"),
         defragments_above_bytes=values.integer("bootstrap-defrag-threshold-megabytes") * MIB,
         auto_defragmentation_bytes=values.integer("auto-defrag-threshold-megabytes") * MIB,
+        opened_at_ms=values.integer("opened-at-unix-ms"),
         notes=notes,
     )
 

@@ -33,6 +33,7 @@ from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import MIB, Limits
 from kvstore.base.urls import Url, cluster_urls, url_texts, urls
 from kvstore.base.version import STORAGE_VERSION
+from kvstore.lease.checkpoints import void_marks
 from kvstore.lease.standby import set_standby
 from kvstore.member.bootstrap import Identity, new_birth, store_identity
 from kvstore.mvcc import authors
@@ -387,6 +388,7 @@ def _adopt(txn: WriteTxn, plan: Plan) -> int:
         if not holds_times(key):
             txn.delete(Tree.MEMBERS, key)
     set_standby(txn, is_standby=plan.is_standby)
+    void_marks(txn, meta.applied(txn).index)
     revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
     if plan.revision_bump:
         revision += plan.revision_bump

@@ -9,6 +9,7 @@ import socket
 import stat
 import subprocess
 import threading
+import time
 import urllib.request
 from contextlib import closing, suppress
 from pathlib import Path
@@ -250,3 +251,13 @@ def test_a_supervisor_outlives_callers_that_send_nonsense_or_leave(tmp_path):
                 caller.sendall(request)
         with Node(tmp_path) as second:
             assert second.pid == pid
+
+
+def test_ttls_run_while_the_node_is_closed(tmp_path) -> None:
+    with Node(tmp_path / "data") as node:
+        node.client.put("long", "", ttl=600)
+        node.client.put("short", "", ttl=2)
+    time.sleep(2)
+    with Node(tmp_path / "data") as node:
+        assert node.client.get("short") is None
+        assert node.client.get("long") is not None

@@ -91,7 +91,7 @@ class LeaseClient:
         self.sim.log(self._name, "renewed", record.lease, "sent", sent_at, "ttl", ttl_s)
         if ttl_s > 0:
             oracle.record("lease renewed")
-            record.renewals.append((sent_at, now))
+            record.renewals.append((sent_at, now, ttl_s))
             self._hold_on(record)
             return
         oracle.record("lease found expired")

@@ -73,15 +73,16 @@ class LeaseRecord:
     ttl_s: int
     granted: float
     """When the grant request was sent."""
-    renewals: list[tuple[float, float]] = field(default_factory=list)
-    """The request and response times of each successful renewal."""
+    renewals: list[tuple[float, float, int]] = field(default_factory=list)
+    """The request and response times of each successful renewal, and its TTL."""
     may_be_revoked: bool = False
     """Whether a revoke was ever requested."""
 
     def promised_until(self, instant: float, *, drift: float) -> float:
         """Return the earliest expiry that the responses up to `instant` allow."""
-        begun = [sent_at for sent_at, responded in self.renewals if responded <= instant]
-        return max([self.granted, *begun]) + self.ttl_s / (1 + drift)
+        promises = [(self.granted, self.ttl_s)]
+        promises += [(sent, ttl) for sent, responded, ttl in self.renewals if responded <= instant]
+        return max(sent + ttl / (1 + drift) for sent, ttl in promises)
 
 
 @dataclass(frozen=True, slots=True)

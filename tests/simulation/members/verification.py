@@ -316,5 +316,5 @@ def _leases(records: Records, oracle: Oracle, drift: float) -> None:
                     "lease_never_shortened",
                     f"lease {lease} ends at revision {revision}, {early_s:.3f} s too early",
                 )
-            if any(sent_at > entry.applied_at for sent_at, _ in record.renewals):
+            if any(sent_at > entry.applied_at for sent_at, _, _ in record.renewals):
                 oracle.fail("lease_stays_ended", f"{lease} is renewed after revision {revision}")

@@ -1,5 +1,5 @@
 from kvstore.base.ids import LeaseId
-from kvstore.lease.expiry_queue import ExpiryQueue, spread
+from kvstore.lease.expiry_queue import ExpiryQueue
 
 A, B = LeaseId(1), LeaseId(2)
 
@@ -8,17 +8,18 @@ def test_renewals_and_removed_leases_do_not_accumulate_in_the_heap() -> None:
     queue = ExpiryQueue()
     queue.add(A, 1000.0)
     for number in range(1000):
-        queue.extend(A, 1000.0 + number)
+        queue.set(A, 1000.0 + number)
         queue.add(B, 5000.0)
         queue.discard(B)
     assert len(queue._heap) < 200
     assert len(queue) == 1
 
 
-def test_a_deadline_never_moves_to_an_earlier_instant() -> None:
+def test_a_deadline_moves_in_both_directions() -> None:
     queue = ExpiryQueue({A: 10.0})
-    queue.extend(A, 20.0)
-    queue.extend(A, 15.0)
+    queue.set(A, 30.0)
+    assert not queue.has_due(15.0)
+    queue.set(A, 20.0)
     assert queue.deadline(A) == 20.0
     assert queue.due(19.9, 1, retry_after_s=3.0) == []
     assert queue.due(20.0, 1, retry_after_s=3.0) == [A]
@@ -38,9 +39,3 @@ def test_the_longest_overdue_comes_first() -> None:
     assert queue.due(10.0, 1, retry_after_s=3.0) == [A]
     assert not queue.has_due(10.0)
     assert queue.by_deadline() == [B, A]
-
-
-def test_spreading_keeps_the_order_and_moves_only_crowded_deadlines() -> None:
-    assert spread([(A, 1.0), (B, 1.0)], per_second_max=1) == {A: 1.0, B: 2.0}
-    assert spread([(A, 1.0), (B, 1.0)], per_second_max=2) == {A: 1.0, B: 1.0}
-    assert spread([(A, 9.0), (B, 1.0)], per_second_max=1) == {A: 9.0, B: 1.0}

@@ -271,15 +271,12 @@ def test_at_most_a_thousand_leases_expire_per_second(leader: World) -> None:
     assert len(leader.lessor.expired(12.0, 5000)) == 500
 
 
-def test_a_new_leader_spreads_simultaneous_expiries_and_shortens_no_lease(
-    world: World,
-) -> None:
+def test_a_renewal_after_an_election_leaves_exactly_the_ttl(world: World) -> None:
     ids = [LeaseId(number) for number in range(1, 3001)]
     world.grant(*ids, ttl_s=10)
     world.lessor.promote(0.0, ELECTION_TIMEOUT_S)
-    # Stop before the first lease would be proposed again.
-    expired = [len(world.lessor.expired(11.0 + second, 5000)) for second in range(3)]
-    assert expired == [750, 750, 750]
+    world.renew(ids[-1], now=0.0)
+    assert world.lessor.expired(10.0, 5000) == [ids[-1]]
 
 
 # --- bugs known from etcd

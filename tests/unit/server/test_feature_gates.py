@@ -51,11 +51,14 @@ def test_a_feature_is_switched_by_one_flag_only() -> None:
     [
         ("Nonsense=true", "unrecognized feature gate: Nonsense"),
         ("InitialCorruptCheck", "missing bool value for InitialCorruptCheck"),
-        ("LeaseCheckpoint=true", "feature LeaseCheckpoint is not supported"),
     ],
 )
 def test_an_unknown_feature_is_refused_by_name(text: str, problem: str) -> None:
     assert problem in problems(f"--feature-gates={text}")[0]
+
+
+def test_lease_checkpoints_are_accepted() -> None:
+    assert not load(["--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true"], {}).notes
 
 
 def test_a_feature_without_effect_is_warned_about() -> None:
