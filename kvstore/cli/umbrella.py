@@ -3,11 +3,13 @@
 Other distributions add subcommands through the entry-point group `kvstore.commands`.
 """
 
+import sys
 from importlib import import_module
 from importlib.metadata import entry_points
 
 import click
 
+from kvstore.base.platforms import require_unix
 from kvstore.base.version import form
 
 GROUP = "kvstore.commands"
@@ -29,6 +31,8 @@ BUILT_IN = {
     "top": ("kvstore.cli.top:top", "Monitor the members' status and request rates."),
     "ui": ("kvstore.cli.ui:ui", "Serve the web UI for a kvstore or etcd cluster."),
 }
+_FOR_UNIX = frozenset({"bench", "chaos", "doctor", "kube", "local", "migrate", "tls", "ui"})
+"""The commands that run servers, or prepare a machine for them."""
 
 
 class LazyGroup(click.Group):
@@ -40,6 +44,8 @@ class LazyGroup(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import the command."""
+        if cmd_name in _FOR_UNIX:
+            require_unix(f"`kvstore {cmd_name}`", click.ClickException)
         if cmd_name in BUILT_IN:
             module, _, name = BUILT_IN[cmd_name][0].partition(":")
             return _command(getattr(import_module(module), name), cmd_name)
@@ -60,7 +66,9 @@ class LazyGroup(click.Group):
         """List the commands; this imports only those of other distributions."""
         rows = []
         for name in self.list_commands(ctx):
-            if name in BUILT_IN:
+            if sys.platform == "win32" and name in _FOR_UNIX:
+                rows.append((name, "Needs WSL 2."))
+            elif name in BUILT_IN:
                 rows.append((name, BUILT_IN[name][1]))
             elif (command := self.get_command(ctx, name)) is not None:
                 rows.append((name, command.get_short_help_str(formatter.width)))
