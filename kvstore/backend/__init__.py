@@ -15,7 +15,7 @@ Internal: not part of the public API.
   what is read into the page cache ahead of use.
 * **Disk space:** `footprint` bounds the pages that a transaction needs, `budget` finds them in the
   freelist or at the end of the file, `file_space` allocates and releases blocks there, and
-  `disk_space` wraps the system calls.
+  `disk_space` wraps the system calls, and `address_space` sizes the map.
 * **In memory:** simulations run on `memory_backend`. One contract test covers both backends.
 
 Commits are not synced: only a checkpoint is durable. The WAL holds all changes since the last

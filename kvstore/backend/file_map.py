@@ -26,14 +26,16 @@ def map_file(descriptor: int, size: int) -> Mapped:
     Raises:
         OSError: the address space has no room.
     """
-    libc = ctypes.CDLL(None, use_errno=True)
+    libc = system_calls.c_library()
+    assert libc is not None, "Windows opens no keyspace"
     pointer, length, number = ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int
     libc.mmap.argtypes = (pointer, length, number, number, number, ctypes.c_int64)
     libc.mmap.restype = pointer
     address = pointer(libc.mmap(None, size, mmap.PROT_READ, mmap.MAP_SHARED, descriptor, 0))
     if address.value is None or address.value == pointer(-1).value:
         error = ctypes.get_errno()
-        raise OSError(error, f"cannot map {size} bytes of the keyspace: {os.strerror(error)}")
+        refusal = OSError(error, f"cannot map {size} bytes: {os.strerror(error)}")
+        raise system_calls.failure("mmap", descriptor, refusal)
     system_calls.avoid_readahead(address.value, size)
     mapped = (ctypes.c_char * size).from_address(address.value)
     weakref.finalize(mapped, libc.munmap, address, length(size)).atexit = False

@@ -15,6 +15,7 @@ from typing import Final
 
 import lmdb
 
+from kvstore.backend.address_space import largest_map_bytes, mapping
 from kvstore.backend.budget import Budget, live_bytes
 from kvstore.backend.checked_copy import is_faithful
 from kvstore.backend.checked_file import CheckedFile
@@ -39,18 +40,12 @@ from kvstore.backend.prefetch import prefetch
 from kvstore.backend.schema import INDEXES, Tree
 from kvstore.base.errors import CheckpointPending, DiskSpaceLost, MemberFailed, StorageFull
 from kvstore.base.full_disk import FULL, translate_disk_full
-from kvstore.base.limits import GIB, MIB
+from kvstore.base.limits import MIB
 from kvstore.base.system_calls import memory_file, try_symlink
 
 _ENGINE: Final = 0
 """`lib_version` of LMDB 0.9. py-lmdb also ships LMDB 1.0, which writes another format."""
 
-_MAP_BYTES_MIN: Final = 64 * GIB
-_QUOTAS_PER_MAP: Final = 16
-"""The quota leaves out the indexes, which can be six times as large, and pinned pages."""
-_MAP_BYTES_AMPLE: Final = 1024 * GIB
-_QUOTAS_PER_AMPLE_MAP: Final = 4
-"""The factor beyond that size, so that a quota that is meant as "none" fits the address space."""
 _READERS_MAX: Final = 4096
 _SPARE_TXNS: Final = 64
 
@@ -79,19 +74,23 @@ class LmdbBackend:
         quota_bytes: int,
         reserve_bytes: int = 0,
         has_checksums: bool = False,
+        map_bytes: int = 0,
     ) -> None:
         """Open or create `directory` at its last checkpoint, and hold its lock until `close`.
 
         Blocks on the disk. `reserve_bytes` of the disk are left free, so that the WAL can still
         write when the keyspace cannot. `has_checksums` applies only to a new keyspace.
+        `map_bytes` is that of an earlier generation, which has left room for this one.
 
         Raises:
             KeyspaceDamaged: its pages do not match their checksums, or it is marked as damaged.
             KeyspaceInUse: another process has the directory open.
             CorruptKeyspace: the data file is not in LMDB 0.9 format, or cannot be restored.
             StorageFull: there is no space even for an empty keyspace.
+            OSError: the address space is too small for the quota.
         """
         self.directory = directory
+        self.map_bytes = map_bytes
         self.has_checksums = has_checksums
         self._damage = Damage(directory)
         self._checks: Checks | None = None
@@ -138,11 +137,13 @@ class LmdbBackend:
             read_metas(data_file)
         self._file = os.open(data_file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         opened.callback(os.close, self._file)
-        map_bytes = _map_bytes(quota_bytes)
+        if self.map_bytes <= os.fstat(self._file).st_size:
+            self.map_bytes = largest_map_bytes(data_file, self._file, quota_bytes)
+        map_bytes = self.map_bytes
         space = FileSpace(self._file, map_bytes)
         self.can_preallocate = space.can_preallocate
         """Whether preallocated blocks are actually used by later writes."""
-        with _readers_in_memory(directory):
+        with _readers_in_memory(directory), mapping(data_file, map_bytes):
             self.env = lmdb.open(
                 str(directory),
                 map_size=map_bytes,
@@ -161,7 +162,8 @@ class LmdbBackend:
         self._reserve_bytes = reserve_bytes
         checked = None
         if self.has_checksums:
-            checked = CheckedFile(self._file, map_bytes, self._page_bytes, sums, self._damage)
+            with mapping(data_file, map_bytes):
+                checked = CheckedFile(self._file, map_bytes, self._page_bytes, sums, self._damage)
             opened.callback(checked.close)
             self._checks = Checks(self.env, checked, self._damage)
         # Pin the checkpoint before the first write, which creates the trees.
@@ -565,11 +567,6 @@ class LmdbBackend:
             raise self._damage.error
         if self._writing is not None and self._is_short:
             raise MemberFailed("a short write was left incomplete")
-
-
-def _map_bytes(quota_bytes: int) -> int:
-    wanted = min(_QUOTAS_PER_MAP * quota_bytes, _MAP_BYTES_AMPLE)
-    return max(_MAP_BYTES_MIN, wanted, _QUOTAS_PER_AMPLE_MAP * quota_bytes)
 
 
 @contextmanager

@@ -44,7 +44,7 @@ def _find(module: str, name: str) -> Any:
 
 
 @cache
-def _c_library() -> "ctypes.CDLL | None":
+def c_library() -> "ctypes.CDLL | None":
     """Return the C library. Cached, because each load creates classes that only the GC frees."""
     import ctypes  # noqa: PLC0415  # every command would pay for the import
 
@@ -53,7 +53,7 @@ def _c_library() -> "ctypes.CDLL | None":
 
 def _call_c(name: str, *arguments: object) -> int:
     """Call the C library, without the GIL. A plain integer is passed as an `int`."""
-    function = getattr(_c_library(), name, None)
+    function = getattr(c_library(), name, None)
     if function is None:
         raise OSError(errno.ENOSYS, f"the C library has no {name}")
     while (result := function(*arguments)) < 0:
@@ -236,7 +236,7 @@ def memory_file(name: str) -> Iterator[str | None]:
 def try_symlink(target: str, link: os.PathLike[str]) -> bool:
     """Create a symbolic link; False if that fails, as on exFAT and in shared folders."""
     with suppress(OSError):
-        _os.symlink(target, link)
+        _find("os", "symlink")(target, link)
         return True
     return False
 
@@ -267,11 +267,20 @@ def unlock(descriptor: int) -> None:
 
 def open_files_limit() -> int:
     """Return how many files this process may have open."""
+    return _soft_limit("RLIMIT_NOFILE") or sys.maxsize
+
+
+def address_space_limit() -> int | None:
+    """Return `ulimit -v` in bytes, if it is set."""
+    return _soft_limit("RLIMIT_AS")
+
+
+def _soft_limit(name: str) -> int | None:
     with suppress(OSError):
-        soft: int = _find("resource", "getrlimit")(_find("resource", "RLIMIT_NOFILE"))[0]
-        if soft >= 0:
+        soft: int = _find("resource", "getrlimit")(_find("resource", name))[0]
+        if soft != _find("resource", "RLIM_INFINITY"):
             return soft
-    return sys.maxsize
+    return None
 
 
 def raise_open_files_limit() -> None:

@@ -5,6 +5,7 @@ import os
 import shutil
 from pathlib import Path
 
+from kvstore.backend.address_space import wanted_map_bytes
 from kvstore.backend.backend import Backend
 from kvstore.backend.damage import NEXT_STEP
 from kvstore.backend.disk_space import remove_in_steps, write_in_place
@@ -25,6 +26,8 @@ class LmdbKeyspaces:
         self._directory = directory
         self._limits = limits
         self.adds_checksums = False
+        self._map_bytes = 0
+        """Chosen when the first generation is opened."""
 
     def generations(self) -> list[int]:
         """Return the generations that have a directory."""
@@ -43,11 +46,18 @@ class LmdbKeyspaces:
                 quota_bytes=self._limits.quota_bytes,
                 reserve_bytes=self._limits.reserve_bytes,
                 has_checksums=self.adds_checksums,
+                map_bytes=self._map_bytes,
             )
         except (KeyspaceDamaged, KeyspaceUnreadable):
             raise
         except CorruptKeyspace as problem:
             raise CorruptKeyspace(f"{problem}. {NEXT_STEP}") from problem
+        if not self._map_bytes and backend.map_bytes < wanted_map_bytes(self._limits.quota_bytes):
+            logger.warning(
+                "the address space limits the database file: at this size, the disk counts as full",
+                extra={"bytes": backend.map_bytes, "fix": "raise `ulimit -v`"},
+            )
+        self._map_bytes = backend.map_bytes
         if backend.former_failure:
             logger.warning(
                 "an earlier run ended with a failed sync", extra={"why": backend.former_failure}
@@ -66,10 +76,10 @@ class LmdbKeyspaces:
         self._create(path)
         try:
             source.copy_to(path, adds_checksums=self.adds_checksums)
+            return self.open(generation)
         except BaseException:
             shutil.rmtree(path)  # frees its space now, not at the next start
             raise
-        return self.open(generation)
 
     def remove(self, generation: int, *, in_steps: bool = False) -> None:
         """Remove the directory of a generation."""

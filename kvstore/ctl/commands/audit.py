@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kvstore.base.key_range import KeyRange, prefix_end
+from kvstore.base.platforms import require_unix
 from kvstore.ctl import moments
 from kvstore.ctl.commands.backups import chain_option, key_file_option, open_archive
 from kvstore.ctl.failure import Exit, Stop
@@ -126,6 +127,7 @@ def _scratch_keyspace(stretch: "Stretch") -> Iterator["Backend"]:
     from kvstore.base.errors import StorageFull
     from kvstore.base.limits import Limits
 
+    require_unix("replaying a backup", lambda line: Stop(Exit.ERROR, line))
     quota_bytes = max(Limits().quota_bytes, sum(stretch.base.sizes.values()))
     handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

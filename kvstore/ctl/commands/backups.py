@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from kvstore.base.platforms import require_unix
 from kvstore.ctl import moments
 from kvstore.ctl.commands import snapshots
 from kvstore.ctl.failure import Exit, Stop
@@ -186,6 +187,7 @@ def restore(  # noqa: PLR0913
     from kvstore.backup.source import Source
     from kvstore.server.restore.backup import Loaded, Plan, RestoreRefused, restore_with
 
+    require_unix("restoring a data directory", lambda line: Stop(Exit.ERROR, line))
     goal = _goal(to_revision, to_time)
     if exact_bump and not bump_revision:
         raise Stop(Exit.BAD_ARGS, "--exact-bump needs --bump-revision")

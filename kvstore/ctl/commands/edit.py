@@ -3,6 +3,7 @@
 import os
 import shlex
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -85,7 +86,10 @@ def _file_for(key: bytes, value: bytes) -> Path:
 
 
 def _open_editor(file: Path) -> None:
-    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR")
+    if sys.platform == "win32":  # where a backslash is part of a path
+        editor = (editor or "notepad").replace("\\", "/")
+    editor = editor or "vi"
     try:
         ended = subprocess.run([*shlex.split(editor), str(file)], check=False)
     except (OSError, ValueError) as problem:

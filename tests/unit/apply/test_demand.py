@@ -21,8 +21,9 @@ from kvstore.apply.fast.short import read_short, short_demand
 from kvstore.backend.file_space import FileSpace
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.base.limits import GIB, MIB
+from kvstore.base.limits import GIB
 from kvstore.wire.pb import rpc_pb2
+from tests.support.features import PAGE_BYTES
 from tests.support.storage.entries import batch_of
 
 KEYS = [b"%06d" % number for number in range(4000)]
@@ -155,4 +156,7 @@ def test_deletes_that_match_nothing_reserve_almost_nothing(tmp_path: Path) -> No
         delete.key, delete.range_end = b"none/%d/" % number, b"none/%d0" % number
     with full_keyspace(tmp_path, 100, 1000) as machine:
         before = machine.backend.size_bytes
-        assert apply(machine, entry_of(*[(OperationKind.TXN, request)] * 70)) - before < MIB // 4
+        assert (
+            apply(machine, entry_of(*[(OperationKind.TXN, request)] * 70)) - before
+            < 64 * PAGE_BYTES
+        )

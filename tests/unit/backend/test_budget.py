@@ -11,6 +11,7 @@ from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.limits import GIB, MIB
+from tests.support.features import PAGE_SCALE, needs_fallocate
 from tests.support.storage.limited_disk import LimitedDisk
 
 KEYS = [b"%06d" % number for number in range(10_000)]
@@ -61,6 +62,7 @@ def fill(disk: LimitedDisk, backend: LmdbBackend) -> None:
         file.truncate(backend.size_bytes)
 
 
+@needs_fallocate
 def test_free_pages_count_once_a_checkpoint_has_released_them(
     backend: LmdbBackend, disk: LimitedDisk
 ) -> None:
@@ -89,6 +91,7 @@ def test_a_checkpoint_releases_the_pages_of_the_last_commit_too(backend: LmdbBac
     assert backend.peek().count(Tree.META) == 0
 
 
+@needs_fallocate
 def test_pages_that_a_reader_pins_do_not_count(backend: LmdbBackend, disk: LimitedDisk) -> None:
     reader = backend.begin_read()
     write(backend, KEYS)
@@ -128,6 +131,7 @@ def test_overflow_values_must_fit_at_the_end_of_the_file(
     assert not backend.has_space(MIB, 1, 0)
 
 
+@needs_fallocate
 def test_blocks_that_were_not_needed_are_released(backend: LmdbBackend) -> None:
     backend.reserve(30 * MIB, 1)
     backend.release_unused()
@@ -176,6 +180,7 @@ def test_no_commit_takes_more_than_was_reserved(backend: LmdbBackend, seed: int)
         reader.close()
 
 
+@needs_fallocate
 def test_blocks_of_the_shared_transaction_are_not_released(backend: LmdbBackend) -> None:
     backend.reserve(2 * MIB, 1)
     txn = backend.begin_write(is_short=True)
@@ -188,6 +193,7 @@ def test_blocks_of_the_shared_transaction_are_not_released(backend: LmdbBackend)
     assert backend.size_bytes <= reserved < 30 * MIB
 
 
+@needs_fallocate
 def test_a_short_write_that_ends_the_shared_transaction_has_its_space(tmp_path: Path) -> None:
     """It copies pages that the shared transaction added, which no earlier estimate included."""
     backend = LmdbBackend(tmp_path, quota_bytes=GIB)
@@ -206,6 +212,7 @@ def test_a_short_write_that_ends_the_shared_transaction_has_its_space(tmp_path: 
     backend.close()
 
 
+@needs_fallocate
 def test_a_delete_does_not_rely_on_pages_that_may_be_released_after_it_begins(
     backend: LmdbBackend, disk: LimitedDisk
 ) -> None:
@@ -219,6 +226,7 @@ def test_a_delete_does_not_rely_on_pages_that_may_be_released_after_it_begins(
     assert backend.has_space(0, 0, len(KEYS))
 
 
+@needs_fallocate
 def test_pages_released_while_the_shared_transaction_is_open_count(
     backend: LmdbBackend, disk: LimitedDisk
 ) -> None:
@@ -235,6 +243,7 @@ def test_pages_released_while_the_shared_transaction_is_open_count(
     assert backend.has_space(0, 500, 0)
 
 
+@needs_fallocate
 def test_an_emptied_store_accepts_writes_and_is_copied_with_less_than_half_the_reserve(
     tmp_path: Path, disk: LimitedDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -258,13 +267,14 @@ def test_an_emptied_store_accepts_writes_and_is_copied_with_less_than_half_the_r
 def test_writes_that_are_admitted_one_by_one_leave_the_reserve(
     tmp_path: Path, disk: LimitedDisk
 ) -> None:
-    disk.capacity = 40 * MIB
-    backend = LmdbBackend(tmp_path, quota_bytes=GIB, reserve_bytes=30 * MIB)
+    unit, size = MIB * PAGE_SCALE, 100_000 * PAGE_SCALE
+    disk.capacity = 40 * unit
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB, reserve_bytes=30 * unit)
     keys = iter(KEYS)
-    while backend.has_space(100_000, 1, 0):
+    while backend.has_space(size, 1, 0):
         if backend.needs_checkpoint:
             checkpoint(backend)
-        backend.reserve(200_000, 2, may_use_reserve=True)  # several are applied together
-        write(backend, [next(keys)], bytes(100_000))
-    assert 8 * MIB < allocated(backend) < 12 * MIB
+        backend.reserve(2 * size, 2, may_use_reserve=True)  # several are applied together
+        write(backend, [next(keys)], bytes(size))
+    assert 8 * unit < allocated(backend) < 12 * unit
     backend.close()

@@ -17,6 +17,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base import failpoint
 from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, MemberFailed, StorageFull
 from kvstore.base.limits import GIB
+from tests.support.features import PAGE_SCALE, needs_proc
 from tests.support.storage.data_files import trusted_by_former_versions
 
 
@@ -57,7 +58,7 @@ def grown_and_shrunk(directory: Path) -> LmdbBackend:
         put(backend, b"old")
         backend.save()
     txn = backend.begin_write()
-    txn.put(Tree.KEYS, b"long", bytes(50_000))
+    txn.put(Tree.KEYS, b"long", bytes(50_000 * PAGE_SCALE))
     txn.delete(Tree.KEYS, b"long")
     txn.put(Tree.KEYS, b"key", b"kept")
     txn.commit()
@@ -92,6 +93,7 @@ def test_opening_restores_the_checkpoint_however_the_last_run_ended(directory: P
     assert value_in(directory) == b"old"
 
 
+@needs_proc
 def test_a_remounted_volume_is_rolled_back_to_the_checkpoint(
     directory: Path,
 ) -> None:
@@ -121,6 +123,7 @@ def test_a_clean_shutdown_leaves_nothing_to_replay(directory: Path) -> None:
     assert value_in(directory) == b"last"
 
 
+@needs_proc
 def test_the_marker_that_earlier_versions_trust_is_removed(directory: Path) -> None:
     (directory / RUN_FILE).write_bytes(trusted_by_former_versions(directory / DATA_FILE))
     backend = LmdbBackend(directory, quota_bytes=GIB)
@@ -187,7 +190,7 @@ def test_on_a_full_disk_the_previous_checkpoint_remains_until_there_is_space(
         raise OSError(number, os.strerror(number))
 
     with monkeypatch.context() as full:
-        full.setattr("os.fsync", refuse)
+        full.setattr("kvstore.base.system_calls.sync", refuse)
         with pytest.raises(StorageFull):
             checkpoint.make_durable()
     checkpoint.abandon()

@@ -3,6 +3,7 @@
 import errno
 import itertools
 import os
+import re
 import struct
 from collections.abc import Iterator
 from contextlib import closing
@@ -21,8 +22,11 @@ from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.backend.schema import KEYS, REVISIONS, Tree
 from kvstore.base.errors import CorruptKeyspace, KeyspaceDamaged, KeyspaceUnreadable, MemberFailed
 from kvstore.base.limits import GIB
+from tests.support.features import PAGE_BYTES, PAGE_SCALE
 
-RECORDS = {b"key%04d" % (2 * number): b"value%04d" % number * 8 for number in range(200)}
+RECORDS = {
+    b"key%04d" % (2 * number): b"value%04d" % number * 8 * PAGE_SCALE for number in range(200)
+}
 KEY = b"key0200"
 
 
@@ -51,8 +55,16 @@ def write(directory: Path, offset: int, data: bytes) -> None:
 
 def offset_of(backend: LmdbBackend, data: bytes) -> int:
     content = (backend.directory / DATA_FILE).read_bytes()
-    assert content.count(data) == 1
-    return content.index(data)
+    found = [match.start() for match in re.finditer(re.escape(data), content)]
+    (offset,) = (offset for offset in found if not is_unused(content, offset))
+    return offset
+
+
+def is_unused(content: bytes, offset: int) -> bool:
+    """Whether this is the free space of a leaf, where a split leaves copies of records."""
+    page, within = divmod(offset, PAGE_BYTES)
+    number, flags, start, end = struct.unpack_from("<Q2xHHH", content, page * PAGE_BYTES)
+    return number == page and bool(flags & 2) and start <= within < end
 
 
 def drop_the_last_record_of_a_leaf(backend: LmdbBackend) -> None:
@@ -210,7 +222,8 @@ def test_a_commit_does_not_vouch_for_a_page_that_poses_as_another(
 def test_a_commit_does_not_free_the_pages_that_a_damaged_long_value_names(
     backend: LmdbBackend,
 ) -> None:
-    put(backend, {b"a": b"first" + bytes(3000), b"b": b"second" + bytes(3000)})
+    padding = bytes(3000 * PAGE_SCALE)
+    put(backend, {b"a": b"first" + padding, b"b": b"second" + padding})
     other = offset_of(backend, b"second") - 16
     number = (backend.directory / DATA_FILE).read_bytes()[other : other + 8]
     write(backend.directory, offset_of(backend, b"first") - 16, number)

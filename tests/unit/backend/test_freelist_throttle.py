@@ -10,9 +10,11 @@ from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.lmdb_file import DATA_FILE, free_lists, free_pages, read_metas
 from kvstore.backend.schema import Tree
 from kvstore.base.limits import GIB
+from tests.support.features import PAGE_SCALE
 
 KEYS = 60_000
 """With their values, these keys fill about 4,000 pages."""
+VALUE_BYTES = 250 * PAGE_SCALE
 ALLOWANCE = 200
 PUTS_TOGETHER = 10
 
@@ -25,11 +27,13 @@ class Filled:
         backend.shared_pages_max = ALLOWANCE
         self._rng = Random(1)
         txn = backend.begin_write()
-        txn.append_many(Tree.KEYS, [(b"%08d" % number, bytes(250)) for number in range(KEYS)])
+        txn.append_many(
+            Tree.KEYS, [(b"%08d" % number, bytes(VALUE_BYTES)) for number in range(KEYS)]
+        )
         txn.commit()
         backend.save()
 
-    def put(self, count: int, *, value_bytes: int = 250, keys: int = KEYS) -> None:
+    def put(self, count: int, *, value_bytes: int = VALUE_BYTES, keys: int = KEYS) -> None:
         """Overwrite random keys in short transactions."""
         for _ in range(count // PUTS_TOGETHER):
             self.backend.reserve(PUTS_TOGETHER * value_bytes, PUTS_TOGETHER)

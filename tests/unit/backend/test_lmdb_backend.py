@@ -6,6 +6,7 @@ import os
 import struct
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from kvstore.base.errors import CorruptKeyspace, StorageFull
 from kvstore.base.limits import GIB, Limits
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.testing.waiting import wait_until
+from tests.support.features import needs_fallocate, needs_proc
 from tests.support.storage.page_cache import cached_pages, needs_page_cache
 
 MIB = 1 << 20
@@ -111,6 +113,7 @@ def test_a_meta_page_in_the_wrong_slot_is_refused(tmp_path: Path) -> None:
         parse_meta(page, number=1)
 
 
+@needs_fallocate
 def test_reserved_space_is_allocated_and_not_counted_as_used(tmp_path: Path) -> None:
     backend = filled(tmp_path)
     size = backend.size_bytes
@@ -147,7 +150,7 @@ def test_deleting_frees_live_bytes_but_not_the_file(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_map_is_opened_once_and_far_larger_than_the_quota(tmp_path: Path) -> None:
-    for quota_gib, map_gib in ((1, 64), (8, 128), (128, 1024), (512, 2048)):
+    for quota_gib, map_gib in ((1, 32), (8, 128), (128, 1024), (512, 2048)):
         backend = LmdbBackend(tmp_path / str(quota_gib), quota_bytes=quota_gib * GIB)
         assert backend.env.info()["map_size"] == map_gib * GIB
         backend.close()
@@ -167,6 +170,7 @@ def test_the_map_is_never_written_through(tmp_path: Path) -> None:
     backend.close()
 
 
+@needs_proc
 def test_the_reader_table_uses_no_disk_space(tmp_path: Path) -> None:
     """LMDB writes it through a memory map too."""
     (tmp_path / "lock.mdb").write_bytes(b"an earlier version's")
@@ -196,6 +200,7 @@ def test_without_fallocate_a_warning_is_logged_and_free_space_decides(
     backend.close()
 
 
+@needs_fallocate
 def test_blocks_that_a_copy_shares_do_not_count_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -211,7 +216,8 @@ def test_blocks_that_a_copy_shares_do_not_count_on_a_full_disk(
 
 
 def test_committed_entries_may_use_the_disk_reserve(tmp_path: Path) -> None:
-    LmdbBackend(tmp_path, quota_bytes=MIB).close()
+    with closing(LmdbBackend(tmp_path, quota_bytes=MIB)) as empty:
+        empty.save()
     backend = LmdbBackend(tmp_path, quota_bytes=MIB, reserve_bytes=1 << 60)
     with pytest.raises(StorageFull):
         backend.reserve(100 * MIB, 1)
@@ -265,6 +271,7 @@ def test_with_low_memory_new_blocks_are_cached_before_they_are_written(
 
 
 @pytest.mark.parametrize(("memory_bytes", "are_read"), [(4 * GIB, True), (16 * GIB, False)])
+@needs_fallocate
 def test_new_blocks_are_prefetched_only_with_low_memory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, memory_bytes: int, *, are_read: bool
 ) -> None:

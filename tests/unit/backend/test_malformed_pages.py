@@ -72,6 +72,6 @@ def test_damage_is_reported_even_if_it_cannot_be_recorded(tmp_path):
 def test_a_map_beyond_the_address_space_is_an_error(tmp_path):
     with (
         (tmp_path / "data").open("w+b") as file,
-        pytest.raises(OSError, match=r"cannot map \d+ bytes of the keyspace"),
+        pytest.raises(OSError, match=r"cannot map \d+ bytes"),
     ):
         map_file(file.fileno(), 1 << 62)

@@ -91,7 +91,7 @@ def test_an_unusable_file_is_named_with_the_fix(files: tuple[Path, Path], pair: 
 
 def test_a_system_without_files_in_memory_loads_a_key_pair(files, monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
-    monkeypatch.setattr("kvstore.base.system_calls._c_library", lambda: None)
+    monkeypatch.setattr("kvstore.base.system_calls.c_library", lambda: None)
     with memory_file("any") as path:
         assert path is None
     load_key_pair_files(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), *files)

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.base import system_calls
+from tests.support.features import needs_proc
 
 FULL_SYNC = 51
 SYNCS = [system_calls.sync, system_calls.sync_data]
@@ -65,6 +66,7 @@ def test_without_fdatasync_data_are_still_synced(
     monkeypatch: pytest.MonkeyPatch, descriptor: int
 ) -> None:
     synced: list[int] = []
+    monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)
     monkeypatch.delattr(os, "fdatasync", raising=False)
     monkeypatch.setattr(os, "fsync", synced.append)
     system_calls.sync_data(descriptor)
@@ -88,6 +90,7 @@ def test_without_fallocate_a_file_gets_its_blocks_and_keeps_its_data(
     assert os.fstat(descriptor).st_blocks * 512 >= size
 
 
+@needs_proc
 def test_a_python_without_memfd_create_still_has_files_in_memory(monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
     with system_calls.memory_file("secret") as path:

@@ -7,6 +7,7 @@ import pytest
 
 from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.base.write_back import piece_bytes, sync_in_steps, write_back
+from tests.support.features import needs_sync_file_range
 from tests.support.simulated.manual_clock import ManualClock
 from tests.support.storage.page_cache import cached_pages, needs_page_cache
 
@@ -20,6 +21,7 @@ def test_after_a_write_back_the_sync_has_nothing_left_to_write() -> None:
         assert cached_pages(file.fileno()).unwritten == 0
 
 
+@needs_sync_file_range
 def test_a_failed_write_back_raises() -> None:
     read_end, write_end = os.pipe()
     os.close(write_end)

@@ -32,6 +32,7 @@ def test_the_files_are_in_the_package_and_import_only_each_other() -> None:
         assert 'option go_package = "./etcdpb";' in text
 
 
+@pytest.mark.skipif((PROTO / "etcd").is_file(), reason="this copy lacks symbolic links")
 def test_the_paths_of_earlier_releases_lead_to_the_same_files() -> None:
     for path in ("etcd/rpc.proto", "etcd/kv.proto", "kvstore/revisions.proto"):
         assert (ROOT / "proto" / path).samefile(ROOT / "kvstore/wire/proto" / Path(path).name)

@@ -16,7 +16,7 @@ from kvstore.cli.umbrella import main
 from tests.support.ports import free_ports
 from tests.support.tools.click_commands import commands
 
-NOWHERE = "/proc/nowhere/file"
+NOWHERE = "/dev/null/nowhere/file"
 """A path that not even root can create."""
 
 

@@ -6,6 +6,9 @@ import pytest
 
 from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig
 from kvstore_kube.kubelet.sandbox.node_files import NodeFiles
+from tests.support.features import needs_o_path, needs_proc
+
+pytestmark = [needs_o_path, needs_proc]
 
 
 @pytest.fixture

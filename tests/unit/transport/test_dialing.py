@@ -10,6 +10,7 @@ import uvloop
 
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.dialing import connect
+from tests.support.features import needs_loopback_range
 
 LIVE, DEAD, REFUSING = "127.0.0.1", "127.0.0.2", "127.0.0.3"
 
@@ -56,19 +57,23 @@ def dial(request: pytest.FixtureRequest, port: int) -> Dial:
 
 
 @pytest.mark.parametrize("first", [DEAD, REFUSING])
+@needs_loopback_range
 def test_a_bad_first_address_does_not_hide_a_good_one(dial: Dial, first: str) -> None:
     assert dial([[first, LIVE]]) == LIVE
 
 
+@needs_loopback_range
 def test_a_new_address_is_tried_while_the_attempt_at_the_old_one_hangs(dial: Dial) -> None:
     assert dial([[DEAD], [LIVE]]) == LIVE
 
 
+@needs_loopback_range
 def test_if_all_addresses_refuse_the_error_says_so(dial: Dial) -> None:
     with pytest.raises(ConnectionRefusedError):
         dial([[REFUSING, "127.0.0.4"]])
 
 
 @pytest.mark.slow
+@needs_loopback_range
 def test_a_failed_lookup_does_not_end_the_attempts(dial: Dial) -> None:
     assert dial([[DEAD], [], [LIVE]]) == LIVE

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kvstore.base import system_calls
 from kvstore.base.limits import MIB
 from kvstore.wal.disk import RealDisk
 from tests.support.storage.page_cache import cached_pages, needs_page_cache
@@ -23,8 +24,8 @@ def test_a_partial_durable_write_is_completed_and_synced(
         del flags
         return os.pwrite(descriptor, buffers[0][:3], offset)
 
-    monkeypatch.setattr(os, "pwritev", short_write)
-    monkeypatch.setattr(os, "fdatasync", lambda _: synced.append(path.read_bytes()))
+    monkeypatch.setattr(os, "pwritev", short_write, raising=False)
+    monkeypatch.setattr(system_calls, "sync_data", lambda _: synced.append(path.read_bytes()))
     file = RealDisk().create(path)
     file.write_durably(b"a record", 2)
     file.close()
@@ -41,8 +42,8 @@ def test_without_rwf_dsync_a_write_is_followed_by_a_sync(
     def unknown_flag(*_: object) -> int:
         raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
 
-    monkeypatch.setattr(os, "pwritev", unknown_flag)
-    monkeypatch.setattr(os, "fdatasync", lambda _: synced.append(path.read_bytes()))
+    monkeypatch.setattr(os, "pwritev", unknown_flag, raising=False)
+    monkeypatch.setattr(system_calls, "sync_data", lambda _: synced.append(path.read_bytes()))
     file = RealDisk().create(path)
     file.write_durably(b"a record", 0)
     file.close()
@@ -78,7 +79,7 @@ def test_a_durable_write_falls_back_only_if_the_kernel_lacks_the_flag(tmp_path, 
         raise OSError(errors.pop(), "injected")
 
     monkeypatch.setattr(os, "pwritev", refuse)
-    monkeypatch.setattr(os, "fdatasync", lambda _: synced.append(path.read_bytes()))
+    monkeypatch.setattr(system_calls, "sync_data", lambda _: synced.append(path.read_bytes()))
     file = RealDisk().create(path)
     file.write_durably(b"first", 0)
     with pytest.raises(OSError, match="injected"):
