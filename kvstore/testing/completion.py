@@ -2,7 +2,8 @@
 
 The checker replays every revision from the start. But a shared store has earlier data and other
 writers, leases expire, and a write may be applied without a response. Given what a watch saw, each
-such revision becomes a write of the client `OBSERVED`, so the replay never has to guess.
+such revision becomes a write of the client `OBSERVED`, so the replay never has to guess. That would
+excuse whatever a store does, so it is not done for the keys that only the recorded clients write.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -48,10 +49,17 @@ def used_ranges(history: History, own: KeyRange) -> list[KeyRange]:
     return merged
 
 
-def completed(history: History, witnessed: Sequence[Watch]) -> History:
+def completed(
+    history: History,
+    witnessed: Sequence[Watch],
+    *,
+    exclusive: KeyRange | None = None,
+    may_be_compacted: bool = True,
+) -> History:
     """Return `history` with the watches `witnessed`, and a writer for each of its revisions.
 
-    `witnessed` must have reported every change of the history's `used_ranges`.
+    `witnessed` must have reported every change of the history's `used_ranges`. A change of
+    `exclusive` keys gets no writer: a recorded request or a due expiry must explain it.
     """
     events: dict[int, dict[str, Event]] = {}
     for event in (event for watch in witnessed for event in watch.events):
@@ -80,14 +88,18 @@ def completed(history: History, witnessed: Sequence[Watch]) -> History:
     for revision in unclaimed_revisions(history):
         if revision not in events:
             add("put", _ELSEWHERE, {"revision": revision})
-        elif revision not in revoked:
+        elif revision not in revoked and not _touches(events[revision], exclusive):
             writes = [_write(event) for event in events[revision].values()]
             responses = [{"deleted": 1} if write["kind"] == "delete" else {} for write in writes]
             result: Fields = {"succeeded": True, "responses": responses, "revision": revision}
             add("txn", {"success": writes}, result)
-    if any(watch.wants_previous for watch in history.watches):
+    if may_be_compacted and any(watch.wants_previous for watch in history.watches):
         add("compact", {"revision": last_revision(history)})  # it may have cost them a `prev_kv`
     return replace(watched, operations=tuple(operations))
+
+
+def _touches(changed: Iterable[str], keys: KeyRange | None) -> bool:
+    return keys is not None and any(key_range({"key": key}).start in keys for key in changed)
 
 
 def _write(event: Event) -> Fields:

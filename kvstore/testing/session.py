@@ -26,7 +26,7 @@ from kvstore.check import (
 )
 from kvstore.client import EVERYTHING, Client, Timing, prefix
 from kvstore.testing.cluster import Cluster
-from kvstore.testing.completion import OBSERVED, completed
+from kvstore.testing.completion import completed
 from kvstore.testing.recording import SharedRecorder
 from kvstore.testing.simulated_target import SimulatedTarget, Simulation
 from kvstore.testing.taps import REQUEST_KINDS
@@ -65,6 +65,7 @@ class Session:
         *,
         credentials: Mapping[str, Any] | None = None,
         model: Model[Any] | None = None,
+        has_outside_writer: bool = False,
     ) -> None:
         """`credentials` are arguments of `Client`; by default, those of the cluster's user."""
         self.is_simulated = isinstance(target, SimulatedTarget)
@@ -75,6 +76,7 @@ class Session:
         self._target = target
         self._credentials = credentials
         self._model = model
+        self._has_outside_writer = has_outside_writer
         self._simulation: Simulation | None = None
         self._witness: Witness | None = None
         self._open: tuple[Operation, ...] = ()
@@ -249,18 +251,21 @@ class Session:
             )
         whole = completed(history, witnessed)
         report = self._check(whole, models, model)
-        is_observed = any(o.client == OBSERVED for o in whole.operations)
-        if self.cluster is None or report.verdict is not Verdict.HOLDS or not is_observed:
+        if self._has_outside_writer or report.verdict is not Verdict.HOLDS:
             return report
-        # Nobody else uses a cluster, so the workers' requests and leases must explain all changes.
-        strict = self._check(
-            replace(history, watches=whole.watches), models, model, _SECOND_SEARCH_S
-        )
+        # Nobody else uses a cluster, or knows the prefix: the workers must explain their changes.
+        if self.cluster is None:
+            unexcused = completed(history, witnessed, exclusive=prefix(self.prefix))
+        else:
+            unexcused = replace(history, watches=whole.watches)
+        if len(unexcused.operations) == len(whole.operations):
+            return report
+        strict = self._check(unexcused, models, model, _SECOND_SEARCH_S)
         if strict.verdict is not Verdict.VIOLATED:
             return report
         why = (
             "the store changed without a worker's request. Either it is faulty, or the test wrote "
-            "through another client: use `self.do`, or pass `cluster.endpoints` to allow that"
+            "through another client: use `self.do`, or set `has_outside_writer = True`"
         )
         findings = (
             replace(finding, verdict=Verdict.UNKNOWN, steps=(*finding.steps, why))

@@ -88,6 +88,8 @@ class ConsistencyTest(RuleBasedStateMachine):
     """What faults and other workers may cause. These end an action without failing the test."""
     models: ClassVar[Sequence[str]] = ()
     """The names of the checks to run, from `kvstore.check.CHECKS`; by default, all that apply."""
+    has_outside_writer: ClassVar[bool] = False
+    """Whether other clients than the workers' write under `prefix`. Then any change is excused."""
 
     def __init__(self, session: Session) -> None:
         """Begin an example; `run_consistency_test` provides the session."""
@@ -379,7 +381,14 @@ def run_consistency_test(  # noqa: PLR0913  # keyword options
     _validate(test, target, model, tls)
     given = {"tls": tls, "user": user, "password": password, "token": token}
     credentials = given if tls or user or token else None
-    with closing(Session(target, test.__name__, credentials=credentials, model=model)) as session:
+    session = Session(
+        target,
+        test.__name__,
+        credentials=credentials,
+        model=model,
+        has_outside_writer=test.has_outside_writer,
+    )
+    with closing(session):
         if session.is_simulated:
             settings = _replaying(settings)
         elif session.cluster is None:

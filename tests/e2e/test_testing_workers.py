@@ -145,7 +145,36 @@ def test_on_endpoints_earlier_data_and_other_writers_do_no_harm(store: Cluster) 
         lease = other.grant(600).lease_id
         first = other.put("earlier", "0", lease=lease).header.revision
         other.put("earliest", "0")
-        run_consistency_test(doing(act), store.endpoints, settings=ONE)
+        test = doing(act)
+        test.has_outside_writer = True
+        run_consistency_test(test, store.endpoints, settings=ONE)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda other, key, lease: other.delete(key),
+        lambda other, key, lease: other.put(key, "1", lease=lease),
+        lambda other, key, lease: other.put(key, "?"),
+        lambda other, key, lease: other.revoke(lease),
+    ],
+    ids=["lost", "repeated", "garbled", "expired"],
+)
+def test_on_endpoints_only_changes_outside_the_prefix_are_excused(
+    store: Cluster, change: Any
+) -> None:
+    def act(client: Client, key: str) -> None:
+        lease = client.grant(600).lease_id
+        client.put(key, "1", lease=lease)
+        other.put("unrelated", "x")
+        change(other, key, lease)
+        client.get(key)
+
+    with store.client() as other:
+        outside = doing(lambda client, own: act(client, "outside/" + own))
+        run_consistency_test(outside, store.endpoints, settings=ONE)
+        with pytest.raises(NotDecided, match="the store changed without a worker's request"):
+            run_consistency_test(doing(act), store.endpoints, settings=ONE)
 
 
 def test_on_a_cluster_another_writer_is_reported_without_blaming_the_store(store: Cluster) -> None:
