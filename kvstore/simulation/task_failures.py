@@ -40,6 +40,7 @@ class TaskFailures:
         process.task_created = self._watch
         process.inner_task_created = self._watch_inner
         process.interrupted = self._interrupted
+        process.logged = self._logged
 
     def report(self, *, is_interrupted: bool = False) -> None:
         """Fail the run with the first exception that nobody has retrieved, if there is one.
@@ -85,6 +86,13 @@ class TaskFailures:
             self._log(self._process.name, f"had raised {type(error).__name__}")
             self.cut_short = error
             self._loop.failed(error)
+
+    def _logged(self, error: BaseException) -> None:
+        """Fail the run if a framework has caught a failed assertion, and only logs it."""
+        if self._is_worker and self._process.is_alive:
+            for cause in (error, error.__cause__):
+                if cause is not None and _is_assertion(cause):
+                    self._loop.failed(cause)
 
     def _fail(self, task: asyncio.Task[Any], error: BaseException) -> None:
         task.exception()  # marks it as retrieved

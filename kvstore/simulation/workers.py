@@ -21,7 +21,7 @@ _START_S_MAX = 0.005
 
 
 class Worker(Generic[Result]):
-    """A running job. Await it for the job's result, or None if it was killed or stopped."""
+    """A running job. Await it for the job's result, or None if it did not return."""
 
     def __init__(
         self,
@@ -120,6 +120,7 @@ class Worker(Generic[Result]):
     def _start(self) -> None:
         process = self._context.run(Process, self.name, self._rng, is_user_code=True)
         process.clock_offset_s = self._clock_offset_s  # the host's clock outlives a process
+        process.exit = self._exit
         self.incarnations.append(process)
         self.failures = TaskFailures(self._loop, process, self._log, is_worker=True)
         # Otherwise the first worker would always be ahead of the second.
@@ -143,6 +144,11 @@ class Worker(Generic[Result]):
             self.failures.report()
             self._log(self.name, "returns")
             self._end(result)
+
+    def _exit(self, status: int) -> None:
+        self.failures.report(is_interrupted=True)
+        self._log(self.name, f"exits with status {status}")
+        self._end(None)
 
     def _end(self, result: Result | None) -> None:
         if not self.is_done:

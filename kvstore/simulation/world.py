@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import itertools
 import math
+import warnings
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -328,7 +329,22 @@ def simulate(
     _raise_runner_timeout(errors)
     # The last workers were unwound only after the result was taken.
     causes = (run.error, *(worker.failures.cut_short for worker in injector.workers))
-    return replace(run, error=next((error for error in causes if error is not None), None))
+    run = replace(run, error=next((error for error in causes if error is not None), None))
+    _warn_of_shared_locks(run, injector)
+    return run
+
+
+def _warn_of_shared_locks(run: Run, injector: Injector) -> None:
+    if run.error is not None:
+        return
+    processes = (process for worker in injector.workers for process in worker.incarnations)
+    for name in sorted({name for process in processes for name in process.shared_locks}):
+        warnings.warn(
+            f"the lock {name} kept one worker out while another held it. Real processes would each"
+            " have their own, so this pass may hide a race. Create the lock in the worker's job,"
+            " or in the test if the workers are meant to share it",
+            stacklevel=1,
+        )
 
 
 def _report_tasks(own: TaskFailures, injector: Injector, *, is_interrupted: bool) -> None:

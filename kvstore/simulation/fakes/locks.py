@@ -10,6 +10,7 @@ import threading
 from types import SimpleNamespace
 from typing import Any
 
+from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.threads import (
     Killed,
     Waiters,
@@ -29,26 +30,36 @@ class Lock:
     def __new__(cls) -> Any:
         if here.loop is None:
             return _real.lock()
-        return cls.around(_real.lock(), preempts=not is_importing())
+        if is_importing():
+            return cls.around(_real.lock(), preempts=False, name="of a module that a run imported")
+        return cls.around(_real.lock(), preempts=True)
 
     @classmethod
-    def around(cls, real: Any, *, preempts: bool) -> "Lock":
-        """Wrap a real lock. If it `preempts`, a thread may give way before it takes the lock."""
+    def around(cls, real: Any, *, preempts: bool, name: str = "") -> "Lock":
+        """Wrap a real lock. If it `preempts`, a thread may give way before it takes the lock.
+
+        Only the lock of a module or a class has a `name`. Real processes would not share that.
+        """
         lock = object.__new__(cls)
+        lock._name = name
         lock._real, lock._preempts, lock._waiters = real, preempts, Waiters()
         if isinstance(real, _thread.RLock):
             vars(lock)["_is_owned"] = real._is_owned  # type: ignore[attr-defined]  # noqa: SLF001  # for Condition
         return lock
 
     _real: Any
+    _name: str
+    _holder: Process | None = None
     _preempts: bool
     _waiters: Waiters
     _denied: tuple[object, ...] = ()
     """Killed threads that will release the lock without holding it."""
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:  # noqa: FBT001, FBT002
-        if here.loop is None or not blocking or (timeout < 0 and timeout != -1):
+        if here.loop is None or (timeout != -1 and (timeout < 0 or not blocking)):
             return bool(self._real.acquire(blocking, timeout))
+        if not blocking:
+            return self._take()
         thread = here.thread
         # The end of `Condition.wait`: its caller releases the lock even after an exception.
         is_restoring = sys._getframe(1).f_code.co_name == "_acquire_restore"  # noqa: SLF001
@@ -81,7 +92,14 @@ class Lock:
         self.release()
 
     def _take(self) -> bool:
-        return bool(self._real.acquire(blocking=False))
+        is_taken = bool(self._real.acquire(blocking=False))
+        if self._name and here.loop is not None:
+            process, holder = here.loop.current_process, self._holder
+            if is_taken:
+                self._holder = process
+            elif holder and holder is not process and holder.is_alive and holder.exit:
+                process.shared_locks.add(self._name)
+        return is_taken
 
     def _at_fork_reinit(self) -> None:
         self._real._at_fork_reinit()  # noqa: SLF001

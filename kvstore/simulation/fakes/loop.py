@@ -52,6 +52,12 @@ class Process:
         """Gets the tasks of the loops that its threads run."""
         self.interrupted: Callable[[BaseException | None], None] = lambda error: None
         """Gets the exception that one of its tasks or threads was handling when it was killed."""
+        self.logged: Callable[[BaseException], None] = lambda error: None
+        """Gets the exceptions that it logs."""
+        self.exit: Callable[[int], None] | None = None
+        """Ends it with a status. Only a worker can exit."""
+        self.shared_locks: set[str] = set()
+        """The module-level locks that it could not take because another worker held them."""
         self.timeouts_s: set[int] = set()
         """The delays of its timers, rounded."""
         self.held: list[asyncio.Handle] = []

@@ -41,7 +41,8 @@ class References:
         for owner, attribute, value in self._found:
             if _get(owner, attribute) is value:  # or else the test has put a mock of its own there
                 if type(value) in locks.REAL_TYPES and id(value) not in fakes:
-                    fakes[id(value)] = locks.Lock.around(value, preempts=False)
+                    name = f"{owner.__name__}.{attribute}"
+                    fakes[id(value)] = locks.Lock.around(value, preempts=False, name=name)
                 undo.callback(setattr, owner, attribute, value)
                 setattr(owner, attribute, _replaced(owner, value, fakes))
 

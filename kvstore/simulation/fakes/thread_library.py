@@ -6,16 +6,19 @@ import asyncio
 import concurrent.futures
 import itertools
 import logging
+import os
 import queue
 import signal
+import sys
 import threading
 import time
 import warnings
 import weakref
+from collections.abc import Callable
 from concurrent.futures import _base as futures
 from concurrent.futures import thread as pools
 from functools import partial
-from typing import Any
+from typing import Any, NoReturn
 
 from kvstore.simulation.fakes import locks
 from kvstore.simulation.fakes.loop import Process
@@ -126,12 +129,32 @@ def _is_unwinding() -> bool:
 
 
 def _log(logger: Any, record: Any, real: Any = logging.Logger.handle) -> None:
-    """Drop what a killed thread logs, and fail the run if a future's callback has raised."""
+    """Drop what a killed thread logs, and keep a log from hiding a failure."""
     if _is_unwinding():
         return
     if logger is futures.LOGGER and record.exc_info and here.loop is not None:
         here.loop.failed(record.exc_info[1])
+    if here.loop is not None:
+        attached = record.exc_info[1] if record.exc_info else None
+        handled = sys.exception() if record.levelno >= logging.WARNING else None
+        arguments = record.args if isinstance(record.args, tuple) else ()
+        for error in (attached, handled, record.msg, *arguments):
+            if isinstance(error, BaseException):
+                here.loop.current_process.logged(error)
     real(logger, record)
+
+
+def _exit(status: int, real: Callable[[int], NoReturn] = os._exit) -> NoReturn:
+    """End the calling worker, instead of the test runner."""
+    if here.loop is None:
+        real(status)
+    process = here.loop.current_process
+    if process.exit is None:
+        here.loop.refuse("os._exit() would end the test runner. Run this code with world.start()")
+    if process.is_alive:
+        process.interrupted(sys.exception())
+        process.exit(status)
+    raise SystemExit(status) if here.thread is None else Killed
 
 
 def _show_warning(message: object, real: Any = warnings._showwarnmsg) -> None:  # type: ignore[attr-defined]
@@ -173,6 +196,7 @@ REPLACEMENTS: list[tuple[object, object]] = [
     (time.sleep, either(time.sleep, _sleep)),
     (threading.Lock, locks.Lock),
     (queue.SimpleQueue, queue._PySimpleQueue),  # type: ignore[attr-defined]
+    (os._exit, _exit),
     (signal.signal, _handle_signal),
     (_thread.get_ident, _get_ident),
 ]

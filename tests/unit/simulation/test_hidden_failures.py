@@ -2,7 +2,10 @@
 
 import asyncio
 import contextlib
+import logging
+import os
 import sqlite3
+import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kvstore.client import Client, Unavailable
-from kvstore.simulation import simulate
+from kvstore.simulation import NotSimulated, simulate
 
 
 def error_of(job, plan=0):
@@ -149,3 +152,92 @@ def test_the_arguments_of_an_async_job_are_created_on_its_thread():
     run = program.run
     assert error_of(lambda: run(sqlite3.connect(":memory:"))) is None
     assert error_of(lambda: program.run(sqlite3.connect(":memory:"))) is None
+
+
+@pytest.mark.parametrize(
+    "report",
+    [
+        lambda log, error: log.error("the handler failed", exc_info=error),
+        lambda log, error: log.warning(str(error)),
+        lambda log, error: threading.Thread(target=log.error, args=("%s", error)).start(),
+    ],
+)
+@pytest.mark.parametrize(("error", "fails"), [(AssertionError(), True), (KeyError(), False)])
+def test_an_assertion_that_a_framework_logs_fails_the_run(report, error, fails):
+    def job():
+        try:
+            fail(error)
+        except Exception as caught:
+            report(logging.getLogger("framework"), caught)
+
+    assert error_of(job) is (error if fails else None)
+
+
+# The status is not 0, so that a real exit would not look like a pass.
+def exit_at_once():
+    os._exit(7)
+
+
+def exit_in_a_thread():
+    threading.Timer(1, exit_at_once).start()
+    time.sleep(5)
+    return "survived"
+
+
+async def exit_in_a_task():
+    os._exit(7)
+
+
+async def exit_in_a_callback():
+    asyncio.get_running_loop().call_soon(exit_at_once)
+    return await asyncio.sleep(5, "survived")
+
+
+def exit_under_asyncio_run():
+    return asyncio.run(exit_in_a_callback())
+
+
+@pytest.mark.parametrize(
+    "job",
+    [exit_at_once, exit_in_a_thread, exit_in_a_task, exit_in_a_callback, exit_under_asyncio_run],
+)
+def test_an_exit_ends_only_its_worker(job):
+    async def test(world):
+        assert await world.run(job, asyncio.sleep(10, "other")) == [None, "other"]
+
+    run = simulate(test, members=1)
+    assert run.error is None
+    assert sum("exits with status 7" in str(entry) for entry in run.timeline) == 1
+
+
+def test_an_exit_hides_no_assertion():
+    def job():
+        try:
+            fail(AssertionError())
+        finally:
+            exit_at_once()
+
+    assert isinstance(error_of(job), AssertionError)
+
+
+def test_an_exit_of_the_test_itself_is_refused():
+    assert isinstance(simulate(lambda world: exit_at_once(), members=1).error, NotSimulated)
+
+
+class Shop:
+    lock = threading.RLock()
+
+    def sell(self):
+        if self.lock.acquire(blocking=False):
+            time.sleep(1)
+            self.lock.release()
+
+
+def test_a_lock_of_a_class_is_reported_only_if_it_kept_another_worker_out():
+    def two_threads():
+        threading.Thread(target=Shop().sell).start()
+        Shop().sell()
+
+    assert error_of(two_threads) is None
+    with pytest.warns(UserWarning, match=r"the lock Shop\.lock kept one worker out"):
+        simulate(lambda world: world.run(Shop().sell, Shop().sell), members=1)

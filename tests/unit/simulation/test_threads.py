@@ -195,7 +195,8 @@ def test_a_lock_and_a_queue_of_a_module_work():
         assert MODULE_QUEUE.get() + MODULE_QUEUE.get() == 2
         assert world.now > 20
 
-    passes(test)
+    with pytest.warns(UserWarning, match=r"test_threads\.MODULE_LOCK .* may hide a race"):
+        passes(test)
 
 
 @dataclasses.dataclass
