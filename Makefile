@@ -16,6 +16,7 @@ BIN := $(VENV)/bin
 RUNS := $(VENV)/.runs
 EXTRAS := $(VENV)/.extras
 COMPILER := $(VENV)/.compiler
+TEST_EXTRA := $(VENV)/.test
 TESTS := $(VENV)/.tests
 READY := $(VENV)/.ready
 DOCS := $(VENV)/.docs
@@ -54,7 +55,7 @@ ifndef KVSTORE_REFERENCE_ETCD
 WITH_ETCD = etcd=$$(tools/build_etcd.sh etcd $(1) || tools/build_etcd.sh etcd); KVSTORE_ETCD="$$etcd"
 endif
 
-.PHONY: help cluster compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak performance sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
+.PHONY: help cluster verify verify-acceptance compiled etcd wheel test test-all lower-bounds extras docs check fix generate proto interop conformance bench bench-full bench-needs-go bench-production bench-embedding bench-floods bench-shapes bench-soak performance sim sim-soak sim-bugs sim-mistakes sim-recipes sim-replay chaos mutants verdicts kernel power-cuts small-disks damages backups webapp upgrade clean
 
 # `###` describes an everyday target, and `##` any other.
 help: ## Show this list
@@ -66,7 +67,7 @@ help: ## Show this list
 MOVED := $(shell [ ! -e $(VENV)/.project ] || \
   { read -r root <$(VENV)/.project; [ "$$root" = "$$(pwd -P)" ]; } || echo moved)
 .PHONY: moved
-$(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY) $(DOCS): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
+$(RUNS) $(EXTRAS) $(TEST_EXTRA) $(COMPILER) $(TESTS) $(READY) $(DOCS): $(VENV)/.%: pyproject.toml tools/make_environment.py $(MOVED)
 	@python=; needs="$$(command -v uv >/dev/null && echo venv || echo ensurepip)"; \
 	for candidate in $(if $(PYTHON),"$(PYTHON)",python3 python3.14 python3.13 python3.12 python3.11); do \
 	  if "$$candidate" -c "import sys, $$needs; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then \
@@ -80,6 +81,9 @@ $(RUNS) $(EXTRAS) $(COMPILER) $(TESTS) $(READY) $(DOCS): $(VENV)/.%: pyproject.t
 cluster: $(RUNS) ### Run a local cluster in the foreground (a new one has N=3 members; ARGS=...)
 	@if $(IS_COMPILED); then with=($(WITH_COMPILED)); fi; \
 	exec env $${with+"$${with[@]}"} $(BIN)/kvstore local up $(if $(N),-n $(N)) $(ARGS)
+
+verify: $(TEST_EXTRA) ### Test the guarantees of the running cluster, in half a minute (ARGS=--help)
+	@$(BIN)/kvstore verify $(ARGS)
 
 QUICK := KVSTORE_TIER=quick PYTHONHASHSEED=0
 QUICK_PYTEST := python -m pytest -q -n $(JOBS) --dist loadfile
@@ -219,6 +223,9 @@ sim-replay: $(READY) ## Check that simulated runs replay in another process (SEE
 chaos: $(READY) ## Inject faults into a real cluster and check its history (MINUTES=1, SEED=n, ETCD=1)
 	@$(COMPILE)
 	@$(WITH_COMPILED) $(BIN)/kvstore chaos run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ETCD),--etcd "$$(tools/build_etcd.sh etcd)/etcd")
+
+verify-acceptance: $(READY) ## Run `kvstore verify` 5 times on each wrong store, and 20 on kvstore and etcd (ARGS=--help)
+	@$(WITH_ETCD) $(BIN)/python -m tests.e2e.verify_acceptance $(ARGS)
 
 mutants: $(READY) ## Apply each patch of tests/mutants to a copy, and report which tests catch it
 	@$(BIN)/python -m tests.mutants.run --table

@@ -16,7 +16,7 @@ from kvstore.testing.program import KVSTORED, Program, etcd
 EXIT_CODES = {Verdict.HOLDS: 0, Verdict.VIOLATED: 1, Verdict.UNKNOWN: 3}
 """click uses exit code 2 for usage errors."""
 
-_etcd_option = click.option(
+etcd_option = click.option(
     "--etcd",
     "etcd_path",
     is_flag=False,
@@ -63,7 +63,7 @@ def chaos() -> None:
     show_default=True,
     help="What the clients use: keys, leases and watches, or the Python client's recipes.",
 )
-@_etcd_option
+@etcd_option
 @click.option(
     "--progress/--no-progress",
     "asks_progress",
@@ -93,7 +93,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
     """Start a temporary cluster, inject random faults, and check the recorded history."""
     if seed is None:
         seed = int.from_bytes(os.urandom(4))
-    program = _program(etcd_path)
+    program = program_of(etcd_path)
     directory = directory or Path(".kvstore") / "chaos" / str(seed)
     directory.mkdir(parents=True, exist_ok=True)
     plan = ChaosPlan(
@@ -136,7 +136,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
 @click.option(
     "-n", "members", type=click.IntRange(1, 9), default=3, show_default=True, help="Cluster size."
 )
-@_etcd_option
+@etcd_option
 @click.option(
     "--disk-mib",
     type=click.IntRange(min=64),
@@ -151,7 +151,7 @@ def shell(members: int, etcd_path: str | None, disk_mib: int | None, *, own_cloc
     """
     try:
         cluster = Cluster(
-            members, program=_program(etcd_path), disk_mib=disk_mib, own_clocks=own_clocks
+            members, program=program_of(etcd_path), disk_mib=disk_mib, own_clocks=own_clocks
         )
     except FaultUnavailable as why:
         raise click.ClickException(str(why)) from why
@@ -182,7 +182,8 @@ def _run_commands(console: Console) -> None:
             click.echo(str(refusal), err=True)
 
 
-def _program(etcd_path: str | None) -> Program:
+def program_of(etcd_path: str | None) -> Program:
+    """Return the server that `--etcd` chooses."""
     if etcd_path is None:
         return KVSTORED
     try:

@@ -30,6 +30,7 @@ BUILT_IN = {
     "tls": ("kvstore.cli.tls:tls", "Create a private CA and certificates."),
     "top": ("kvstore.cli.top:top", "Monitor the members' status and request rates."),
     "ui": ("kvstore.cli.ui:ui", "Serve the web UI for a kvstore or etcd cluster."),
+    "verify": ("kvstore.cli.verify:verify", "Test a running cluster's consistency guarantees."),
 }
 _FOR_UNIX = frozenset({"bench", "chaos", "doctor", "kube", "local", "migrate", "tls", "ui"})
 """The commands that run servers, or prepare a machine for them."""

@@ -14,7 +14,7 @@ not support a fault, `FaultUnavailable` says why.
 
 Start with `program`, `process`, `member` (one process and its faults) and `cluster`. The faults are
 in `peer_network`, `small_disk`, `slow_disk` and `member_clock`. `plugin` is the pytest plugin, and
-`chaos` implements `kvstore chaos`.
+`verify` and `chaos` implement those commands, with the requests of `workload`.
 
 `recording` has the clients that record histories. They are real clients on a tapped connection,
 which shows each stream to `taps`; `history_fields` translates the messages. For a subclass or

@@ -28,6 +28,8 @@ class Simulation(ABC):
 class SimulatedTarget(ABC):
     """A target that gives each example a new simulation."""
 
+    size: int
+
     @abstractmethod
     def start(self, seed: int) -> Simulation:
         """Return a simulation in which the members have elected a leader."""

@@ -49,13 +49,13 @@ class Witness:
         except KvstoreError as error:
             raise NotWitnessed(f"the initial keys cannot be read: {error}") from error
 
-    def watches(self, history: History) -> list[Watch]:
+    def watches(self, history: History, *, even_if_claimed: bool = False) -> list[Watch]:
         """Return watches that reported all changes of the history's keys, if it needs any.
 
         Raises:
             NotWitnessed: a watch failed, or did not catch up.
         """
-        if not unclaimed_revisions(history):
+        if not (even_if_claimed or unclaimed_revisions(history)):
             return []
         until = last_revision(history)
         ranges = used_ranges(history, self._own)
