@@ -9,12 +9,12 @@ import dataclasses
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from signal import SIGCONT, SIGSTOP
 from typing import TypeVar
 
 from kvstore.check import Operation, Outcome
@@ -80,11 +80,11 @@ class WorkerProcess:
 
     def pause(self) -> None:
         """Suspend the process with SIGSTOP."""
-        self._process.send_signal(SIGSTOP)
+        self._process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
         """Resume the process after `pause`."""
-        self._process.send_signal(SIGCONT)
+        self._process.send_signal(signal.SIGCONT)
 
     def stop_workers(self) -> None:
         """Tell the workers to stop after their current attempts."""
