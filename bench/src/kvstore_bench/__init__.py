@@ -14,11 +14,12 @@ arrival rate).
   `paging` generate requests that depend on earlier responses.
 * `drivers` has the load generators, which know nothing of workloads.
 * `reference` finds etcd, `members` runs a cluster, `usage` reads its resource usage, and `machine`
-  describes the host.
+  describes the host. `programs` finds other builds of kvstored.
 * `measurement` measures one cell on one cluster, and `runner` all cells in rounds.
 * `report` writes JSON lines and the table; `results` reads and compares runs; `latencies` merges
   their histograms.
 * `production` measures each store alone, under a load that resembles production.
+* `failover` measures the pauses and errors of clients while members fail.
 * `shapes` measures the CPU time of single requests, most of which touch many keys.
 * `cli` is the command, registered through the `kvstore.commands` entry point; `commands` has what
   its subcommands share.

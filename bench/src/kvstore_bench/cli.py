@@ -20,6 +20,7 @@ from kvstore_bench.commands import (
     found_reference,
     out_option,
 )
+from kvstore_bench.failover.command import failover
 from kvstore_bench.floods.command import floods
 from kvstore_bench.shapes.command import shapes
 
@@ -74,6 +75,7 @@ def bench() -> None:
             signal.signal(ending, lambda number, _: sys.exit(128 + number))
 
 
+bench.add_command(failover)
 bench.add_command(floods)
 bench.add_command(shapes)
 

@@ -222,21 +222,28 @@ class Members:
         shutil.rmtree(self._directory, ignore_errors=True)
 
     def _start(self, number: int) -> None:
-        client, peers = f"http://{self.endpoints[number]}", self._peer_urls()
+        client, peers = f"http://{self.endpoints[number]}", self._peer_urls(self._dialed_ports())
+        listening = self._peer_urls(self._peers)[number]
         if self.tls is not None:
             client += f",https://{self.secured_endpoints[number]}"
         data_dir = self.data_directories[number]
         command = [
             *self._program.command,
-            *member_flags(f"m{number}", data_dir, client_urls=client, peer_url=peers[number]),
+            *member_flags(f"m{number}", data_dir, client_urls=client, peer_url=listening),
             f"--initial-advertise-peer-urls={peers[number]}",
             f"--initial-cluster={','.join(f'm{at}={url}' for at, url in enumerate(peers))}",
             f"--initial-cluster-token={self._directory.name}",
             *self._flags,
         ]
-        environment = {**inherited_environment(), **self._program.environment}
-        self._processes[number].launch(command, environment)
+        self._processes[number].launch(command, self._environment(number))
 
-    def _peer_urls(self) -> list[str]:
+    def _environment(self, number: int) -> dict[str, str]:
+        del number
+        return {**inherited_environment(), **self._program.environment}
+
+    def _dialed_ports(self) -> Sequence[int]:
+        return self._peers
+
+    def _peer_urls(self, ports: Sequence[int]) -> list[str]:
         scheme = "http" if self.tls is None else "https"
-        return [f"{scheme}://127.0.0.1:{port}" for port in self._peers]
+        return [f"{scheme}://127.0.0.1:{port}" for port in ports]

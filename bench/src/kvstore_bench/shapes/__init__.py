@@ -2,7 +2,6 @@
 
 * `dataset` defines the stored keys, and `catalog` the requests.
 * `session` is the client of one server, and `meter` reads what that server uses.
-* `programs` finds other builds of kvstored.
 * `run` starts the servers, measures them, and compares their responses.
 * `tables` formats the results, and `command` is the command line.
 """

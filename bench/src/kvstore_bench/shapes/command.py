@@ -93,10 +93,11 @@ def shapes(  # noqa: PLR0913  # one per option
 
     Fails if the servers' responses differ. Needs etcd as `run` does.
     """
+    from kvstore_bench import programs
     from kvstore_bench.machine import version
     from kvstore_bench.report import new_file
     from kvstore_bench.results import REFERENCE
-    from kvstore_bench.shapes import dataset, programs, tables
+    from kvstore_bench.shapes import dataset, tables
     from kvstore_bench.shapes import run as running
     from kvstore_bench.shapes.catalog import SHAPES
 

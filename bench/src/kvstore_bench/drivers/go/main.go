@@ -3,6 +3,7 @@
 // It reads a plan as JSON from standard input, and writes JSON lines: one when the measurement
 // begins, one every second, and one when the last response and the last watch event have arrived.
 // The first wrong or failed response ends it with status 1 and a message on standard error.
+// A plan for a failover is the exception: see failover.go.
 package main
 
 import (
@@ -45,6 +46,8 @@ type plan struct {
 	CompactEveryS float64  `json:"compact_every_s"`
 	LeaseTTLS     int64    `json:"lease_ttl_s"`
 	Seed          uint64   `json:"seed"`
+
+	Failover *failover `json:"failover"`
 }
 
 func main() {
@@ -53,6 +56,10 @@ func main() {
 	decoder := json.NewDecoder(os.Stdin)
 	decoder.DisallowUnknownFields()
 	must("reading the plan", decoder.Decode(&p))
+	if p.Failover != nil {
+		p.Failover.run(&p)
+		return
+	}
 
 	store := newStore(&p, p.connect(p.User, p.Endpoints...))
 	var members []*clientv3.Client

@@ -23,7 +23,7 @@ def builds(paths: Sequence[Path]) -> dict[str, Program]:
 def _kvstored_at(path: Path) -> Program:
     """A checkout runs in its own environment, and compiled if it has `build/compiled`."""
     if path.is_file() and os.access(path, os.X_OK):
-        return Program(name=KVSTORED.name, command=(str(path),))
+        return Program(name=KVSTORED.name, command=(str(path),), has_failpoints=True)
     if not (path / "kvstore" / "cli" / "server.py").exists():
         raise ValueError(f"{path} is neither an executable nor a checkout of kvstore")
     python = path / ".venv" / "bin" / "python"
@@ -31,4 +31,5 @@ def _kvstored_at(path: Path) -> Program:
         name=KVSTORED.name,
         command=(str(python) if python.exists() else sys.executable, *KVSTORED.command[1:]),
         environment={"PYTHONPATH": f"{path / 'build' / 'compiled'}{os.pathsep}{path}"},
+        has_failpoints=True,
     )
