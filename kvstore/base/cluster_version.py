@@ -28,5 +28,7 @@ LEASE_CHECKPOINTS: Final = HISTORIES
 """The time that a lease has left may be logged, and is stored with it."""
 REQUEST_IDS: Final = HISTORIES
 """A write may have a request ID, under which the keyspace stores its outcome."""
+BOUND_BATCHES: Final = HISTORIES
+"""A forwarded batch names its term, and may be empty. A leader appends batches only in order."""
 
 NEWEST_VERSION: Final = HISTORIES

@@ -18,7 +18,6 @@ from kvstore.base.clock import Clock
 from kvstore.base.cluster_version import AUTHORS
 from kvstore.base.errors import (
     ProposalConnectionLost,
-    ProposalLeaderLost,
     ProtocolError,
     RpcError,
     SpaceExceeded,
@@ -40,6 +39,7 @@ from kvstore.member.loop.publisher import Publisher
 from kvstore.member.loop.quorum_space import QuorumSpace
 from kvstore.member.loop.reads import Read, Reads
 from kvstore.member.loop.ready import ReadyPoller
+from kvstore.member.loop.slow_leader import SlowLeader
 from kvstore.member.loop.stalls import StallDetector
 from kvstore.member.loop.syncer import Syncer
 from kvstore.member.metrics import MemberMetrics
@@ -108,7 +108,6 @@ class Member(ConsensusHost):
         )
         self._proposals = Proposals(config.member_id, incarnation, config.limits)
         self._no_leader_since: float | None = clock.monotonic()
-        self._term = Term(0)
         self.leader_changes = 0
         self.is_recovering = False
         """Whether the keyspace may lack what clients have seen, so it must not serve them yet."""
@@ -168,6 +167,7 @@ class Member(ConsensusHost):
             failed=self.stop,
         )
         self.stalls = StallDetector(self.consensus)
+        self._slow_leader = SlowLeader(self.consensus)
         self._receivers: dict[int, Receive] = {
             Channel.RAFT: self._receive_raft,
             Channel.FORWARD: self._proposer.receive,
@@ -408,10 +408,14 @@ class Member(ConsensusHost):
         self.schedule_iteration()
 
     def seconds_without_leader(self) -> float:
-        """Return how long this member has been without a known leader; 0 if it has one."""
+        """Return how long this member has been without a known leader; 0 if it has one.
+
+        A leader counts until an election timeout after its last message, so that nothing is refused
+        during a quick election.
+        """
         if self._no_leader_since is None:
             return 0.0
-        return self._monotonic() - self._no_leader_since
+        return max(self._monotonic() - self._no_leader_since, 0.0)
 
     def schedule_iteration(self) -> None:
         """Schedule a call of `iterate`, unless one is already scheduled."""
@@ -426,6 +430,7 @@ class Member(ConsensusHost):
         self._admission.tick()
         if self._failure is None:
             self.stalls.check(self._monotonic(), self._syncer.started_at)
+            self._slow_leader.check(self._monotonic(), self._syncer.slow_s)
             self._quorum_space.tick(self.keyspace.machine, is_log_full=self._syncer.is_disk_full)
             self._proposer.tick()
         self.iterate()
@@ -554,14 +559,16 @@ class Member(ConsensusHost):
         self.cluster.linked_since[member] = self._monotonic()
         self.consensus.peer_connected(member)
         self._quorum_space.peer_connected(member)
+        self._proposer.peer_connected(member)
         self.schedule_iteration()
 
     def peer_disconnected(self, member: MemberId) -> None:
-        """Handle a lost link to `member`: forwarded batches may or may not have arrived."""
+        """Handle a lost link to `member`."""
         self.cluster.linked_since.pop(member, None)
         self.metrics.lost_links[member] += 1
         self.consensus.peer_disconnected(member)
-        self._proposals.lose(ProposalConnectionLost, sent_to=member)
+        self._proposer.peer_disconnected(member)
+        self.schedule_iteration()
 
     def _receive_raft(self, sender: MemberId, message: bytes) -> bool:
         if self.consensus.receive(sender, message):
@@ -588,6 +595,8 @@ class Member(ConsensusHost):
         for batch_id, outcomes in applied.batches:
             self._admission.release(batch_id)
             self._proposals.applied(batch_id, outcomes)
+        if self._proposals.requeue_passed(self.keyspace.machine.applied.term):
+            self.schedule_iteration()
         for listener in self._applied_listeners:
             listener()
 
@@ -597,20 +606,16 @@ class Member(ConsensusHost):
             self.metrics.dropped_messages[member] += 1
 
     def leader_changed(self, leader: MemberId | None, term: Term) -> None:
-        """Fail the batches of earlier terms, and notify the services."""
+        """Notify the proposer and the services."""
         logger.info("leader changed", extra={"leader": leader and f"{leader:x}", "term": term})
         if leader is None:
             if self._no_leader_since is None:
-                self._no_leader_since = self._monotonic()
+                grace_s = self.config.election_timeout_s - self.consensus.leader_silence_s()
+                self._no_leader_since = self._monotonic() + max(grace_s, 0.0)
         else:
             self._no_leader_since = None
             self.leader_changes += 1
         self._proposer.leader_changed()
-        # Within one term a follower keeps its batches: the same leader may still commit them.
-        self._proposals.lose(ProposalLeaderLost, sent_to=self.id if term == self._term else None)
-        self._term = term
-        if not self.consensus.is_leader:
-            self._proposals.withdraw()
         for listener in self._leadership_listeners:
             listener(leader == self.id)
         self.schedule_iteration()

@@ -216,11 +216,13 @@ class Raft(State):
     # --- Rules for followers and candidates (§5.2) ----------------------------------------------
 
     def _on_election_timeout(self) -> None:
-        """Handle an election timeout: campaign, if this member is eligible."""
+        """Handle a timeout or a closed link to the leader: campaign, if this member may."""
         # Followers 2 (§5.2): no leader made contact and no vote was granted: become a candidate.
         if not self._may_campaign():
-            self.leader = None  # the leader has timed out
+            if self.now > self.election_at:
+                self.leader = None  # the leader has timed out
             return
+        self.election_at = 0.0  # the library campaigns only after the timer
         self._pre_votes.end()
         # Candidates 1 (§5.2): the library increments the term, votes for this member, resets the
         # election timer and sends RequestVote to the other voters.
@@ -229,14 +231,17 @@ class Raft(State):
 
     def _may_campaign(self) -> bool:
         """Whether this member may campaign now; runs a Pre-Vote round if it needs one."""
-        if not self._may_lead() or self.journal.is_stalled:
-            return False
-        if not self.reaches_floor(self.journal.last_term, self.journal.last_index):
+        if not self._is_eligible():
             return False
         if self.is_transfer_target or not self.other_voters or self._pre_votes.take_win():
             return True
         self._pre_votes.advance()
         return False
+
+    def _is_eligible(self) -> bool:
+        if not self._may_lead() or self.journal.is_stalled:
+            return False
+        return self.reaches_floor(self.journal.last_term, self.journal.last_index)
 
     def _may_lead(self) -> bool:
         """Whether this member is a voter, or its removal is not committed yet (thesis §4.2.2).
@@ -377,7 +382,10 @@ class Raft(State):
         assert not self._is_applying, "an earlier apply failed"
         self._enter()
         self.expire_removed()
-        if self.now > (self.heartbeat_at if self.is_leader else self.election_at):
+        due_at = self.heartbeat_at if self.is_leader else self.election_at
+        if self.now > due_at or (
+            self.leader not in self.linked and not self.is_leader and self._pre_votes.is_leader_gone
+        ):
             try:
                 self._on_timer()
             except StorageFull:
@@ -450,6 +458,8 @@ class Raft(State):
         self._pre_votes.on_link_down(member)
         self.linked -= {member}
         self.refresh_reachable()
+        if self._pre_votes.is_leader_gone and self._is_eligible():
+            self._pre_votes.advance()  # before any rival's request, so that the two are ranked
 
     # --- the log --------------------------------------------------------------------------------
 

@@ -27,11 +27,12 @@ _REPEATS_PER_HEARTBEAT: Final = 2
 
 
 class _Read:
-    __slots__ = ("callback", "deadline")
+    __slots__ = ("callback", "deadline", "is_interrupted")
 
     def __init__(self, deadline: float, callback: ReadIndexCallback) -> None:
         self.deadline = deadline
         self.callback = callback
+        self.is_interrupted = False
 
 
 class ReadIndex:
@@ -133,9 +134,12 @@ class ReadIndex:
     def request_index(self) -> None:
         """Request a read index from the leader for all waiting reads, or retry that request."""
         state = self._state
-        if not self._is_busy() or state.leader is None or state.leader == state.me:
+        if not self._is_busy() or state.leader == state.me:
             return
-        if not self._open or state.now >= self._repeat_at:
+        if state.leader is None:
+            if state.leader_silence_s() >= state.timing.give_up_s:
+                self._fail_interrupted()
+        elif not self._open or state.now >= self._repeat_at:
             self._begin()
             self._repeat_at = state.now + state.timing.read_retry_s
             state.send(state.leader, ReadRequest(state.term, self._round))
@@ -152,9 +156,16 @@ class ReadIndex:
     # --- on both
 
     def leader_changed(self) -> None:
-        """Fail the reads of the open round. Reads that wait for the next round keep waiting."""
+        """Abandon the open round, whose reads join the first one of the next leader."""
         self._index = None
-        failed, self._open = self._open, []
+        for read in self._open:
+            read.is_interrupted = True
+        self._waiting, self._open = self._open + self._waiting, []
+
+    def _fail_interrupted(self) -> None:
+        """Fail the reads that have lost their leader, which clients retry on another member."""
+        failed = [read for read in self._waiting if read.is_interrupted]
+        self._waiting = [read for read in self._waiting if not read.is_interrupted]
         for read in failed:
             read.callback(ReadLeaderChanged())
 

@@ -56,6 +56,8 @@ class State:
         self.is_leader = False
         self.leader: MemberId | None = None
         """The leader of the current term; None if it is unknown or has timed out."""
+        self.leader_contact_at = -float("inf")
+        """When this member last heard from a leader, or as a former leader from a majority."""
         self.election_at = 0.0
         """The deadline of the election timer."""
         self.is_transfer_target = False
@@ -108,6 +110,16 @@ class State:
             return self.journal.durable_index
         return self.matches.get(member, LogIndex(0))
 
+    def leader_silence_s(self) -> float:
+        """Return for how long no leader has been heard; on a leader, no majority."""
+        return self.now - (
+            self._majority_contact_at() if self.is_leader else self.leader_contact_at
+        )
+
+    def _majority_contact_at(self) -> float:
+        contacts = [self.last_contact_at.get(voter, self.now) for voter in self.other_voters]
+        return sorted([*contacts, self.now])[len(contacts) // 2]
+
     def election_timeout(self) -> float:
         """Return a randomized election timeout in seconds (§5.2)."""
         return self.timing.election_s * (1 + self.entropy.fraction())
@@ -116,6 +128,8 @@ class State:
 
     def set_role(self, role: Role) -> None:
         """Become a follower, a candidate or a leader."""
+        if self.is_leader:
+            self.leader_contact_at = self._majority_contact_at()
         self.role = role
         self.is_leader = role is Role.LEADER
         if self.barred and not self.is_leader:

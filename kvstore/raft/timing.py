@@ -31,6 +31,21 @@ class RaftTiming:
         """How long a read waits for its read index (etcd: 5 s plus two election timeouts)."""
         return 5.0 + 2 * self.election_s
 
+    @property
+    def doubt_s(self) -> float:
+        """After this silence of the leader, requests that could go elsewhere are held back."""
+        return 3 * self.heartbeat_s
+
+    @property
+    def cut_off_s(self) -> float:
+        """After this silence, clients are sent on: by default, in time to renew a lease of 5 s."""
+        return 1.5 * self.election_s
+
+    @property
+    def give_up_s(self) -> float:
+        """After this silence, every election timer has long run out, and no leader is expected."""
+        return 3 * self.election_s
+
     def problem(self) -> str | None:
         """Return etcd's error message if these values are invalid, or None."""
         heartbeat_ms, election_ms = self.heartbeat_s * 1000, self.election_s * 1000

@@ -14,6 +14,7 @@ from kvstore.base.errors import Code, RequestRefused, RpcError
 from kvstore.member.failures import deliver_result, request_failed
 from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.call import BufferedBody, Method, StreamHandler, StreamMethod, UnaryMethod
+from kvstore.rpc.streams import RETRYING_CLIENT
 from kvstore.wire.http import Body, BodyEvents
 from kvstore.wire.origin import Origin
 
@@ -169,7 +170,10 @@ class _StreamCall:
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        return self._client.metadata
+        """The client's, except that nobody would resume this stream on another member."""
+        return {
+            name: value for name, value in self._client.metadata.items() if name != RETRYING_CLIENT
+        }
 
     @property
     def client_name(self) -> str:

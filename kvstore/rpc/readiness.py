@@ -1,10 +1,15 @@
-"""Redirects clients to other members until this one has joined its cluster and caught up.
+"""Redirects clients to other members while this one is not caught up with a leader.
 
-etcd accepts no connections until then, so it cannot even be backed up without a quorum. Here the
+etcd accepts no connections until it joins, so it cannot be backed up without a quorum. Here the
 decision is made per request. etcd's Go client retries any request, even a write, on its next
 endpoint if it fails with the one message that means "never sent". That is safe here, because the
 request is rejected before any handler sees it. Other gRPC clients are sent away by
 `declining`. Requests through the gateway wait for the cluster as usual.
+
+A member whose leader falls silent gives up its clients in three steps (see `RaftTiming`). In doubt,
+it holds the requests of clients that retry, so that they can still be refused as never sent. Cut
+off, it refuses them. Other clients may know no other member, and are sent away only once no
+election can explain the silence.
 
 Every RPC but the probes passes through here, and none reaches a handler during a recovery.
 """
@@ -30,16 +35,16 @@ from kvstore.rpc.call import (
     UnaryMethod,
 )
 from kvstore.rpc.declining import Declining
+from kvstore.rpc.held_requests import HeldRequests
 from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.recovery_gate import PROBE_SERVICES, RecoveryGate
+from kvstore.rpc.streams import RETRYING_CLIENT
 from kvstore.wire.pb import rpc_pb2
 
 logger = logging.getLogger(__name__)
 
 NOT_READY: Final = "there is no connection available"
 """Clients match the exact message, so the cause is only logged."""
-_RETRYING_CLIENT: Final = "client-api-version"
-"""Sent as metadata by etcd's Go client, and by our own client if it has several endpoints."""
 _CLIENT_ATTEMPTS: Final = 100
 """The Go client's retry limit.
 
@@ -112,16 +117,30 @@ class Readiness:
         self._is_ready = False
         self._is_probing = False
         self._has_logged = False
+        self._timing = member.consensus.timing
+        self._silence_s = 0.0
+        self._is_steady = False
+        """Whether the member is ready, and has no doubt about its leader."""
+        self._has_lost_leader = False
+        """Whether the leader's silence is why the member is not ready."""
+        self._doubted = HeldRequests(member.scheduler, MemberNotReady)
+        member.register(on_leader_change=self._leader_changed)
 
     @property
     def is_ready(self) -> bool:
         """Whether the member has caught up with its cluster."""
         return self._is_ready
 
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether the leader has been silent for so long that clients should try another member."""
+        return self._silence_s >= self._timing.cut_off_s
+
     def tick(self) -> None:
         """Detect a loss of readiness, and probe with a linearizable read while not ready."""
         if self._is_receiving_snapshot() or self._member.stalls.problem:
-            self._is_ready = False
+            self._is_ready = self._has_lost_leader = False
+        self._judge_leader()
         if not (self._is_ready or self._is_probing or self._member.is_recovering):
             self._is_probing = True
             self._member.read(self._probed)
@@ -132,12 +151,13 @@ class Readiness:
 
     def sends_clients_away(self) -> bool:
         """Whether gRPC clients should prefer another member."""
-        return not self._is_ready and self._declining.is_useful
+        return not (self._is_ready or self._awaits_election()) and self._declining.is_useful
 
     def stop(self) -> None:
         """Fail the requests that are held."""
         self._declining.held.release_all(Stopped())
         self._gate.held.release_all(Stopped())
+        self._doubted.release_all(MemberNotReady())
 
     def guarded(self, path: str, method: Method) -> Method:
         """Wrap `method` in the readiness check."""
@@ -148,8 +168,10 @@ class Readiness:
         handle, handle_each = method.handle, method.handle_each
 
         def checked(call: UnaryCall, raw: bytes) -> None:
-            if self._is_ready:
+            if self._is_steady or self._reports_no_leader(call):
                 handle(call, raw)
+            elif self._is_ready:
+                self._hold_or_serve(path, method, call, raw)
             elif self._refuses(path, call, raw):
                 self._member.scheduler.later(
                     self._delay_s, partial(self._decide, method, call, raw)
@@ -159,7 +181,7 @@ class Readiness:
 
         def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
             assert handle_each is not None
-            if self._is_ready:
+            if self._is_steady:
                 handle_each(calls, messages)
                 return
             for index, raw in enumerate(messages):
@@ -171,10 +193,56 @@ class Readiness:
         self._is_probing = False
         if error is None:
             self._is_ready, self._has_logged = True, False
+            self._has_lost_leader = False
+            self._judge_leader()
             self._declining.held.release_all()
 
+    def _leader_changed(self, _is_leader: bool) -> None:  # noqa: FBT001
+        if self._is_ready:  # not from within Raft's step, because held requests may run
+            self._member.scheduler.soon(self._judge_leader)
+
+    def _judge_leader(self) -> None:
+        consensus = self._member.consensus
+        self._silence_s = consensus.leader_silence_s()
+        if self._is_ready and self.is_cut_off:
+            self._is_ready, self._has_lost_leader = False, True
+        has_leader = consensus.is_leader or consensus.leader in consensus.linked
+        self._is_steady = self._is_ready and has_leader and self._silence_s < self._timing.doubt_s
+        if self._is_steady:
+            self._doubted.release_all()
+        elif not self._is_ready:
+            self._doubted.release_all(MemberNotReady())
+
+    def _awaits_election(self) -> bool:
+        return self._has_lost_leader and self._silence_s < self._timing.give_up_s
+
+    def _reports_no_leader(self, call: UnaryCall | StreamCall) -> bool:
+        """Whether the pipeline is to refuse `call` with the error that its client has asked for."""
+        return (
+            self._has_lost_leader
+            and not self._awaits_election()
+            and call.metadata.get("hasleader") == "true"
+        )
+
+    def _hold_or_serve(self, path: str, method: UnaryMethod, call: UnaryCall, raw: bytes) -> None:
+        can_move = RETRYING_CLIENT in call.metadata and not path.startswith(_ABOUT_THIS_MEMBER)
+        if not (can_move and needs_quorum(path, raw)):
+            method.handle(call, raw)
+            return
+
+        def ended(error: RpcError | None) -> None:
+            if isinstance(error, MemberNotReady):
+                call.fail(Code.UNAVAILABLE, NOT_READY)
+            else:
+                self._resume(method, call, raw, error)
+
+        wait_s = self._timing.cut_off_s
+        if call.timeout_s is not None:  # leave time for another member
+            wait_s = min(wait_s, max(call.timeout_s / 2, self._delay_s))
+        self._doubted.hold(ended, wait_s=wait_s, size_bytes=len(raw))
+
     def _refuses(self, path: str, call: UnaryCall, raw: bytes) -> bool:
-        if _RETRYING_CLIENT not in call.metadata:
+        if RETRYING_CLIENT not in call.metadata:
             return False
         if self._member.is_recovering:
             return True
@@ -193,12 +261,12 @@ class Readiness:
 
     def _declines(self, path: str, raw: bytes) -> bool:
         """Local reads are served, unlike in `_refuses`: this client may know no other member."""
-        if path.startswith(_ABOUT_THIS_MEMBER) or not self._declining.is_useful:
+        if path.startswith(_ABOUT_THIS_MEMBER) or not self.sends_clients_away():
             return False
         return self._member.is_recovering or needs_quorum(path, raw)
 
     def _declines_stream(self, path: str) -> bool:
-        if path == _SNAPSHOT or not self._declining.is_useful:
+        if path == _SNAPSHOT or not self.sends_clients_away():
             return False
         return self._member.is_recovering or path in _REOPENED_STREAMS or path == _OBSERVE
 
@@ -224,6 +292,8 @@ class Readiness:
     def _is_newer_data_available(self) -> bool:
         """Whether another member is likely to have newer data; this one may have none at all."""
         member = self._member
+        if self._has_lost_leader:
+            return False  # it has what it had when it was ready
         if member.is_leader:
             return not member.is_apply_blocked
         return member.consensus.leader is not None
@@ -238,9 +308,9 @@ class Readiness:
             call.fail(Code.UNAVAILABLE, NOT_READY)
 
     def _open(self, path: str, method: StreamMethod, call: StreamCall) -> StreamHandler:
-        if self._is_ready:
+        if self._is_ready or self._reports_no_leader(call):
             return method.open(call)
-        if path not in _REOPENED_STREAMS or _RETRYING_CLIENT not in call.metadata:
+        if path not in _REOPENED_STREAMS or RETRYING_CLIENT not in call.metadata:
             if self._declines_stream(path) and self._declining.applies_to(plain := call, path, b""):
                 open_ = partial(GuardedStream, open_=partial(self._serve_stream, method))
                 wait = partial(self._declining.hold, plain, path, b"")
@@ -261,6 +331,8 @@ class Readiness:
             why = "receiving a snapshot"
         elif self._member.consensus.leader is None:
             why = self._member.stalls.problem or "no leader is known: check the links to the peers"
+        elif self.is_cut_off:
+            why = "the leader is silent: check the links to the peers"
         else:
             why = "catching up with the leader"
         logger.warning("not ready: clients are sent to other members", extra={"why": why})

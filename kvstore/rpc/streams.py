@@ -1,13 +1,16 @@
 """Tracks long-lived streams, so that the member can close them when it cannot serve them."""
 
 from collections.abc import Callable
+from typing import Final
 
-from kvstore.base.errors import NoLeader, RpcError, Stopped
+from kvstore.base.errors import MemberNotReady, NoLeader, RpcError, Stopped
 from kvstore.member.failures import deliver_result
 from kvstore.rpc.call import StreamCall
 from kvstore.rpc.pipeline import MemberStatus, Pipeline
 
 _ELECTIONS_WITHOUT_LEADER = 3
+RETRYING_CLIENT: Final = "client-api-version"
+"""Sent as metadata by etcd's Go client, and by our own client if it has several endpoints."""
 
 FailStream = Callable[[RpcError], None]
 """Closes a stream with the error's status; later calls do nothing."""
@@ -31,6 +34,7 @@ class StreamRegistry:
         self._no_leader_timeout_s = _ELECTIONS_WITHOUT_LEADER * election_timeout_s
         self._open: dict[FailStream, bool] = {}
         """Every open stream, and whether it requires a leader."""
+        self._resumable: dict[FailStream, None] = {}
 
     def __call__(
         self, call: StreamCall, fail: FailStream, *, on_learner: bool = False
@@ -43,6 +47,18 @@ class StreamRegistry:
             return _nothing
         self._open[fail] = call.metadata.get("hasleader") == "true"
         return lambda: self._unregister(fail)
+
+    def resumable(self, call: StreamCall, fail: FailStream) -> Callable[[], None]:
+        """Register a watch or a keep-alive, which a client that retries opens again if it fails."""
+        unregister = self(call, fail)
+        if fail in self._open and RETRYING_CLIENT in call.metadata:
+            self._resumable[fail] = None
+        return unregister
+
+    def send_on(self) -> None:
+        """Fail the streams that their clients will resume on another member."""
+        for fail in list(self._resumable):
+            deliver_result(fail, MemberNotReady())
 
     def tick(self) -> None:
         """Fail the streams that require a leader if there has been none for too long."""
@@ -57,6 +73,7 @@ class StreamRegistry:
 
     def _unregister(self, fail: FailStream) -> None:
         self._open.pop(fail, None)
+        self._resumable.pop(fail, None)
 
 
 class StreamLifecycle:

@@ -81,7 +81,7 @@ class Services:
             partial(MemberLeases, member, node.keeper, quota, access),
             header,
             pipeline,
-            self.gate,
+            self.gate.resumable,
             entropy,
             ttl_min_s=minimum_ttl_s(election_s),
         )
@@ -96,7 +96,7 @@ class Services:
         )
         kv_service = FastKvService if fast_paths.ARE_ON else KvService
         kv = kv_service(member, headers, pipeline, quota, node.housekeeping, access=access)
-        watches = WatchService(node.hub, self.gate, pipeline, access, access.clients.of)
+        watches = WatchService(node.hub, self.gate.resumable, pipeline, access, access.clients.of)
         self._accounting = Accounting(member, access.clients, watches.watchers)
         self.meters = self._accounting.meters
         requests = RequestLog(self.meters, access.clients, slow_rpc_s)
@@ -150,6 +150,8 @@ class Services:
     def tick(self) -> None:
         """Run periodic work, such as ending leaderless streams and expiring tokens."""
         self.readiness.tick()
+        if self.readiness.is_cut_off:
+            self.gate.send_on()
         self.gate.tick()
         self._recipes.tick()
         self._accounting.tick()

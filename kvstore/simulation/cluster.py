@@ -192,7 +192,7 @@ class Cluster:
         self._isolated.append(machine)
         for other in self.machines:
             if other is not machine:
-                self._network.break_link(machine.id, other.id)
+                self._network.break_link(machine.id, other.id, is_silent=True)
         return partial(self._isolated.remove, machine)
 
     def stall(self, sender: Machine, receiver: Machine, duration_s: float) -> None:

@@ -1,6 +1,7 @@
 """The messages with which followers forward batches of writes to the leader.
 
     message := "b" batch                 (follower -> leader, sent at most once)
+             | "t" term (u64) batch      (the same from cluster version 5: only for this term)
              | "r" sequence (u64)        (leader -> follower: the batch was not appended)
              | "n" sequence (u64)        (the same, because no quorum has disk space for it)
              | "s" applied (u64) writable bytes (u64)       (to the voters: see `quorum_space`)
@@ -12,16 +13,21 @@ from collections import deque
 from struct import Struct
 from typing import Final, NamedTuple
 
-from kvstore.apply.command import check_batch
+from kvstore.apply.command import batch_id_of, check_batch
 from kvstore.base.errors import ProtocolError
-from kvstore.base.ids import LogIndex, MemberId
+from kvstore.base.ids import LogIndex, MemberId, Term
 
 _BATCH: Final = b"b"
+_BOUND_BATCH: Final = b"t"
 _REFUSAL: Final = b"r"
 _NO_SPACE: Final = b"n"
 _SPACE: Final = b"s"
 _SEQUENCE: Final = Struct("<Q")
 _REPORT: Final = Struct("<QQ")
+_TERM: Final = Struct("<Q")
+
+ANY_TERM: Final = Term(0)
+"""The term of a batch that is not bound to one."""
 
 
 class NoSpace(NamedTuple):
@@ -37,9 +43,14 @@ class SpaceReport(NamedTuple):
     writable_bytes: int
 
 
-def batch_message(batch: bytes) -> bytes:
-    """Encode a batch for the leader to append."""
-    return _BATCH + batch
+def batch_message(batch: bytes, term: Term = ANY_TERM) -> bytes:
+    """Encode a batch for the leader of `term` to append."""
+    return (_BATCH if term == ANY_TERM else _BOUND_BATCH + _TERM.pack(term)) + batch
+
+
+def is_for_term(message: bytes, term: Term) -> bool:
+    """Whether the batch in a valid `message` may be appended in `term`."""
+    return message[:1] == _BATCH or message[1 : 1 + _TERM.size] == _TERM.pack(term)
 
 
 def refusal_message(sequence: int) -> bytes:
@@ -63,8 +74,9 @@ def decode(sender: MemberId, message: bytes) -> bytes | int | NoSpace | SpaceRep
     Raises:
         ProtocolError: `message` is malformed, or holds a batch that is not the sender's own.
     """
-    kind, body = message[:1], message[1:]
-    if kind == _BATCH:
+    kind = message[:1]
+    body = message[1 + _TERM.size if kind == _BOUND_BATCH else 1 :]
+    if kind in (_BATCH, _BOUND_BATCH):
         try:
             batch_id = check_batch(body)
         except ValueError as damage:
@@ -89,6 +101,17 @@ class Relay:
         self._bytes_max = bytes_max
         self._waiting: deque[bytes] = deque()
         self.waiting_bytes = 0
+        self._latest: dict[MemberId, tuple[int, int]] = {}
+        """The incarnation and the sequence of each origin's latest batch."""
+
+    def arrives_in_order(self, batch: bytes) -> bool:
+        """Record a batch's arrival; return False if a later one has overtaken it."""
+        origin, incarnation, sequence = batch_id_of(batch)
+        latest_incarnation, latest_sequence = self._latest.get(origin, (0, -1))
+        if incarnation == latest_incarnation and sequence < latest_sequence:
+            return False
+        self._latest[origin] = (incarnation, sequence)
+        return True
 
     def add(self, batch: bytes) -> bool:
         """Queue a batch; return False if the queue is full."""
@@ -109,6 +132,7 @@ class Relay:
         return taken
 
     def take_all(self) -> list[bytes]:
-        """Dequeue all batches."""
+        """Dequeue all batches, at the end of a leadership."""
+        self._latest.clear()
         taken, self._waiting, self.waiting_bytes = list(self._waiting), deque(), 0
         return taken

@@ -1,9 +1,11 @@
 """Tracks this member's write requests from their arrival to their response.
 
 A request is first queued, then packed into a batch, and gets its response when this member applies
-that batch. A batch is sent at most once: if it may have been lost, its requests fail with
-`OutcomeUnknown`. A batch that the leader refused is in no log, so its requests return to the front
-of the queue.
+that batch. A batch is sent at most once. Its requests return to the front of the queue only when it
+can never be applied: the leader has refused it, or the log has passed it by. The latter shows for a
+*bound* batch, which a leader appends only in the term that it names, and never after a later batch
+of this member. If the outcome of a batch cannot be learned, its requests fail with
+`OutcomeUnknown`.
 """
 
 from collections import deque
@@ -21,13 +23,15 @@ from kvstore.apply.command import (
 from kvstore.base.errors import (
     NotLeader,
     OutcomeUnknown,
+    ProposalLeaderLost,
     ProposalTimedOut,
     RpcError,
     TooManyRequests,
 )
-from kvstore.base.ids import MemberId
+from kvstore.base.ids import MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.member.failures import fail_request
+from kvstore.member.loop.forwarding import ANY_TERM
 
 _new: Final = tuple.__new__
 """Builds a named tuple faster than calling its class."""
@@ -114,6 +118,7 @@ def first_number(incarnation: int) -> int:
 class _Batch(NamedTuple):
     requests: list[_Requests]
     sent_to: MemberId
+    term: Term
 
 
 class Proposals:
@@ -128,6 +133,8 @@ class Proposals:
         self.sequence = first_number(incarnation)
         """The sequence number of the most recent batch."""
         self._sent: dict[int, _Batch] = {}
+        """In the order of their sequences, and so of their terms."""
+        self._applied_sequence = 0
         self.observer: BatchObserver | None = None
         self.failed = 0
         """The number of requests that timed out or ended with an unknown outcome."""
@@ -171,7 +178,9 @@ class Proposals:
         self._waiting.append(requests)
         self.waiting_bytes += requests.bytes
 
-    def take_batch(self, sent_to: MemberId, *, capacity: int) -> bytes | None:
+    def take_batch(
+        self, sent_to: MemberId, *, capacity: int, term: Term = ANY_TERM
+    ) -> bytes | None:
         """Pack queued requests into a batch for `sent_to`: as many as fit, but at least one."""
         waiting = self._waiting
         if not waiting:
@@ -196,11 +205,18 @@ class Proposals:
             self.waiting_bytes -= requests.bytes
             capacity -= requests.bytes + fitting * OPERATION_OVERHEAD_BYTES
         self.sequence += 1
-        self._sent[self.sequence] = _new(_Batch, (taken, sent_to))
+        self._sent[self.sequence] = _new(_Batch, (taken, sent_to, term))
         if self.observer is not None:
             self.observer.sent(self.sequence)
         batch_id = _new(BatchId, (self._member, self._incarnation, self.sequence))
         return encode_batch(batch_id, _grouped(taken), _addresses(taken))
+
+    def take_fence(self, sent_to: MemberId, term: Term) -> bytes | None:
+        """Return an empty batch, which settles those in flight in `term`; None without any."""
+        if all((batch.sent_to, batch.term) != (sent_to, term) for batch in self._sent.values()):
+            return None
+        self.sequence += 1
+        return encode_batch(BatchId(self._member, self._incarnation, self.sequence), [])
 
     def is_own(self, batch_id: BatchId) -> bool:
         """Whether this incarnation of this member created the batch."""
@@ -208,7 +224,10 @@ class Proposals:
 
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
         """Respond to the requests of an applied batch, if it is this member's and still pending."""
-        if not self.is_own(batch_id) or batch_id.sequence not in self._sent:
+        if not self.is_own(batch_id):
+            return
+        self._applied_sequence = batch_id.sequence
+        if batch_id.sequence not in self._sent:
             return
         if self.observer is not None:
             self.observer.responding(batch_id.sequence)
@@ -230,12 +249,30 @@ class Proposals:
             requests.respond(outcomes[start:end])
         assert end == len(outcomes), "a batch has the wrong number of outcomes"
 
+    def requeue_passed(self, applied_term: Term) -> bool:
+        """Requeue the bound batches that the applied log has passed by; return whether any."""
+        passed = []
+        for sequence, batch in self._sent.items():
+            if batch.term == ANY_TERM:
+                continue
+            if batch.term >= applied_term and sequence > self._applied_sequence:
+                break
+            passed.append(sequence)
+        for sequence in reversed(passed):
+            self.refused(sequence)
+        return bool(passed)
+
     def refused(self, sequence: int) -> None:
-        """Requeue the requests of a batch that the leader refused, and so is in no log."""
+        """Requeue the requests of a batch that will never be applied."""
         batch = self._sent.pop(sequence, None)
-        if batch is not None:
-            self._waiting.extendleft(reversed(batch.requests))
-            self.waiting_bytes += sum([requests.bytes for requests in batch.requests])
+        if batch is None:
+            return
+        for requests in reversed(batch.requests):
+            if requests.leader_only:  # even if this member leads again: another may have between
+                requests.fail(NotLeader())
+            else:
+                self._waiting.appendleft(requests)
+                self.waiting_bytes += requests.bytes
 
     def reject(self, sequence: int, error: RpcError) -> None:
         """Fail the requests of a batch that was not appended with `error`."""
@@ -269,16 +306,30 @@ class Proposals:
             else:
                 self._waiting.append(requests)
 
-    def lose(self, error: type[OutcomeUnknown], *, sent_to: MemberId | None = None) -> None:
+    def lose(
+        self,
+        error: type[OutcomeUnknown],
+        *,
+        sent_to: MemberId | None = None,
+        keeps_bound: bool = False,
+    ) -> None:
         """Fail the batches sent to `sent_to` (default: all) with an unknown outcome."""
         lost = [
             sequence
             for sequence, batch in self._sent.items()
-            if sent_to is None or batch.sent_to == sent_to
+            if (sent_to is None or batch.sent_to == sent_to)
+            and not (keeps_bound and batch.term != ANY_TERM)
         ]
         for sequence in lost:
             for requests in self._sent.pop(sequence).requests:
                 self._fail(requests, error())
+
+    def abandon(self, term: Term, linked: frozenset[MemberId]) -> None:
+        """Fail the batches with an unknown outcome, unless their leader may be merely silent."""
+        for sequence, batch in list(self._sent.items()):
+            if ANY_TERM < batch.term < term or batch.sent_to not in linked:
+                for requests in self._sent.pop(sequence).requests:
+                    self._fail(requests, ProposalLeaderLost())
 
     def expire(self, now: float) -> None:
         """Fail requests that are past their deadline. Those already sent may still take effect."""

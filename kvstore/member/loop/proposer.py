@@ -4,15 +4,21 @@ import logging
 from collections.abc import Sequence
 
 from kvstore.apply.command import BATCH_OVERHEAD_BYTES, batch_id_of, encode_entry
-from kvstore.base.errors import SpaceExceeded, StorageFull
-from kvstore.base.ids import MemberId
+from kvstore.base.cluster_version import BOUND_BATCHES
+from kvstore.base.errors import (
+    ProposalConnectionLost,
+    ProposalLeaderLost,
+    SpaceExceeded,
+    StorageFull,
+)
+from kvstore.base.ids import MemberId, Term
 from kvstore.member.config import MemberConfig
 from kvstore.member.interfaces import PeerLinks
 from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop import forwarding
 from kvstore.member.loop.admission import Admission, EntryReservations, adds_data
 from kvstore.member.loop.commit_announcer import CommitAnnouncer
-from kvstore.member.loop.forwarding import NoSpace, Relay, SpaceReport
+from kvstore.member.loop.forwarding import ANY_TERM, NoSpace, Relay, SpaceReport
 from kvstore.member.loop.proposals import Proposals
 from kvstore.member.loop.quorum_space import QuorumSpace
 from kvstore.raft.raft import Raft
@@ -49,6 +55,7 @@ class Proposer:
         self._relay = Relay(config.limits.forwarded_bytes_max)
         self._reservations = EntryReservations(wal)
         self._quorum_space = quorum_space
+        self._term = Term(0)
         self.refused_by: MemberId | None = None
         """The leader that refused a batch; nothing is forwarded to it until the next tick."""
 
@@ -64,9 +71,9 @@ class Proposer:
             return
         leader = self._consensus.leader
         assert leader is not None
-        capacity = self._limits.entry_bytes_max
-        while (batch := self._proposals.take_batch(leader, capacity=capacity)) is not None:
-            self._links.send(leader, Channel.FORWARD, forwarding.batch_message(batch))
+        capacity, term = self._limits.entry_bytes_max, self._batch_term()
+        while batch := self._proposals.take_batch(leader, capacity=capacity, term=term):
+            self._links.send(leader, Channel.FORWARD, forwarding.batch_message(batch, term))
 
     def receive(self, sender: MemberId, message: bytes) -> None:
         """Handle a forwarded batch, a refusal, or a disk space report.
@@ -92,15 +99,30 @@ class Proposer:
             self._refuse_for_space(sender, received)
         elif not (
             self._consensus.is_leader
+            and forwarding.is_for_term(message, self._consensus.term)
+            and self._relay.arrives_in_order(received)
             and self._admission.admit_forwarded(self._keyspace.machine.backend, received)
             and self._relay.add(received)
         ):
             self._refuse([received])
 
     def tick(self) -> None:
-        """Allow forwarding again after a refusal, and refresh the quorum's disk limit."""
+        """End the pause after a refusal, refresh the disk limit, and give up without a leader."""
         self.refused_by = None
         self._limit_to_quorum()
+        consensus = self._consensus
+        if consensus.leader is None and consensus.leader_silence_s() >= consensus.timing.give_up_s:
+            self._proposals.abandon(consensus.term, consensus.linked)
+
+    def peer_connected(self, member: MemberId) -> None:
+        """Find out which batches were lost with the previous link to the leader."""
+        term = self._consensus.term
+        if fence := self._proposals.take_fence(member, term):
+            self._links.send(member, Channel.FORWARD, forwarding.batch_message(fence, term))
+
+    def peer_disconnected(self, member: MemberId) -> None:
+        """Handle a lost link: the batches sent to `member` may or may not have arrived."""
+        self._proposals.lose(ProposalConnectionLost, sent_to=member, keeps_bound=True)
 
     def leader_changed(self) -> None:
         """Reset the state that belongs to the previous leadership."""
@@ -110,6 +132,16 @@ class Proposer:
         if not self._consensus.is_leader:
             self._refuse(self._relay.take_all())
         self._limit_to_quorum()
+        # Within one term a follower keeps all its batches: the same leader may still commit them.
+        sent_to = self._id if self._consensus.term == self._term else None
+        self._term = self._consensus.term
+        self._proposals.lose(ProposalLeaderLost, sent_to=sent_to, keeps_bound=True)
+        if not self._consensus.is_leader:
+            self._proposals.withdraw()
+
+    def _batch_term(self) -> Term:
+        is_bound = self._keyspace.machine.cluster_version >= BOUND_BATCHES
+        return self._consensus.term if is_bound else ANY_TERM
 
     def _limit_to_quorum(self) -> None:
         writable = self._quorum_space.writable_bytes()
@@ -122,7 +154,7 @@ class Proposer:
         capacity -= sum(map(len, relayed))
         own = None
         if not relayed or capacity > BATCH_OVERHEAD_BYTES:
-            own = self._proposals.take_batch(self._id, capacity=capacity)
+            own = self._proposals.take_batch(self._id, capacity=capacity, term=self._batch_term())
         entry = encode_entry(relayed if own is None else [*relayed, own])
         try:
             operations = self._reservations.reserve(self._keyspace.machine, entry)

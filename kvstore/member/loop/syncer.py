@@ -14,6 +14,7 @@ from kvstore.wal import SyncJob, WriteAheadLog
 logger = logging.getLogger(__name__)
 
 _FULL_DISK_RETRY_S: Final = 1.0
+_SLOW_SYNC_S: Final = 0.1
 
 
 class Syncer:
@@ -42,6 +43,8 @@ class Syncer:
         """Whether the member has stopped, after which completed syncs are ignored."""
         self.started_at: float | None = None
         """When the WAL thread was given its current job; None if it is idle."""
+        self.slow_s = 0.0
+        """The total duration of slow syncs, without the time until the loop noticed their ends."""
         self._wal = wal
         self._worker = worker
         self._clock = clock
@@ -64,8 +67,8 @@ class Syncer:
         self.started_at = self._clock.monotonic()
         self._worker.submit(partial(_timed, job, self._clock), partial(self._ended, job))
 
-    def _ended(self, job: SyncJob, result: float | BaseException) -> None:
-        self.started_at = None
+    def _ended(self, job: SyncJob, result: tuple[float, float] | BaseException) -> None:
+        submitted_at, self.started_at = self.started_at, None
         if self.is_stopped:
             return
         if isinstance(result, StorageFull):
@@ -75,7 +78,10 @@ class Syncer:
         if isinstance(result, BaseException):
             self._failed(result)
             return
-        self._metrics.wal_sync.observe(result)
+        began_at, ended_at = result
+        if submitted_at is not None and ended_at - submitted_at >= _SLOW_SYNC_S:
+            self.slow_s += ended_at - submitted_at
+        self._metrics.wal_sync.observe(ended_at - began_at)
         self._wal.finish_sync(job)
         self._synced()
 
@@ -88,8 +94,8 @@ class Syncer:
         self._scheduler.later(_FULL_DISK_RETRY_S, partial(self._submit, job))
 
 
-def _timed(job: SyncJob, clock: Clock) -> float:
-    """Run `job` on the WAL thread, and return its duration in seconds."""
+def _timed(job: SyncJob, clock: Clock) -> tuple[float, float]:
+    """Run `job` on the WAL thread, and return when it began and ended."""
     started = clock.monotonic()
     job.run()
-    return clock.monotonic() - started
+    return started, clock.monotonic()

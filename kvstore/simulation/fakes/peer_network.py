@@ -22,6 +22,7 @@ from kvstore.simulation.fakes.simulator import Simulator
 _DUPLICATED = 0.05
 _ON_TIME = 0.97
 """The probabilities that a message is duplicated, and is not late, with `unordered`."""
+_READ_TIMEOUT_S = 5.0
 
 
 class Endpoint(Protocol):
@@ -79,6 +80,8 @@ class SimNetwork:
         self._endpoints: dict[MemberId, Endpoint] = {}
         self._pairs = 0
         self._up: dict[Pair, int] = {}
+        self._unnoticed: dict[Pair, int] = {}
+        """The epochs of the broken links that their ends still take to be up."""
         self._cut: set[Pair] = set()
         self._directions: dict[_Lane, _Direction] = {}
         self._bytes_per_s: dict[MemberId, float | None] = {}
@@ -117,10 +120,15 @@ class SimNetwork:
             for second in nodes[position + 1 :]:
                 self._connect(first, second)
 
-    def break_link(self, first: MemberId, second: MemberId, *, loses_all: bool = False) -> None:
-        """Close a link. It may reconnect immediately."""
+    def break_link(
+        self, first: MemberId, second: MemberId, *, loses_all: bool = False, is_silent: bool = False
+    ) -> None:
+        """Close a link. It may reconnect immediately.
+
+        With `is_silent`, its ends notice that only when it reconnects, or their reads time out.
+        """
         pair = pair_of(first, second)
-        if self._up.pop(pair, None) is None:
+        if (link_epoch := self._up.pop(pair, None)) is None:
             return
         rng, now = self._sim.rng, self._sim.now
         for direction_of in (*_lanes(first, second), *_lanes(second, first)):
@@ -132,9 +140,11 @@ class SimNetwork:
                     arrival = max(due, direction.stalled_until, now) + lag
                     self._sim.at(arrival, self._hand, direction_of, epoch, message)
             self._directions[direction_of] = _Direction()
-        for node, peer in ((first, second), (second, first)):
-            if self._endpoints[node].is_alive:
-                self._endpoints[node].link_down(peer)
+        if is_silent:
+            self._unnoticed[pair] = link_epoch
+            self._sim.after(_READ_TIMEOUT_S, self._notice, pair, link_epoch)
+        else:
+            self._report_down(first, second)
 
     def cut(self, first: MemberId, second: MemberId, *, loses_all: bool = False) -> None:
         """Close a link, and keep it down until `heal`."""
@@ -210,10 +220,22 @@ class SimNetwork:
         pair = pair_of(first, second)
         if pair in self._up or pair in self._cut or not self.can_connect(first, second):
             return
+        if pair in self._unnoticed:
+            self._notice(pair, self._unnoticed[pair])
         self._epoch += 1
         self._up[pair] = self._epoch
         self._endpoints[first].link_up(second)
         self._endpoints[second].link_up(first)
+
+    def _notice(self, pair: Pair, epoch: int) -> None:
+        if self._unnoticed.get(pair) == epoch:
+            del self._unnoticed[pair]
+            self._report_down(*pair)
+
+    def _report_down(self, first: MemberId, second: MemberId) -> None:
+        for node, peer in ((first, second), (second, first)):
+            if self._endpoints[node].is_alive:
+                self._endpoints[node].link_down(peer)
 
     def _direction(self, direction: _Lane) -> _Direction:
         state = self._directions.get(direction)

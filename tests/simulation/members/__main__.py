@@ -4,6 +4,7 @@ import sys
 from functools import partial
 
 from tests.simulation import failed_seeds
+from tests.simulation.members import availability
 from tests.simulation.members.cluster import run_seed
 from tests.simulation.runner import Simulation, main
 
@@ -44,6 +45,7 @@ PROBES = (
     "fault: held_disk",
     "fault: hung_disk",
     "write beside a hung leader",
+    *(f"available beside a {fault}" for fault in availability.FAULTS),
     "alarm raised",
     "put refused by the alarm",
     "anonymous read refused",

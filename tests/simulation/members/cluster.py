@@ -22,6 +22,7 @@ from tests.simulation.members.alarms import Alarms
 from tests.simulation.members.append_clients import AppendClient, AppendRecords
 from tests.simulation.members.auth_clients import Administrator, Permission, Worker
 from tests.simulation.members.auth_switch import AuthSwitch
+from tests.simulation.members.availability import Availability
 from tests.simulation.members.backups import BackupClient, Backups
 from tests.simulation.members.calls import Wire
 from tests.simulation.members.clients import Client, Recorder
@@ -110,6 +111,7 @@ class Cluster:
         )
         self._slow_links = SlowLinks(seed, self._recorder, self._network)
         self._hung_disks = HungDisks(seed, self._recorder)
+        self._availability = Availability(seed, self._recorder, self._network)
         self._alarms = Alarms(seed, self._recorder)
         AuthSwitch(seed, self._recorder)
         self._upgrades.begin(self._recorder)
@@ -401,6 +403,8 @@ class Cluster:
         self._alarms.disarm_finally()
         self._serve_a_last_time()
         self._wait_until_quiet(end + self._expiry_backlog_s())
+        self._availability.check(self._leaders[0])
+        self._wait_until_quiet(self.sim.now + _CONVERGENCE_S)
         self._slow_links.check_large_writes(self._leaders[0])
         self._wait_until_quiet(self.sim.now + _CONVERGENCE_S)
         self._hung_disks.check_writes_continue(self._leaders[0])

@@ -78,8 +78,8 @@ def test_an_isolated_leader_neither_renews_nor_revokes() -> None:
     successor = lab.leader()
     assert successor is not former
     for _ in range(4):
-        lab.elapse(TTL_S - 1.0)
         assert lab.renew(successor, LEASE) == TTL_S
+        lab.elapse(TTL_S - 1.5)
     lab.network.heal()
     lab.elapse(1.0)
     assert lab.value(former, b"k") == b"held"

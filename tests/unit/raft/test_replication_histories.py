@@ -77,7 +77,7 @@ def test_f04_an_ack_of_an_earlier_term_is_ignored() -> None:
     before = lab[1].engine.term
     lab.elect(2)
     lab.settle()
-    lab.elect(1)
+    lab.elect(1, voters=[3])
     lab.put(1, "x")
     lab.lose(1, 2, 3)
     lab.say(2, 1, wire.Ack(before, lab[1].engine.last_index))
