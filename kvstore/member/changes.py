@@ -1,8 +1,8 @@
 """Pure rules for membership changes: the result of each, and etcd's reasons to refuse it.
 
-A member that is added as a voter starts as a *joining* learner. It counts toward no quorum until it
-has caught up and the leader promotes it (Raft thesis §4.2.1), although clients see it as a voter
-from the start. So adding a member that never starts does not reduce availability.
+A new voter that would enlarge the quorum starts as a *joining* learner. It counts toward no quorum
+until it has caught up and the leader promotes it (Raft thesis §4.2.1), although etcd's clients see
+it as a voter from the start. So adding a member that never starts does not reduce availability.
 
 A *read replica* is a learner to Raft. Clients do not see it as one, and no check counts it.
 """
@@ -53,6 +53,8 @@ class Change:
     is_learner: bool = False
     successor: MemberId | None = None
     """For a repair: the new member that takes the removed one's place. Never forwarded."""
+    is_own_request: bool = False
+    """Whether the new member has asked for its ID, which it gets only while that cannot vote."""
 
     @property
     def makes_read_replica(self) -> bool:
@@ -68,6 +70,11 @@ def shown_voters(membership: Membership) -> frozenset[MemberId]:
 def shown_learners(membership: Membership) -> frozenset[MemberId]:
     """Return the learners as clients see them."""
     return membership.learners - membership.joining - membership.read_replicas
+
+
+def has_free_vote(membership: Membership) -> bool:
+    """Whether one more voter leaves the quorum as it is, and so costs nothing if it lags."""
+    return len(membership.voters) % 2 == 0
 
 
 def changed(now: Membership, change: Change, *, learners_max: int) -> Membership:
@@ -142,6 +149,8 @@ def _with_added(now: Membership, change: Change, learners_max: int) -> Membershi
         return _with_read_replica(replace(now, peer_urls=peer_urls), change.member)
     if change.is_learner and len(shown_learners(now)) >= learners_max:
         raise TooManyLearners
+    if has_free_vote(now) and not (change.is_learner or change.is_own_request):
+        return replace(now, voters=now.voters | {change.member}, peer_urls=peer_urls)
     return replace(
         now,
         learners=now.learners | {change.member},
@@ -179,6 +188,7 @@ def _with_removed(now: Membership, member: MemberId, successor: MemberId | None)
         member=successor,
         peer_urls=now.peer_urls.get(member, ()),
         is_learner=member in shown_learners(now),
+        is_own_request=True,
     )
     return changed(rest, addition, learners_max=len(now.members))
 

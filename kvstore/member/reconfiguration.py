@@ -46,6 +46,7 @@ from kvstore.member.changes import (
     Health,
     changed,
     check_quorum,
+    has_free_vote,
     with_voter,
 )
 from kvstore.member.loop.proposals import first_number
@@ -132,6 +133,8 @@ class Reconfiguration:
         self._queue: deque[_QueuedChange] = deque()
         self._proposed: _ProposedChange | None = None
         self._rounds: dict[MemberId, _CatchUpRound] = {}
+        self.lagging_voters: set[MemberId] = set()
+        """The new voters of this leadership that have not caught up yet."""
         self.notices: dict[bytes, Callable[[MemberId], None]] = {}
         """The handlers of other messages on the cluster channel, which get the sender."""
         self.before_leaving: Callable[[Callable[[], None]], None] | None = None
@@ -303,6 +306,7 @@ class Reconfiguration:
     def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001
         del is_leader
         self._rounds.clear()
+        self.lagging_voters.clear()
         queue, self._queue = self._queue, deque()
         proposed = self._proposed
         if proposed is not None and proposed.term != self._member.consensus.term:
@@ -332,7 +336,7 @@ class Reconfiguration:
         ):
             queued = self._queue[0]
             try:
-                index = consensus.propose_membership(self._target_membership(queued.change))
+                index = self._propose(self._target_membership(queued.change))
             except TooManyRequests:
                 return  # the previous change, or this term's first entry, is not committed yet
             except (NotLeader, BadLeaderTransferee):
@@ -346,7 +350,6 @@ class Reconfiguration:
             else:
                 self._queue.popleft()
                 self._proposed = _ProposedChange(queued, index, consensus.term)
-                self._member.schedule_iteration()
 
     def _target_membership(self, change: Change) -> Membership:
         member = self._member
@@ -381,31 +384,41 @@ class Reconfiguration:
         )
 
     def _promote_joined(self, now: float) -> None:
-        """Promote a joining member once it completes a catch-up round quickly enough."""
-        member, consensus = self._member, self._member.consensus
-        membership = consensus.membership
-        if not (membership.joining and member.is_leader) or self._proposed is not None:
+        """Give a joining member its vote once it has caught up; a free vote, once it runs."""
+        member, membership = self._member, self._member.consensus.membership
+        if not (member.is_leader and (membership.joining or self.lagging_voters)) or self._proposed:
             return
-        for joining in sorted(membership.joining):
-            if not member.links.is_linked(joining):
-                self._rounds.pop(joining, None)
+        self.lagging_voters &= membership.voters
+        for new in sorted(membership.joining | self.lagging_voters):
+            if not member.links.is_linked(new):
+                self._rounds.pop(new, None)
                 continue
-            caught_up = self._rounds.setdefault(joining, _CatchUpRound(consensus.commit_index, now))
-            if consensus.match_index(joining) < caught_up.target:
-                continue
-            self._rounds[joining] = _CatchUpRound(consensus.commit_index, now)
-            if now - caught_up.began_at < member.config.election_timeout_s:
-                self._promote(joining, membership)
-                return
+            has_caught_up = self._ends_round_quickly(new, now)
+            if new in membership.joining and (has_caught_up or has_free_vote(membership)):
+                try:
+                    self._propose(with_voter(membership, new))
+                except (TooManyRequests, NotLeader):
+                    return  # retried on a later tick
+                membership = member.consensus.membership
+            if has_caught_up:
+                self.lagging_voters.remove(new)
+                logger.info("a new voter has caught up", extra={"member": f"{new:x}"})
 
-    def _promote(self, joining: MemberId, membership: Membership) -> None:
-        member = self._member
-        try:
-            member.consensus.propose_membership(with_voter(membership, joining))
-        except (TooManyRequests, NotLeader):
-            return  # retried on a later tick
-        logger.info("a new voter has caught up", extra={"member": f"{joining:x}"})
-        member.schedule_iteration()
+    def _ends_round_quickly(self, new: MemberId, now: float) -> bool:
+        consensus = self._member.consensus
+        current = self._rounds.setdefault(new, _CatchUpRound(consensus.commit_index, now))
+        if consensus.match_index(new) < current.target:
+            return False
+        self._rounds[new] = _CatchUpRound(consensus.commit_index, now)
+        return now - current.began_at < self._member.config.election_timeout_s
+
+    def _propose(self, membership: Membership) -> LogIndex:
+        consensus = self._member.consensus
+        before = consensus.membership
+        index = consensus.propose_membership(membership)
+        self.lagging_voters |= membership.voters - (before.members - before.joining)
+        self._member.schedule_iteration()
+        return index
 
     # --- peer messages
 

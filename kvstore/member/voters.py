@@ -2,6 +2,9 @@
 
 A replacement promotes before it demotes, and only members that respond are promoted. So the number
 of further failures that the cluster survives never falls, unless it has more voters than wanted.
+
+Listed nodes that have a majority of the votes keep it until they leave. So they can start without
+the others, and the others cannot serve without them.
 """
 
 from dataclasses import dataclass
@@ -53,6 +56,17 @@ class Roster:
         """To whom an unlisted leader may hand over. They list themselves, so they keep the lead."""
         return self.claiming & self.listed & self.live - self.retiring
 
+    @property
+    def listed_voters(self) -> Members:
+        """The voters in the leader's --peers, except those that leave."""
+        return self.membership.voters & self.listed - self.leaving
+
+    @property
+    def movable_votes(self) -> int:
+        """How many of their votes may go to other nodes: all, unless they are a majority."""
+        surplus = len(self.listed_voters) - (self.wanted // 2 + 1)
+        return surplus if surplus >= 0 else len(self.listed_voters)
+
 
 def steady_after_s(lost_links: int) -> float:
     """Return how long a listed read replica must be linked before it displaces a voter."""
@@ -69,7 +83,7 @@ def next_change(roster: Roster) -> Change | None:
     if voter is not None and roster.can_demote:
         return Change(kind=ChangeKind.DEMOTE, member=voter)
     # Without read replicas, a voter that is gone would also keep the cluster version from rising.
-    unwanted = roster.forgotten | roster.gone & {voter}
+    unwanted = roster.forgotten - roster.membership.voters | roster.gone & {voter}
     return Change(kind=ChangeKind.REMOVE, member=min(unwanted)) if unwanted else None
 
 
@@ -78,6 +92,9 @@ def _to_promote(roster: Roster) -> MemberId | None:
     ready = roster.current & roster.live - roster.retiring
     staying = shown_voters(roster.membership) - roster.gone - roster.retiring
     preferred = ready & roster.listed & roster.steady
+    reserved = len(roster.listed_voters - staying) - roster.movable_votes
+    if len(staying) + reserved >= roster.wanted:
+        ready &= roster.listed
     if not ready or len(staying) >= roster.wanted:
         return _to_return(roster, preferred)
     # Two voters stop when either fails, so a single voter waits until it can grow to three.
@@ -119,7 +136,10 @@ def _to_demote(roster: Roster) -> MemberId | None:
             voter,
         )
 
+    movable = voters if roster.movable_votes else voters - roster.listed_voters
+    if voters - movable - live:  # no healthy voter gives way to an absent one
+        movable -= live - roster.retiring
     spare = [
-        voter for voter in voters if 2 * len((voters - {voter}) & live) > len(voters) - 1
+        voter for voter in movable if 2 * len((voters - {voter}) & live) > len(voters) - 1
     ]  # those without which a majority of the rest responds
     return min(spare, key=usefulness, default=None)

@@ -80,7 +80,8 @@ class Responder:
             and peer in cluster.peers
             and not self._is_connected(peer)
         }
-        successors = dict.fromkeys(cluster.successors & cluster.applied.joining, "catching_up")
+        behind = cluster.applied.joining | self._reconfiguration.lagging_voters
+        successors = dict.fromkeys(cluster.successors & behind, "catching_up")
         return successors | waiting | dict.fromkeys(self.donor.transfers.recipients, "catching_up")
 
     def _decide(self, request: Request, *, is_trusted: bool, is_confirmed: bool) -> Response:
@@ -137,7 +138,9 @@ class Responder:
         is_due = response.admits and response.is_confirmed and (has_replicas or is_needed)
         if is_due and request.new and _are_valid(request.peer_urls):
             kind = ChangeKind.ADD_READ_REPLICA if has_replicas else ChangeKind.ADD
-            change = Change(kind=kind, member=request.new, peer_urls=request.peer_urls)
+            change = Change(
+                kind=kind, member=request.new, peer_urls=request.peer_urls, is_own_request=True
+            )
             self._reconfiguration.offer(change)
         return response
 

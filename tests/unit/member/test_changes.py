@@ -173,3 +173,10 @@ def test_a_learner_is_not_promoted_into_a_cluster_without_a_started_quorum() -> 
     )
     with pytest.raises(NotEnoughStartedMembers):
         check_quorum(promote(4), health)
+
+
+@pytest.mark.parametrize(("voters", "has_vote"), [(1, False), (2, True), (3, False), (4, True)])
+def test_a_new_voter_votes_at_once_if_the_quorum_stays_the_same(voters, has_vote) -> None:
+    now = Membership(voters=frozenset(range(1, voters + 1)))
+    after = changed(now, Change(kind=ChangeKind.ADD, member=9, peer_urls=("u",)), learners_max=1)
+    assert (9 in after.voters, 9 in after.joining) == (has_vote, not has_vote)

@@ -391,3 +391,20 @@ def test_a_replaced_member_is_told_from_a_removed_one() -> None:
     lab.call(lab.leader(), "Cluster/MemberRemove", removal, rpc_pb2.MemberRemoveResponse)
     assert successor.id in lab.membership.removed
     assert not successor_of(successor.id, [lab.send(lab.leader(), by_urls)])
+
+
+def test_a_successor_has_its_vote_before_it_has_caught_up() -> None:
+    lab = RepairLab()
+    leader, host = lab.leader(), lab.stopped_follower()
+    host.lose_log()
+    host.restart()
+    while not host.is_removed:
+        lab.elapse(0.001)
+    successor = lab.machines[-1]
+    lab.network.stall(leader.id, successor.id, lab.sim.now + 60)
+    lab.elapse(1.0)
+    assert successor.node.member.is_recovering
+    assert leader.node.repairs.states() == {successor.id: "catching_up"}
+    leader.kill()
+    lab.elapse(5.0)
+    assert lab.value(successor, b"k") == b"v"

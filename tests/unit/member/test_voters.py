@@ -157,7 +157,31 @@ def test_no_change_costs_availability_and_the_changes_end() -> None:
         for _change, after in steps(before):
             wanted_spare = (after.wanted - 1) // 2
             assert spare_failures(after) >= min(spare_failures(before), wanted_spare) >= 0
+            majority = after.wanted // 2 + 1
+            assert len(after.listed_voters) >= majority or len(before.listed_voters) < majority
+            assert len(after.membership.voters) >= min(len(voters), after.wanted)
             before = after
         left = before.membership
-        if spare_failures(before) >= 0 and len(left.members & before.live) >= before.wanted:
+        keeps_absent_voter = not before.movable_votes and before.listed_voters - before.live
+        has_enough = len(left.members & before.live) >= before.wanted
+        if spare_failures(before) >= 0 and has_enough and not keeps_absent_voter:
             assert len(left.voters - before.gone) == len(left.voters) == before.wanted
+
+
+def test_a_voter_without_a_successor_is_never_forgotten() -> None:
+    assert changes(roster({1, 2, 3}, absent={3}, gone={3}, forgotten={3})) == []
+
+
+def test_only_a_leave_takes_the_majority_from_the_listed_nodes() -> None:
+    listed = {1, 2, 3}
+    both_stop = roster({1, 2, 3}, {4, 5}, listed=listed, retiring={2, 3})
+    assert changes(both_stop) == [(PROMOTE, 4), (DEMOTE, 2)]
+    assert changes(roster({1, 2, 4}, {5}, listed=listed, absent={2}, gone={2})) == []
+    leaves = roster({1, 2, 4}, {5}, listed=listed, retiring={2}, leaving={2})
+    assert changes(leaves) == [(PROMOTE, 5), (DEMOTE, 2)]
+
+
+def test_other_votes_still_move_while_a_listed_voter_is_gone() -> None:
+    sets = {"listed": {1, 2, 3}, "absent": {2}, "gone": {2}}
+    assert changes(roster({1, 2, 4}, {3}, **sets)) == [(PROMOTE, 3), (DEMOTE, 2)]
+    assert changes(roster({1, 2, 4}, {5}, retiring={4}, **sets)) == [(PROMOTE, 5), (DEMOTE, 4)]
