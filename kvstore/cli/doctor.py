@@ -138,7 +138,7 @@ def _of_repairs(directory: Path) -> list[Finding]:
     if not (directory / "member").is_dir():
         return []
     from kvstore.backend.damage import DAMAGED_FILE
-    from kvstore.server.repair.directory import COPIES_MAX, RepairDirectory, size_bytes
+    from kvstore.server.lifecycle.directory import COPIES_MAX, RepairDirectory, size_bytes
 
     files, results = RepairDirectory(directory, directory / "member" / "wal"), []
     try:

@@ -7,14 +7,12 @@ read `server`.
 
 * `config`: flags, environment variables and the configuration file.
 * `server` builds a member and runs it. `services` assembles its RPC services, and `runtime` adapts
-  the event loop and the worker threads. `refusals` decides whether refusals stop the member.
-  `handover` passes on its vote and its leadership before it stops.
+  the event loop and the worker threads.
+* `lifecycle`: the phases of the process, with start, founding, repair and stop.
 * `net`: listening sockets and client connections. `peer_documents` is HTTP on the peer port.
   `http_guards` checks origins and hosts; `cluster_overview` queries the members for the web UI.
 * `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.
-* `identity`: which member this is. `discovery`: finding the initial members, or joining a cluster.
-  `founding` does both for `--peers`.
-* `repair`: the files and sockets with which a damaged member has itself replaced.
+* `discovery`: finding the initial members, or joining a cluster.
 * `metrics` and `logs`: observability. `continuous_backup` runs the agent of `kvstore.backup`.
 * `restore`: data directories from backups. `data_directory` keeps a member from starting on etcd's
   data or on an unfinished restore.

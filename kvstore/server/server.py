@@ -35,7 +35,6 @@ from kvstore.member.bootstrap import open_member, stored_identity
 from kvstore.member.failures import FailStopWorker
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.node import Node
-from kvstore.member.repair.requester import REPAIRABLE
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import Method
@@ -43,25 +42,26 @@ from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.http.endpoints import HttpRoutes
 from kvstore.rpc.http.health_checks import HealthChecks
-from kvstore.server import founding, http_guards
+from kvstore.server import http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.change_log import ChangeLog
 from kvstore.server.cluster_overview import ClusterOverview
-from kvstore.server.commit_hint import CommitHint
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.data_directory import scaled_to_disk
-from kvstore.server.handover import hand_over
-from kvstore.server.identity import load_identity
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
+from kvstore.server.lifecycle import founding, repair
+from kvstore.server.lifecycle.checks import check_files, check_not_replaced, renew_unused_birth
+from kvstore.server.lifecycle.commit_hint import CommitHint
+from kvstore.server.lifecycle.directory import PeersFile, RepairDirectory
+from kvstore.server.lifecycle.duplicates import DuplicateGuard
+from kvstore.server.lifecycle.handover import hand_over
+from kvstore.server.lifecycle.identity import load_identity
+from kvstore.server.lifecycle.requester import REPAIRABLE
+from kvstore.server.lifecycle.standings import Refusals
 from kvstore.server.metrics.expvar import variables
 from kvstore.server.net.listener import Listener
 from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
-from kvstore.server.refusals import Refusals
-from kvstore.server.repair import procedure
-from kvstore.server.repair.checks import check_files, check_not_replaced, renew_unused_birth
-from kvstore.server.repair.directory import PeersFile, RepairDirectory
-from kvstore.server.repair.duplicates import DuplicateGuard
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
 from kvstore.server.services import Services
 from kvstore.server.systemd import notify_systemd
@@ -124,11 +124,11 @@ async def _run_or_repair(config: ServerConfig, reserved: Reserved) -> bool:
         finally:
             await server.close()
     except REPAIRABLE as failure:
-        return await procedure.repair(config, failure)
+        return await repair.repair(config, failure)
     except MemberRemoved as removal:
         if config.cluster.peers is None or server.has_seen_its_removal:
             raise
-        return await procedure.repair(config, removal)  # it joins anew
+        return await repair.repair(config, removal)  # it joins anew
     return False
 
 

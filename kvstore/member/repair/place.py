@@ -4,19 +4,13 @@ The member is the process that its registered peer URL leads to. Where that URL 
 member may be down or behind NAT, so these rules decide from what else is known.
 """
 
-from collections.abc import Collection, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Collection
+from typing import NamedTuple
 
 from kvstore.base.ids import MemberId
 from kvstore.member.keyspace import Tables
-from kvstore.member.repair.messages import Request, Response, Verdict
-from kvstore.member.repair.requester import PATIENCE_S
+from kvstore.member.repair.messages import Request
 from kvstore.raft.consensus import Membership
-
-_RUNS_ELSEWHERE: Final = "the leader is connected to another process that runs as this member"
-_NOT_DIALED: Final = (
-    "its --name and peer URLs are not the member's, and no peer reaches it at the member's peer URL"
-)
 
 
 class Label(NamedTuple):
@@ -61,29 +55,3 @@ def is_in_place(request: Request, holder: int, registered: Label, *, is_dialable
     if request.dialed_as == holder:
         return True
     return not (is_dialable or is_foreign(Label(request.name, request.peer_urls), registered))
-
-
-class Isolation:
-    """A period in which a running process has no link, and asks its peers about its member."""
-
-    def __init__(self, *, has_foreign_flags: bool) -> None:
-        self._has_foreign_flags = has_foreign_flags
-        self._finding = ("", 0.0)
-        """What the last responses showed, and since when."""
-
-    def why_to_stop(self, responses: Sequence[Response], now: float) -> str:
-        """Return why this process is not the member, once that is certain; "" until then.
-
-        Only a leader with a quorum counts, so a process that the cluster needs never stops. A copy
-        with the member's name waits while the member is absent: it may have been moved, and
-        `member update` may follow.
-        """
-        verdicts = {response.verdict for response in responses if response.is_confirmed}
-        finding = ""
-        if self._has_foreign_flags and verdicts & {Verdict.ABSENT, Verdict.CONNECTED}:
-            finding = _NOT_DIALED
-        elif Verdict.CONNECTED in verdicts:
-            finding = _RUNS_ELSEWHERE
-        if finding != self._finding[0]:
-            self._finding = (finding, now)
-        return finding if now - self._finding[1] >= PATIENCE_S else ""

@@ -17,7 +17,8 @@ from kvstore.member.bootstrap import Identity
 from kvstore.member.repair.donor import WaitingDonor
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response
 from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
-from kvstore.member.repair.requester import (
+from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.requester import (
     REPAIRABLE,
     Fetch,
     GiveUp,
@@ -28,8 +29,7 @@ from kvstore.member.repair.requester import (
     has_run_before,
     is_stored_at_once,
 )
-from kvstore.raft.consensus import Membership
-from kvstore.server.refusals import Refusals
+from kvstore.server.lifecycle.standings import Refusals
 from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces
 from kvstore.simulation.fakes.peer_network import SimNetwork

@@ -11,7 +11,7 @@ from random import Random
 from kvstore.base.errors import DataLost
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.member.repair.messages import Request, Response
-from kvstore.member.repair.requester import GiveUp, Join, Requester
+from kvstore.server.lifecycle.requester import GiveUp, Join, Requester
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.simulation.machine import CLUSTER, Machine
 from kvstore.wire.pb import rpc_pb2

@@ -3,10 +3,10 @@
 import json
 
 from kvstore.embed.status import Status
-from kvstore.member.repair.requester import _DUPLICATE
 from kvstore.raft.consensus import Membership
-from kvstore.server.founding import why_leaderless
-from kvstore.server.repair.asking import problem_text
+from kvstore.server.lifecycle.asking import problem_text
+from kvstore.server.lifecycle.founding import why_leaderless
+from kvstore.server.lifecycle.requester import _DUPLICATE
 
 MEMBERSHIP = Membership(
     voters=frozenset({1, 2, 3}), peer_urls={n: (f"http://app{n}:2380",) for n in (1, 2, 3)}

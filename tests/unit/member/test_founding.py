@@ -8,7 +8,9 @@ from kvstore.base.cluster_version import CHECKSUMS, READ_REPLICAS
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import DataLost, ForeignDataDirectory, MemberRemoved, PeersDisagree
 from kvstore.member.config import PeersConfig
-from kvstore.member.repair.founding import (
+from kvstore.member.repair.messages import Request, Response, Verdict
+from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.candidate import (
     PATIENCE_S,
     Candidate,
     Enter,
@@ -19,9 +21,7 @@ from kvstore.member.repair.founding import (
     check_cluster,
     waiting_response,
 )
-from kvstore.member.repair.messages import Request, Response, Verdict
-from kvstore.member.repair.requester import Join, Requester
-from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.requester import Join, Requester
 from tests.unit.member.test_read_replicas import new_cluster
 
 A, B, C, D, E = URLS = tuple(f"https://{host}:2380" for host in "abcde")

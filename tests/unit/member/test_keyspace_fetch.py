@@ -15,8 +15,8 @@ from kvstore.base.limits import Limits
 from kvstore.member.repair.donor import WaitingDonor
 from kvstore.member.repair.messages import Chunk, Request, Response
 from kvstore.member.repair.recipient import Recipient
-from kvstore.member.repair.requester import Fetch, Requester, Store
 from kvstore.raft.journal import Journal
+from kvstore.server.lifecycle.requester import Fetch, Requester, Store
 from kvstore.simulation.fakes.host import PowerCut
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.simulation.machine import CLUSTER

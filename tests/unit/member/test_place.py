@@ -11,10 +11,11 @@ import pytest
 from kvstore.base.errors import DataLost
 from kvstore.base.ids import MemberId
 from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
-from kvstore.member.repair.place import Isolation, Label, is_in_place, must_be_dialed
-from kvstore.member.repair.requester import PATIENCE_S, GiveUp, Requester, Store, Wait
+from kvstore.member.repair.place import Label, is_in_place, must_be_dialed
 from kvstore.raft.consensus import Membership
-from kvstore.server.repair.place_file import PlaceFile
+from kvstore.server.lifecycle.duplicates import Isolation
+from kvstore.server.lifecycle.place_file import PlaceFile
+from kvstore.server.lifecycle.requester import PATIENCE_S, GiveUp, Requester, Store, Wait
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.simulation.machine import CLUSTER
 from tests.unit.member.test_repair import NEW, RepairLab, replacing

@@ -12,7 +12,8 @@ from kvstore.base.etcd_ids import restored_cluster_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.member.changes import Change, ChangeKind, changed
 from kvstore.member.repair.messages import Request, Response, Verdict
-from kvstore.member.repair.requester import (
+from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.requester import (
     PATIENCE_S,
     GiveUp,
     Requester,
@@ -22,7 +23,6 @@ from kvstore.member.repair.requester import (
     is_stored_at_once,
     successor_of,
 )
-from kvstore.raft.consensus import Membership
 from kvstore.simulation.fakes.simulator import SeededEntropy
 from kvstore.simulation.machine import CLUSTER
 from kvstore.wire.pb import rpc_pb2

@@ -12,11 +12,12 @@ from kvstore.base.clock import SystemClock
 from kvstore.base.errors import PeersDisagree
 from kvstore.base.ids import ClusterId
 from kvstore.console import overview
-from kvstore.member.repair.founding import Silence
-from kvstore.server import cluster_overview, founding
+from kvstore.server import cluster_overview
 from kvstore.server.cluster_overview import ClusterOverview
 from kvstore.server.config.settings import load
-from kvstore.server.repair.asking import ask_peers, request_by_flags
+from kvstore.server.lifecycle import founding
+from kvstore.server.lifecycle.asking import ask_peers, request_by_flags
+from kvstore.server.lifecycle.candidate import Silence
 from kvstore.server.tls_setup import make_tls
 from kvstore.testing.waiting import wait_until_async
 from kvstore.wire.http import HttpRequest, HttpResponse

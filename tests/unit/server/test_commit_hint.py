@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvstore.raft.consensus import Entry, EntryKind
-from kvstore.server.commit_hint import CommitHint
+from kvstore.server.lifecycle.commit_hint import CommitHint
 
 BIRTH = 7
 

@@ -12,10 +12,10 @@ from kvstore.base.errors import (
 from kvstore.base.etcd_ids import restored_cluster_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.member.repair.messages import Response, Verdict
-from kvstore.member.repair.requester import REPAIRABLE
 from kvstore.raft.consensus import Membership
-from kvstore.server.identity import cluster_to_join
-from kvstore.server.refusals import FOREIGN_AFTER_S, Refusals
+from kvstore.server.lifecycle.identity import cluster_to_join
+from kvstore.server.lifecycle.requester import REPAIRABLE
+from kvstore.server.lifecycle.standings import FOREIGN_AFTER_S, Refusals
 from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Refusal
 from tests.support.simulated.member_lab import MemberLab

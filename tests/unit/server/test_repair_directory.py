@@ -28,10 +28,10 @@ from kvstore.member.repair.recipient import IntactLog
 from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import decode_membership
 from kvstore.server.config.settings import ServerConfig, load
-from kvstore.server.repair import fetching
-from kvstore.server.repair.checks import check_files, check_first_start
-from kvstore.server.repair.directory import COPIES_MAX, RepairDirectory
-from kvstore.server.repair.procedure import repair
+from kvstore.server.lifecycle import fetching
+from kvstore.server.lifecycle.checks import check_files, check_first_start
+from kvstore.server.lifecycle.directory import COPIES_MAX, RepairDirectory
+from kvstore.server.lifecycle.repair import repair
 from kvstore.wal import RealDisk, WalIdentity, WriteAheadLog
 
 OLD = Identity(cluster_id=ClusterId(7), member_id=MemberId(1), birth=5)
@@ -163,8 +163,8 @@ def test_a_duplicate_never_asks_again_and_starts_anew_with_the_right_name(
             membership=MEMBERS,
         ).encode()
 
-    monkeypatch.setattr("kvstore.server.repair.asking.ask_for_repair", respond)
-    monkeypatch.setattr("kvstore.member.repair.requester.PATIENCE_S", 0.0)
+    monkeypatch.setattr("kvstore.server.lifecycle.asking.ask_for_repair", respond)
+    monkeypatch.setattr("kvstore.server.lifecycle.requester.PATIENCE_S", 0.0)
     config = as_member(tmp_path, "b")
     with pytest.raises(DataLost) as lost:
         asyncio.run(check_first_start(config, lambda _: None))

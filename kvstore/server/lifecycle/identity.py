@@ -14,8 +14,8 @@ from kvstore.raft.consensus import Membership
 from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
 from kvstore.server.discovery.join import join_cluster
+from kvstore.server.lifecycle.checks import check_first_start
 from kvstore.server.net.resolver import run_in_thread
-from kvstore.server.repair.checks import check_first_start
 from kvstore.transport.discovery import ContextFor
 
 

@@ -12,14 +12,14 @@ from kvstore.base.errors import (
 )
 from kvstore.member.bootstrap import Identity, OpenedMember, new_birth, store_identity
 from kvstore.member.repair.messages import NOBODY, Response
-from kvstore.member.repair.requester import (
+from kvstore.raft.journal import FIRST_INDEX
+from kvstore.server.config.settings import ServerConfig
+from kvstore.server.lifecycle.asking import ask_peers, cause_of, peers_to_ask, request_by_flags
+from kvstore.server.lifecycle.directory import RepairDirectory
+from kvstore.server.lifecycle.requester import (
     has_run_before,
     successor_of,
 )
-from kvstore.raft.journal import FIRST_INDEX
-from kvstore.server.config.settings import ServerConfig
-from kvstore.server.repair.asking import ask_peers, cause_of, peers_to_ask, request_by_flags
-from kvstore.server.repair.directory import RepairDirectory
 from kvstore.server.tls_setup import make_tls
 from kvstore.transport.discovery import ContextFor
 

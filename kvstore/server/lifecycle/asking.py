@@ -18,7 +18,7 @@ from kvstore.base.urls import url_texts
 from kvstore.member.repair.messages import CAUSE_CHARACTERS_MAX, NOBODY, Request, Response
 from kvstore.member.repair.responder import CONFIRMATION_S_MAX
 from kvstore.server.config.settings import ServerConfig
-from kvstore.server.repair.directory import RepairDirectory
+from kvstore.server.lifecycle.directory import RepairDirectory
 from kvstore.transport.discovery import ContextFor, ask_for_repair
 
 WAITING_FOR_PEERS: Final = "waiting for peers"

@@ -1,6 +1,6 @@
 """Keeps a process on a copy of a member's disk out of the cluster, and stops it.
 
-`kvstore.member.repair.place` makes the decisions.
+`kvstore.member.repair.place` decides which process is a suspect.
 """
 
 import asyncio
@@ -11,17 +11,17 @@ from typing import Final, NoReturn
 from kvstore.base.errors import DuplicateMember
 from kvstore.member import Member
 from kvstore.member.interfaces import Worker
-from kvstore.member.repair.messages import Request, Response
+from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.member.repair.place import (
-    Isolation,
     Label,
     is_foreign,
     must_be_dialed,
     registered_label,
 )
 from kvstore.server.config.settings import ServerConfig
-from kvstore.server.repair.asking import ask_peers, peer_urls_by_flags
-from kvstore.server.repair.place_file import PlaceFile
+from kvstore.server.lifecycle.asking import ask_peers, peer_urls_by_flags
+from kvstore.server.lifecycle.place_file import PlaceFile
+from kvstore.server.lifecycle.requester import PATIENCE_S
 from kvstore.transport.discovery import ContextFor
 from kvstore.transport.transport import PeerTransport
 
@@ -30,6 +30,36 @@ logger = logging.getLogger(__name__)
 _POLL_S: Final = 2.0
 _FIRST_LOG_S: Final = 5.0
 _LOG_INTERVAL_S: Final = 30.0
+_RUNS_ELSEWHERE: Final = "the leader is connected to another process that runs as this member"
+_NOT_DIALED: Final = (
+    "its --name and peer URLs are not the member's, and no peer reaches it at the member's peer URL"
+)
+
+
+class Isolation:
+    """A period in which a running process has no link, and asks its peers about its member."""
+
+    def __init__(self, *, has_foreign_flags: bool) -> None:
+        self._has_foreign_flags = has_foreign_flags
+        self._finding = ("", 0.0)
+        """What the last responses showed, and since when."""
+
+    def why_to_stop(self, responses: Sequence[Response], now: float) -> str:
+        """Return why this process is not the member, once that is certain; "" until then.
+
+        Only a leader with a quorum counts, so a process that the cluster needs never stops. A copy
+        with the member's name waits while the member is absent: it may have been moved, and
+        `member update` may follow.
+        """
+        verdicts = {response.verdict for response in responses if response.is_confirmed}
+        finding = ""
+        if self._has_foreign_flags and verdicts & {Verdict.ABSENT, Verdict.CONNECTED}:
+            finding = _NOT_DIALED
+        elif Verdict.CONNECTED in verdicts:
+            finding = _RUNS_ELSEWHERE
+        if finding != self._finding[0]:
+            self._finding = (finding, now)
+        return finding if now - self._finding[1] >= PATIENCE_S else ""
 
 
 class DuplicateGuard:

@@ -1,6 +1,6 @@
 """With `--peers`, prepares the data directory of a member: founds a cluster, or finds one.
 
-`kvstore.member.repair.founding` makes the decisions. The file `member/listed` has the list with
+`kvstore.server.lifecycle.candidate` makes the decisions. The file `member/listed` has the list with
 which the directory last started.
 """
 
@@ -21,7 +21,12 @@ from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.urls import url_texts
 from kvstore.member import Member
 from kvstore.member.config import PeersConfig
-from kvstore.member.repair.founding import (
+from kvstore.member.repair.messages import Request, Response
+from kvstore.raft.consensus import Membership
+from kvstore.server.config.settings import ServerConfig
+from kvstore.server.lifecycle import repair
+from kvstore.server.lifecycle.asking import WAITING_FOR_PEERS, ask_peer, problem_text
+from kvstore.server.lifecycle.candidate import (
     Candidate,
     Enter,
     Leaderless,
@@ -35,14 +40,9 @@ from kvstore.member.repair.founding import (
     urls_of,
     waiting_response,
 )
-from kvstore.member.repair.messages import Request, Response
-from kvstore.member.repair.requester import Join, new_member_id
-from kvstore.raft.consensus import Membership
-from kvstore.server.config.settings import ServerConfig
+from kvstore.server.lifecycle.directory import RepairDirectory
+from kvstore.server.lifecycle.requester import Join, new_member_id
 from kvstore.server.net.sockets import ListeningSockets
-from kvstore.server.repair import procedure
-from kvstore.server.repair.asking import WAITING_FOR_PEERS, ask_peer, problem_text
-from kvstore.server.repair.directory import RepairDirectory
 from kvstore.server.tls_setup import make_tls
 from kvstore.transport.callers import ServeRepair, noting_callers
 from kvstore.transport.discovery import ContextFor
@@ -77,12 +77,12 @@ async def prepare(config: ServerConfig, peers: PeersConfig, on_wait: Callable[[]
         if is_known or identity is None or stored is not None or config.cluster.is_forced_alone:
             return True
     on_wait()
-    with files.locked(), procedure.until_signal():
+    with files.locked(), repair.until_signal():
         if identity is not None and not is_candidate:
             await _check_cluster(config, peers, identity.cluster_id, is_alone=not files.peers())
         write_atomically(listed, text)
         if is_candidate and not await _found_or_find(config, peers, files, stored):
-            await procedure.run_repair(config, files, DataLost(_JOINS))
+            await repair.run_repair(config, files, DataLost(_JOINS))
         return True
     return False
 
@@ -110,7 +110,7 @@ async def _found_or_find(
             # Nothing is awaited until the port closes, so a member never responds as a candidate.
             match candidate.step(survey, _CLOCK.monotonic()):
                 case Join() as join:
-                    procedure.start_over(config, files, join)
+                    repair.start_over(config, files, join)
                     return True
                 case Enter(cluster):
                     files.store_peers(candidate.contacts)

@@ -23,9 +23,19 @@ from kvstore.base.errors import (
 from kvstore.base.urls import url_texts
 from kvstore.member.bootstrap import Identity, new_birth
 from kvstore.member.repair.donor import WaitingDonor
-from kvstore.member.repair.founding import waiting_response
 from kvstore.member.repair.messages import Request, Response, Verdict
-from kvstore.member.repair.requester import (
+from kvstore.server.config.settings import ServerConfig
+from kvstore.server.lifecycle.asking import (
+    WAITING_FOR_PEERS,
+    ask_peers,
+    peers_to_ask,
+    request_after,
+)
+from kvstore.server.lifecycle.candidate import waiting_response
+from kvstore.server.lifecycle.directory import COPIES_MAX, SET_ASIDE, RepairDirectory, size_bytes
+from kvstore.server.lifecycle.fetching import KeyspaceFetch, storage_of
+from kvstore.server.lifecycle.place_file import PlaceFile
+from kvstore.server.lifecycle.requester import (
     Fetch,
     GiveUp,
     Join,
@@ -34,17 +44,7 @@ from kvstore.member.repair.requester import (
     Wait,
     is_stored_at_once,
 )
-from kvstore.server.config.settings import ServerConfig
 from kvstore.server.net.sockets import ListeningSockets
-from kvstore.server.repair.asking import (
-    WAITING_FOR_PEERS,
-    ask_peers,
-    peers_to_ask,
-    request_after,
-)
-from kvstore.server.repair.directory import COPIES_MAX, SET_ASIDE, RepairDirectory, size_bytes
-from kvstore.server.repair.fetching import KeyspaceFetch, storage_of
-from kvstore.server.repair.place_file import PlaceFile
 from kvstore.server.tls_setup import make_tls
 from kvstore.transport.callers import noting_callers
 from kvstore.transport.discovery import ContextFor

@@ -13,8 +13,8 @@ from kvstore.base.errors import ForeignDataDirectory, MemberFailed
 from kvstore.base.ids import MemberId
 from kvstore.base.log_throttle import LogThrottle
 from kvstore.member import Member
-from kvstore.member.repair.requester import on_birth_refusal, on_removal
 from kvstore.raft.journal import FIRST_INDEX
+from kvstore.server.lifecycle.requester import on_birth_refusal, on_removal
 from kvstore.transport.session import Refusal
 
 logger = logging.getLogger(__name__)

@@ -14,8 +14,8 @@ from kvstore.base.etcd_ids import cluster_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.member.config import PeersConfig
 from kvstore.member.repair.messages import NOBODY, Request, Response, Verdict
-from kvstore.member.repair.requester import Join, on_removal
 from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.requester import Join, on_removal
 
 PATIENCE_S: Final = 5.0
 """How long a mistake in the configuration must show before it ends the process."""

@@ -12,7 +12,7 @@ from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.repair.messages import Chunk, Request, Response
 from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
 from kvstore.server.config.settings import ServerConfig
-from kvstore.server.repair.directory import RepairDirectory, size_bytes
+from kvstore.server.lifecycle.directory import RepairDirectory, size_bytes
 from kvstore.transport.discovery import ContextFor, repair_connection
 from kvstore.wal import RealDisk
 
