@@ -32,12 +32,13 @@ from kvstore.apply.notices import NOTICED_KINDS, Notice, notice_of
 from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
 from kvstore.apply.reply import Outcome, Reply
+from kvstore.apply.term_marks import Mark, TermMarks, load_marks, store_marks
 from kvstore.apply.txn import apply_txn
 from kvstore.auth import ANONYMOUS, AuthStore, Identity
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import VERSIONED_FORMAT, Tree
 from kvstore.base import fast_paths
-from kvstore.base.cluster_version import AUTHORS, LEASE_CHECKPOINTS, VALUES_ONCE
+from kvstore.base.cluster_version import AUTHORS, HISTORIES, LEASE_CHECKPOINTS, VALUES_ONCE
 from kvstore.base.errors import Corrupt, LeaseNotFound, RequestRefused, SpaceExceeded
 from kvstore.base.ids import LeaseId, LogIndex, MemberId, Term
 from kvstore.lease import Lessor
@@ -80,6 +81,7 @@ class StateMachine:
             self.alarms = Alarms(stored)
             self.auth = AuthStore.load(stored)
             self.applied = meta.applied(stored)
+            self.term_marks = load_marks(stored)
             self.attributes = _load_attributes(stored.scan(Tree.MEMBERS))
         finally:
             stored.close()
@@ -170,6 +172,14 @@ class ApplyTxn:
         else:
             for batch, runs in read.batches:
                 yield from self._apply_runs(self._fast, batch, runs)
+        self.skip(index, term)
+
+    def apply_noop(self, index: LogIndex, term: Term, token: bytes) -> None:
+        """Apply a no-op entry. With a token, it begins a term."""
+        if token and self._cluster_version >= HISTORIES:
+            marks = self._machine.term_marks or TermMarks(index - 1)
+            marks = marks.with_mark(Mark(index, term, token))
+            self._machine.term_marks = store_marks(self._txn, marks)
         self.skip(index, term)
 
     def skip(self, index: LogIndex, term: Term) -> None:
@@ -348,6 +358,8 @@ class ApplyTxn:
                 for _ in stored_times.move_parts(self._txn):
                     if self._operations.meter.is_full():
                         yield
+            if self._cluster_version < HISTORIES <= version:
+                self._machine.term_marks = store_marks(self._txn, TermMarks(self._applied.index))
             meta.set_cluster_version(self._txn, version)
             self._cluster_version = version
         return Reply(self._writer.revision, b"")

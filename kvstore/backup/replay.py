@@ -234,6 +234,6 @@ def apply_entry(txn: ApplyTxn, entry: Entry) -> None:
             txn.set_membership(entry.data, membership.removed, len(membership.members))
             txn.skip(entry.index, entry.term)
         case EntryKind.NOOP:
-            txn.skip(entry.index, entry.term)
+            txn.apply_noop(entry.index, entry.term, entry.data)
         case _:
             assert_never(entry.kind)

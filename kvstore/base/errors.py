@@ -605,6 +605,10 @@ class ForeignDataDirectory(WrongDataDirectory):
     """The data is of another history or program. Only the operator knows what is wanted."""
 
 
+class HistoryAbandoned(ForeignDataDirectory):
+    """Another history has prevailed over this one, which could still have a quorum."""
+
+
 class DamagedDataDirectory(WrongDataDirectory):
     """The data directory has lost its log, or its identity is unreadable."""
 
@@ -635,6 +639,14 @@ class MemberTooOld(MemberFailed):
 
 class MemberRemoved(MemberFailed):
     """This member was permanently removed from its cluster, and stops."""
+
+
+class MemberLeft(MemberRemoved):
+    """The member has asked for its removal, or was removed while it served."""
+
+
+class MemberSuperseded(MemberRemoved):
+    """A peer has removed most of the voters, which could still form a cluster of their own."""
 
 
 class MemberReplaced(MemberFailed):

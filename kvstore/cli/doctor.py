@@ -146,6 +146,8 @@ def _of_repairs(directory: Path) -> list[Finding]:
             request = files.stored_request()
             cause = request.cause if request else "an unknown cause"
             results.append(findings.unfinished_repair(str(files.record), cause))
+        if (verdict := files.stored_verdict()) is not None:
+            results.append(Finding("repair", Grade.BAD, "its history is abandoned", str(verdict)))
         results += [
             findings.damaged(str(mark), mark.read_text(errors="replace").strip())
             for mark in sorted(files.member.glob(f"keyspace.*/{DAMAGED_FILE}"))
@@ -267,22 +269,40 @@ def _probe(session: Session, endpoint: str) -> MemberReport:
     from kvstore.ctl.commands.versions import read_versions
 
     metrics = _metrics(session.settings, endpoint)
-    repairs = findings.repairs_in(metrics)
+    repairs, phase = (
+        findings.repairs_in(metrics),
+        findings.label_in(metrics, "kvstore_member_phase"),
+    )
     try:
         status = session.exchange(calls.status(), endpoint)
     except Stop as stop:
         has_leader = findings.sample(metrics, "etcd_server_has_leader") != 0
         return MemberReport(
-            endpoint=endpoint, problem=stop.message, has_leader=has_leader, repairs=repairs
+            endpoint=endpoint,
+            problem=stop.message,
+            has_leader=has_leader,
+            repairs=repairs,
+            phase=phase,
         )
     try:
         versions = read_versions(session, endpoint)
     except Stop:  # etcd and older releases have no cluster version
         versions = None
+    try:
+        members = session.exchange(calls.member_list(linearizable=False), endpoint).members[:]
+    except Stop:  # a learner lists none
+        members = []
     return MemberReport(
         endpoint=endpoint,
         cluster_id=status.header.cluster_id,
         has_leader=bool(status.leader),
+        leader=status.leader,
+        members=tuple(sorted(member.ID for member in members)),
+        joining=tuple(
+            member.ID for member in (versions.members if versions else ()) if member.is_joining
+        ),
+        history=findings.label_in(metrics, "kvstore_member_history"),
+        phase=phase,
         is_read_replica=status.isReadReplica,
         raft_index=status.raftAppliedIndex,
         used_bytes=status.dbSizeInUse,

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from kvstore.base.limits import GIB, MIB, Limits
+from kvstore.base.phase import Phase
 
 DISK_SYNC_P99_S = 0.010
 """The limit that etcd recommends. A slower disk causes leader elections under load."""
@@ -59,6 +60,12 @@ class MemberReport:
     """The error if the endpoint did not respond. Only the metrics' fields may then be set."""
     cluster_id: int = 0
     has_leader: bool = True
+    leader: int = 0
+    members: tuple[int, ...] = ()
+    joining: tuple[int, ...] = ()
+    history: str = ""
+    """The token of the last term that it has applied; empty if unknown."""
+    phase: str = ""
     is_read_replica: bool = False
     raft_index: int = 0
     used_bytes: int = 0
@@ -228,6 +235,12 @@ def sample(metrics: str, name: str) -> float | None:
     return float(match[1]) if match else None
 
 
+def label_in(metrics: str, name: str) -> str:
+    """Return the label of the sample that is not 0, of a metric with one label; "" if none is."""
+    match = re.search(rf'^{name}{{\w+="(\w+)"}} [1-9]', metrics, re.MULTILINE)
+    return match[1] if match else ""
+
+
 def backup_in(metrics: str) -> BackupReport | None:
     """Return the state of the backup from the text of `/metrics`; None if that is no member's."""
     if sample(metrics, "etcd_server_has_leader") is None:
@@ -246,6 +259,8 @@ def members(seen: Sequence[MemberReport]) -> list[Finding]:
     findings = []
     ahead = max((report.raft_index for report in seen if not report.problem), default=0)
     for report in seen:
+        if report.phase not in {"", Phase.SERVING}:
+            findings.append(_phase(report))
         if report.problem and not report.has_leader:  # a login needs a leader
             findings.append(_leader(report))
             continue
@@ -261,7 +276,8 @@ def members(seen: Sequence[MemberReport]) -> list[Finding]:
             )
     return [
         *findings,
-        *_clusters(seen),
+        *(_clusters(seen) or _disagreements(seen)),
+        *_joining(seen),
         *_repairs(seen),
         *_backup(seen),
         *_version(seen),
@@ -324,6 +340,41 @@ def _clusters(seen: Sequence[MemberReport]) -> list[Finding]:
     )
     text = f"the endpoints belong to different clusters: {listed}"
     return [Finding("members", Grade.BAD, text, fix)]
+
+
+def _disagreements(seen: Sequence[MemberReport]) -> list[Finding]:
+    """Compare the members that have a leader: the others may merely be behind."""
+    led = [report for report in seen if report.leader]
+    views = {
+        "leader": [f"{report.leader:x}" for report in led],
+        "members": [" ".join(f"{member:x}" for member in report.members) for report in led],
+        "history": [report.history for report in led],
+    }
+    fix = (
+        "Unless that passes with an election or a membership change, there are two clusters, as "
+        "after --force-new-cluster or a revert of disks. Stop the one that you do not want"
+    )
+    findings = []
+    for subject, values in views.items():
+        known = {report.endpoint: value for report, value in zip(led, values, strict=True) if value}
+        if len(set(known.values())) > 1:
+            listed = ", ".join(f"{endpoint} has {value}" for endpoint, value in known.items())
+            text = f"the endpoints disagree on the {subject}: {listed}"
+            findings.append(Finding("members", Grade.BAD, text, fix))
+    return findings
+
+
+def _joining(seen: Sequence[MemberReport]) -> list[Finding]:
+    fix = "It gets one once it runs and has caught up with a leader. Keep the other voters running"
+    return [
+        Finding("members", Grade.NOTE, f"member {member:x} is joining, and has no vote yet", fix)
+        for member in sorted({member for report in seen for member in report.joining})
+    ]
+
+
+def _phase(report: MemberReport) -> Finding:
+    text = f"{report.endpoint} is in the phase {report.phase}"
+    return Finding("members", Grade.NOTE, text, "If that lasts, its log says what it waits for")
 
 
 def _backup(seen: Sequence[MemberReport]) -> list[Finding]:

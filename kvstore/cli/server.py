@@ -10,22 +10,22 @@ import logging
 import os
 import platform
 import sys
-import time
-from collections.abc import Mapping, Sequence
-from typing import NoReturn
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from kvstore.base.errors import (
-    DiskSpaceLost,
     DuplicateMember,
     ForeignDataDirectory,
+    LogEndLost,
     MemberFailed,
     MemberRemoved,
     MemberReplaced,
+    MemberSuperseded,
     MemberTooOld,
     PeersDisagree,
     StorageFull,
 )
-from kvstore.base.full_disk import is_full
+from kvstore.base.phase import DESCRIPTOR_VARIABLE, Phase, PhaseReport
 from kvstore.base.platforms import require_unix
 from kvstore.base.system_calls import raise_open_files_limit
 from kvstore.base.version import ETCD_VERSION
@@ -38,12 +38,6 @@ from kvstore.server.net.sockets import reserved
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
-EXIT_DISK_FULL = 75
-"""EX_TEMPFAIL from sysexits.h. `main` retries instead of exiting with it."""
-EXIT_REPAIRED = 76
-"""The member has a new identity. `main` starts it again instead of exiting with this."""
-_INTERRUPTED = 130
-_FULL_DISK_RETRY_S = 5.0
 _AFTER_REMOVAL = (
     "To bring it back, move the data directory away, run `kvstorectl member add`, and start it "
     "with the settings that the command prints"
@@ -51,6 +45,7 @@ _AFTER_REMOVAL = (
 _AFTER_LEAVING = "Start it again to let it join anew"
 _WITHOUT_TRACEBACK = (
     OSError,
+    LogEndLost,
     MemberTooOld,
     MemberReplaced,
     DuplicateMember,
@@ -63,31 +58,16 @@ _GC_THRESHOLD = 100_000
 Imports allocate many objects but no garbage, so the default slows down startup.
 """
 
+_Report = Callable[[PhaseReport], None]
+
 logger = logging.getLogger(__name__)
 
 
 def main() -> None:
-    """Run the console script. While the disk is full, it retries instead of exiting."""
+    """Run the console script."""
     require_unix("kvstored", SystemExit)
     gc.set_threshold(_GC_THRESHOLD)
-    code = kvstored(sys.argv[1:], os.environ)
-    if code == EXIT_DISK_FULL:
-        _reexec(_FULL_DISK_RETRY_S)
-    if code == EXIT_REPAIRED:
-        _reexec(0.0)
-    sys.exit(code)
-
-
-def _reexec(delay_s: float) -> NoReturn:
-    """Wait, then re-execute this process with the same arguments.
-
-    Exiting instead would exhaust the restart limit that many supervisors have.
-    """
-    try:
-        time.sleep(delay_s)
-    except KeyboardInterrupt:
-        sys.exit(_INTERRUPTED)
-    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - our own command
+    sys.exit(kvstored(sys.argv[1:], os.environ))
 
 
 def kvstored(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
@@ -95,6 +75,7 @@ def kvstored(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
     if arguments and arguments[0].lstrip("-") == "version":
         print(version_text())
         return 0
+    report = partial(_report, _inherited(environment.get(DESCRIPTOR_VARIABLE, "")))
     try:
         config = load(arguments, environment)
     except parser.HelpWanted:
@@ -109,9 +90,9 @@ def kvstored(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
         return EXIT_USAGE
     except ConfigurationRefused as refusal:
         with logging_to(LogConfig()):
-            return _refused(refusal)
+            return _stopped(refusal, report)
     with logging_to(config.log):
-        return _serve(config)
+        return _serve(config, report)
 
 
 def version_text() -> str:
@@ -127,56 +108,65 @@ def version_text() -> str:
     )
 
 
-def _serve(config: ServerConfig) -> int:
+def _serve(config: ServerConfig, report: _Report) -> int:
     logger.info("starting a member", extra={"config": config.shown()})
     for note in config.notes:
         logger.warning("setting without effect", extra={"note": note})
     raise_open_files_limit()
     try:
         if why := unusable_because(config.data_dir, config.wal_directory):
-            return _failed(ForeignDataDirectory(why))
+            return _stopped(ForeignDataDirectory(why), report)
         sockets = reserved(config.listen.client_urls)
         import uvloop
 
         from kvstore.server.server import run
 
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            is_repaired = runner.run(run(config, sockets))
-    except ConfigurationRefused as refusal:
-        return _refused(refusal)
-    except MemberRemoved:
+            runner.run(run(config, sockets, report))
+    except MemberRemoved as removal:
         fix = _AFTER_REMOVAL if config.cluster.peers is None else _AFTER_LEAVING
         logger.warning(
             "the member has been permanently removed from the cluster; its data directory can "
             "no longer be used",
-            extra={"data-dir": str(config.data_dir), "fix": fix},
+            extra={
+                "data-dir": str(config.data_dir),
+                "fix": str(removal) if isinstance(removal, MemberSuperseded) else fix,
+            },
         )
-        return 0
-    except (MemberFailed, StorageFull, OSError) as problem:
-        return _failed(problem)
-    return EXIT_REPAIRED if is_repaired else 0
+    except (ConfigurationRefused, MemberFailed, StorageFull, OSError) as problem:
+        return _stopped(problem, report)
+    return 0
 
 
-def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
-    if isinstance(problem, DiskSpaceLost | StorageFull) or (
-        isinstance(problem, OSError) and is_full(problem)
-    ):
-        logger.error(
-            "disk full: the member starts once there is space", extra={"why": str(problem)}
-        )
-        return EXIT_DISK_FULL
-    fields = {"cause": type(problem).__name__}  # for supervisors, such as that of kvstore.embed
-    if isinstance(problem, _WITHOUT_TRACEBACK):
+def _stopped(problem: Exception, report: _Report) -> int:
+    report(PhaseReport.after(problem, Phase.STOPPED))  # it may be from before the first phase
+    fields = {"cause": type(problem).__name__}
+    if isinstance(problem, ConfigurationRefused):
+        for mistake in problem.problems:
+            logger.critical("failed to verify flags", extra={"error": mistake})
+    elif isinstance(problem, _WITHOUT_TRACEBACK):
         logger.critical("the member cannot run", extra={"error": str(problem), **fields})
     else:
         logger.critical("the member cannot run", exc_info=problem, extra=fields)
     return EXIT_FAILED
 
 
-def _refused(refusal: ConfigurationRefused) -> int:
-    for problem in refusal.problems:
-        logger.critical("failed to verify flags", extra={"error": problem})
-    return EXIT_FAILED
+def _inherited(descriptor: str) -> int | None:
+    """Return a descriptor if it is open. Otherwise, a data file could get its number."""
+    try:
+        os.fstat(int(descriptor))
+    except (OSError, OverflowError, ValueError):
+        return None
+    return int(descriptor)
+
+
+def _report(descriptor: int | None, report: PhaseReport) -> None:
+    """Tell the supervisor, if there is one. The member does not depend on that."""
+    if descriptor is not None:
+        try:
+            os.write(descriptor, report.encode())
+        except OSError as problem:
+            logger.warning("cannot report the phase", extra={"why": str(problem)})
 
 
 def _own_version() -> str:

@@ -1,25 +1,20 @@
-"""Derives the state of a member from the lines of its JSON log, without I/O."""
+"""Derives the state of a member from the phases that it reports, without I/O."""
 
 import json
 import re
 from collections import deque
 from typing import NamedTuple
 
+from kvstore.base.phase import Phase, PhaseReport
+
 Record = dict[str, object]
 """A line of the log: `level`, `msg`, and any other fields."""
 
-_STARTING = "starting a member"
-_READY = "ready to serve client requests"
-_NOT_SERVING = ("joining the cluster", "the member's data is unusable: repairing it")
-_WAITING = "waiting for peers"
-_MAYBE_COPY = "the data directory may be a copy, so the member waits until a peer dials it"
-_DISK_FULL = "disk full: the member starts once there is space"
-_INVALID_FLAGS = "failed to verify flags"
-_CANNOT_LEAVE = "the member cannot leave"
-_REMOVED = "the member has been permanently removed from the cluster"
+_REMOVALS = ("MemberRemoved", "MemberLeft", "MemberSuperseded")
 _DIRECTORY_CAUSES = (
     "WrongDataDirectory",
     "ForeignDataDirectory",
+    "HistoryAbandoned",
     "DuplicateMember",
     "KeyspaceInUse",
 )
@@ -46,13 +41,11 @@ class Status:
         self.waiting = ""
         """What the member last said it is waiting for."""
         self.failure: Failure | None = None
-        self._doubt = ""
-        """What to add to `waiting`, since the peers may not be the cause."""
-        self._fatal: list[Failure] = []
+        self._last = PhaseReport()
         self._other_lines: deque[str] = deque(maxlen=_OTHER_LINES_KEPT)
 
     def read(self, line: str) -> Record:
-        """Take note of a line of output, and return it as a record."""
+        """Return a line of output as a record, for the log of the application."""
         try:
             record = json.loads(line)
         except ValueError:
@@ -60,47 +53,28 @@ class Status:
         if not isinstance(record, dict):  # a usage error, or the interpreter's own output
             self._other_lines.append(line)
             return {"level": "error", "msg": line}
-        self._note(record)
         return record
 
-    def _note(self, record: Record) -> None:
-        message = str(record.get("msg"))
-        if message == _STARTING:  # also after a repair, in the same process
-            self.is_ready, self.waiting, self.failure = False, "", None
-            self._doubt = ""
-        elif message == _READY:
-            self.is_ready, self.waiting = True, ""
-        elif message in _NOT_SERVING:
-            self.is_ready = False
-        elif message in (_WAITING, _MAYBE_COPY):
-            self._note_wait(record)
-        elif message == _DISK_FULL:
-            self.is_ready = False
-            self.failure = Failure("DiskFull", f"the disk is full: {record.get('why')}")
-        elif message == _CANNOT_LEAVE:
-            self.leave_refusal = str(record.get("why"))
-        elif message.startswith(_REMOVED) and self.is_ready:
+    def update(self, report: PhaseReport) -> None:
+        """Take note of the member's phase."""
+        self._last, self.leave_refusal = report, report.leave_refusal
+        self.waiting, self.failure = report.waiting, None
+        if report.doubt:
+            self.waiting = f"{self.waiting or 'its peers'}. Also, {_with_arguments(report.doubt)}"
+        if report.phase is Phase.DISK_FULL:
+            self.failure = Failure("DiskFull", f"the disk is full: {report.error}")
+        if report.phase not in {Phase.STOPPING, Phase.STOPPED}:
+            self.is_ready = report.phase.has_served
+        elif self.is_ready and report.cause in _REMOVALS:
             self.is_ready, self.has_left = False, True
-        elif message.startswith(_REMOVED):
-            self._fatal.append(Failure("WrongDirectory", f"{message}. Move the directory away"))
-        elif record.get("level") == "fatal":
-            self._fatal.append(_failure(record))
-
-    def _note_wait(self, record: Record) -> None:
-        if record["msg"] == _WAITING:
-            self.waiting = _awaited(record) + self._doubt
-        elif not self._doubt:
-            self._doubt = f". Also, {_MAYBE_COPY}. {_with_arguments(str(record.get('fix')))}"
-            self.waiting = (self.waiting or "its peers") + self._doubt
 
     def exited(self, code: int) -> None:
         """Take note of the process's end. After a successful start, that is no failure to start."""
         was_ready, self.is_ready = self.is_ready, False
         if was_ready or self.has_left:
             return
-        if self._fatal:
-            messages = dict.fromkeys(failure.message for failure in self._fatal)
-            self.failure = Failure(self._fatal[-1].error, "; ".join(messages))
+        if self._last.phase is Phase.STOPPED and self._last.cause:
+            self.failure = _failure(self._last)
         elif code == _EXIT_USAGE:
             self.failure = Failure("InvalidOptions", "; ".join(self._other_lines))
         else:
@@ -113,15 +87,6 @@ def ending(code: int) -> str:
     return f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
 
 
-def _awaited(record: Record) -> str:
-    def listed(name: str, separator: str) -> str:
-        values = record.get(name)
-        return separator.join(map(str, values)) if isinstance(values, list) else ""
-
-    reasons = filter(None, (str(record.get("why", "")), listed("unreachable", "; ")))
-    return f"{listed('peers', ', ') or 'its peers'} ({'; '.join(reasons)})"
-
-
 def _with_arguments(advice: str) -> str:
     """Reword the advice for a moved or duplicate member, which names flags, not arguments."""
     advice = advice.replace("its --name and peer URLs", "its name and address")
@@ -129,13 +94,15 @@ def _with_arguments(advice: str) -> str:
     return re.sub(r"start it with --name (.+)", r'open the node with name="\1"', advice)
 
 
-def _failure(record: Record) -> Failure:
-    text = _with_arguments(str(record.get("error") or record.get("msg")))
+def _failure(report: PhaseReport) -> Failure:
+    cause, text = report.cause, _with_arguments(report.error)
+    if cause in _REMOVALS:
+        removed = "the member has been permanently removed from the cluster"
+        return Failure("WrongDirectory", f"{removed} ({text}). Move the directory away")
     if "address already in use" in text:
         return Failure("AddressInUse", f"{text}. Stop what listens there, or use another port")
-    if record.get("msg") == _INVALID_FLAGS:
+    if cause == "ConfigurationRefused":
         return Failure("InvalidOptions", text)
-    cause = str(record.get("cause"))
     if cause == "PeersDisagree":
         return Failure("UntrustedPeers" if "certificate" in text else "PeersDiffer", text)
     return Failure("WrongDirectory" if cause in _DIRECTORY_CAUSES else "StartFailed", text)

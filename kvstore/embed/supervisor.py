@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Literal, TypedDict
 
 from kvstore.base.atomic_file import write_atomically
+from kvstore.base.phase import PhaseReport
 from kvstore.base.system_calls import try_lock
 from kvstore.embed import runtime_directory as files
 from kvstore.embed.runtime_directory import RuntimeDirectory
@@ -139,29 +140,45 @@ class Supervisor:
         if self._lifeline is not None:
             os.close(self._lifeline)
         stdin, self._lifeline = os.pipe()
+        reports, reporting = os.pipe()
         try:
             process = start_member(
                 [*_MEMBER_COMMAND, *self._launch["flags"]],
                 output=subprocess.PIPE,
+                phases=reporting,
                 stdin=stdin,
                 pass_fds=(self._lock,),
             )
+        except OSError:
+            os.close(reports)
+            raise
         finally:
             os.close(stdin)
+            os.close(reporting)
         self._status = Status()
-        self._follower = threading.Thread(target=self._follow, args=(process, self._status))
+        self._follower = threading.Thread(target=self._follow, args=(process, reports))
         self._follower.start()
         return process
 
-    def _follow(self, process: subprocess.Popen[bytes], status: Status) -> None:
+    def _follow(self, process: subprocess.Popen[bytes], reports: int) -> None:
+        status = self._status
+        phases = threading.Thread(target=self._follow_phases, args=(reports, status))
+        phases.start()
         assert process.stdout is not None
         with process.stdout as output:
             for line in output:
                 with self._state_lock:
                     self._keep(status.read(line.decode(errors="replace").rstrip()))
+        phases.join()
         code = process.wait()
         with self._state_lock:
             status.exited(code)
+
+    def _follow_phases(self, reports: int, status: Status) -> None:
+        with os.fdopen(reports, "rb") as lines:
+            for report in filter(None, map(PhaseReport.decode, lines)):
+                with self._state_lock:
+                    status.update(report)
 
     def _restart_if_due(self) -> None:
         code = self._member.process.returncode

@@ -19,10 +19,10 @@ from kvstore.local.members import (
     LOCK_FILE,
     PROFILE_FILE,
     STATE_FILE,
-    is_healthy,
     members_in_use,
     read_state,
     running_members,
+    running_state,
     up_lock,
 )
 from kvstore.local.removal import old_data_dirs
@@ -330,6 +330,7 @@ def rm(directory: Path, *, yes: bool) -> None:
         for data in (plan.data_dir, *old_data_dirs(plan)):
             _remove_folder(data)
         plan.log_file.unlink(missing_ok=True)
+        plan.phase_file.unlink(missing_ok=True)
     if state.topology.is_tls:
         _remove_folder(state.topology.tls_directory)
     for name in companion.remembered(directory):
@@ -446,11 +447,7 @@ def _members(state: LocalState) -> list[MemberStatus]:
         MemberStatus(
             plan,
             running.get(plan.name, 0),
-            "stopped"
-            if plan.name not in in_use
-            else "healthy"
-            if is_healthy(plan)
-            else "not answering",
+            running_state(plan, "not answering") if plan.name in in_use else "stopped",
             state.restarts.get(plan.name, 0),
         )
         for plan in state.topology.members

@@ -11,6 +11,7 @@ from kvstore.backend import directory_lock
 from kvstore.base import member_http
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.certificate_files import load_key_pair_files
+from kvstore.base.phase import Phase, reported_phases
 from kvstore.base.system_calls import try_lock
 from kvstore.base.trust import client_context
 from kvstore.local.launch import MEMBER_COMMAND, STOP_TIMEOUT_S, start_member
@@ -24,6 +25,7 @@ PROFILE_FILE = "profile.json"
 """The connection profile through which kvstorectl finds the cluster."""
 LOCK_FILE = "up.lock"
 HEALTH_TIMEOUT_S = 1.0
+_SHOWN_PHASES = (Phase.REPAIRING, Phase.DISK_FULL, Phase.SUSPECT)
 
 
 class LocalCluster:
@@ -131,8 +133,16 @@ class LocalCluster:
 
     def _start(self, member: MemberPlan, *, joined_cluster: str = "") -> subprocess.Popen[bytes]:
         flags = self.topology.flags(member, joined_cluster=joined_cluster)
-        with member.log_file.open("ab") as log:
-            return start_member([*self._command, *flags], output=log)
+        with member.log_file.open("ab") as log, member.phase_file.open("wb") as phases:
+            return start_member([*self._command, *flags], output=log, phases=phases.fileno())
+
+
+def running_state(member: MemberPlan, otherwise: str) -> str:
+    """Return `healthy`, or a phase that explains why the member is not, or `otherwise`."""
+    if is_healthy(member):
+        return "healthy"
+    phases = reported_phases(member.phase_file)
+    return phases[-1].replace("_", " ") if phases and phases[-1] in _SHOWN_PHASES else otherwise
 
 
 def is_healthy(member: MemberPlan) -> bool:

@@ -41,6 +41,11 @@ class MemberPlan:
     """The directory of the member's certificates; None without TLS."""
 
     @property
+    def phase_file(self) -> Path:
+        """The file to which the member reports its phases."""
+        return self.log_file.with_suffix(".phases")
+
+    @property
     def peer_port(self) -> int:
         """The port for peer traffic."""
         return self.client_port + 1

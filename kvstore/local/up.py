@@ -21,9 +21,9 @@ from kvstore.local.launch import MEMBER_COMMAND
 from kvstore.local.members import (
     PROFILE_FILE,
     LocalCluster,
-    is_healthy,
     read_state,
     running_members,
+    running_state,
     up_lock,
     write_profile,
     write_state,
@@ -213,7 +213,8 @@ def _wait_until_ready(
         if stopping.wait(_POLL_S):
             return serving
         if time.monotonic() > deadline:
-            late = ", ".join(member.plan.name for member in members if member.state == "starting")
+            running = [member.plan for member in members if member not in ended]
+            late = ", ".join(plan.name for plan in running if plan not in serving)
             raise click.ClickException(
                 f"not ready after {READY_TIMEOUT_S:.0f} s: {late} did not respond to GET "
                 f"/health; their logs are in {cluster.topology.directory}"
@@ -254,7 +255,7 @@ def _shown(cluster: LocalCluster, view: View, waiting: str) -> list[MemberStatus
         elif code is not None and not cluster.is_unexplained(plan):
             state = f"exited with code {code}"
         else:
-            state = "healthy" if is_healthy(plan) else waiting
+            state = running_state(plan, waiting)
         members.append(MemberStatus(plan, cluster.pid(plan), state))
     view.show(members)
     return members

@@ -22,7 +22,7 @@ class MemberStatus(NamedTuple):
     plan: MemberPlan
     pid: int
     state: str
-    """`starting`, `healthy`, `not answering`, `removed`, or `exited with code N`."""
+    """`starting`, `healthy`, `not answering`, `removed`, `exited with code N`, or a phase."""
     restarts: int = 0
     """How many times the launcher has restarted the member."""
 

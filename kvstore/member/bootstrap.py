@@ -11,6 +11,7 @@ import json
 import logging
 import zlib
 from collections.abc import Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -71,6 +72,11 @@ class OpenedMember:
     machine: StateMachine
     applied: Applied
     recovery_mark: RecoveryMark
+
+    def close(self) -> None:
+        """Close the files, unless a `Node` has taken them over."""
+        self.wal.close()
+        self.machine.backend.close()
 
 
 def new_birth(entropy: Entropy) -> int:
@@ -168,40 +174,46 @@ def open_member(  # noqa: PLR0913
     wal, recovered = WriteAheadLog.open(
         wal_directory, disk=disk, limits=limits, identity=wal_identity, entropy=entropy
     )
-    if recovered.is_new or recovered.base.index == 0:
-        _refuse_orphans(keyspaces)
-        begun = Journal.begin_new(wal, initial_members, generation=_FIRST_GENERATION)
-        recovered = replace(begun, failure=recovered.failure, notes=recovered.notes)
-    for note in recovered.notes:
-        logger.warning("recovered the write-ahead log", extra={"note": note})
-    journal = Journal(wal, recovered)
-    generation = recovered.base.generation
-    _remove_other_generations(keyspaces, generation)
-    recovery_mark = RecoveryMark(disk, wal_directory)
-    if is_alone:
-        _refuse_if_recovering(recovery_mark, wal)
-        _force_new_cluster(wal, journal, identity.member_id, initial_members)
-    if recovered.failure:
-        logger.warning("an earlier run ended with a failed sync", extra={"why": recovered.failure})
-    keyspaces.adds_checksums = identity.founding_version >= CHECKSUMS
-    backend = keyspaces.open(generation)
-    if recovered.failure:
-        wal.forget_failure()
-    machine = _open_machine(backend, journal, identity.keyspace_format)
-    keyspaces.adds_checksums |= backend.has_checksums
-    # Founders too: one that starts late, or on an emptied disk, cannot know what it has missed.
-    if machine.applied.index == FIRST_INDEX and not journal.is_alone:
-        recovery_mark.set()
-    machine.auth.tokens.lose(journal.last_index)
-    # Everything applied is durable now, so drop old entries rather than keep them in memory until
-    # the next write. A member that lags that far gets a snapshot.
-    journal.compact(journal.tail_start(machine.applied.index, limits))
-    applied = Applied(
-        index=machine.applied.index,
-        term=machine.applied.term,
-        membership=stored_membership(backend),
-        generation=generation,
-    )
+    with ExitStack() as on_failure:  # the process goes on, with a repair or another attempt
+        on_failure.callback(wal.close)
+        if recovered.is_new or recovered.base.index == 0:
+            _refuse_orphans(keyspaces)
+            begun = Journal.begin_new(wal, initial_members, generation=_FIRST_GENERATION)
+            recovered = replace(begun, failure=recovered.failure, notes=recovered.notes)
+        for note in recovered.notes:
+            logger.warning("recovered the write-ahead log", extra={"note": note})
+        journal = Journal(wal, recovered)
+        generation = recovered.base.generation
+        _remove_other_generations(keyspaces, generation)
+        recovery_mark = RecoveryMark(disk, wal_directory)
+        if is_alone:
+            _refuse_if_recovering(recovery_mark)
+            _force_new_cluster(wal, journal, identity.member_id, initial_members)
+        if recovered.failure:
+            logger.warning(
+                "an earlier run ended with a failed sync", extra={"why": recovered.failure}
+            )
+        keyspaces.adds_checksums = identity.founding_version >= CHECKSUMS
+        backend = keyspaces.open(generation)
+        on_failure.callback(backend.close)
+        if recovered.failure:
+            wal.forget_failure()
+        machine = _open_machine(backend, journal, identity.keyspace_format)
+        keyspaces.adds_checksums |= backend.has_checksums
+        # Founders too: one that starts late, or on an emptied disk, cannot know what it lacks.
+        if machine.applied.index == FIRST_INDEX and not journal.is_alone:
+            recovery_mark.set()
+        machine.auth.tokens.lose(journal.last_index)
+        # Everything applied is durable now, so drop old entries rather than keep them in memory
+        # until the next write. A member that lags that far gets a snapshot.
+        journal.compact(journal.tail_start(machine.applied.index, limits))
+        applied = Applied(
+            index=machine.applied.index,
+            term=machine.applied.term,
+            membership=stored_membership(backend),
+            generation=generation,
+        )
+        on_failure.pop_all()
     return OpenedMember(
         identity=identity,
         keyspaces=keyspaces,
@@ -213,10 +225,9 @@ def open_member(  # noqa: PLR0913
     )
 
 
-def _refuse_if_recovering(mark: RecoveryMark, wal: WriteAheadLog) -> None:
+def _refuse_if_recovering(mark: RecoveryMark) -> None:
     """Refuse to make a cluster of a member that may have only part of the data, and no users."""
     if mark.started_empty:
-        wal.close()
         raise WrongDataDirectory(
             "this member started without data and has not caught up, so --force-new-cluster could "
             "lose keys and users. Use that flag on another member, or restore a backup. To go on "
@@ -251,8 +262,8 @@ def _force_new_cluster(
         extra={
             "removed": [f"{other:x}" for other in sorted(alone.removed)],
             "fix": "Take --force-new-cluster out of the configuration now, or the next start "
-            "splits the cluster. If the others still have a majority, there are two clusters: "
-            "stop one of them",
+            "removes the other members again. If they still have a majority, they are a second "
+            "cluster until they reach this member",
         },
     )
 

@@ -3,7 +3,7 @@
 An empty keyspace has no users, so it would pass for a store without authentication, and it is older
 than anything that clients have seen at this member's URL. The state has no timeout, and the file
 `recovering` in the WAL's directory carries it across restarts. A member that has fetched a keyspace
-is in that state too, but has lost no vote or entry.
+or lost the end of its log is in that state too, but keeps its log.
 """
 
 import logging
@@ -46,7 +46,7 @@ class RecoveryMark:
         self.is_set = self.started_empty = True
 
     def set_for_fetch(self) -> None:
-        """Record durably that the member gets a peer's keyspace. An earlier mark is kept."""
+        """Record durably that the member needs a peer's data. An earlier mark is kept."""
         if not self.is_set:
             with closing(self._disk.create(self.path)) as file:
                 file.write_durably(_LOG_IS_KEPT, 0)

@@ -95,12 +95,12 @@ class VoterKeeper:
         else:
             self._retire(_STOPS, done)
 
-    def leave(self) -> None:
-        """Ask for this member's removal, as `MemberRemove` does, and log a failure."""
+    def leave(self, refused: Callable[[str], None]) -> None:
+        """Ask for this member's removal, as `MemberRemove` does. `refused` gets any failure."""
 
         def done(error: RpcError | None) -> None:
             if error is not None:
-                logger.error("the member cannot leave", extra={"why": error.message})
+                refused(error.message)
 
         try:
             self._reconfiguration.change(

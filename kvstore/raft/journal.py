@@ -50,6 +50,8 @@ class Journal:
     """For each entry, the cumulative size up to its end, from an arbitrary origin."""
     _memberships: list[tuple[LogIndex, Membership]]
     """Each membership with the index of its entry; the first one has the index of the base."""
+    term_starts: list[Entry]
+    """The entries above the base that hold a leader's token (`kvstore.apply.term_marks`)."""
     # Cached, because they are read many times per loop iteration:
     first_index: LogIndex
     """The index of the base entry, of which only the term is kept."""
@@ -184,6 +186,7 @@ class Journal:
         del self._log[position:]
         del self._sequences[position:]
         del self._ends[position:]
+        self.term_starts = [entry for entry in self.term_starts if entry.index < index]
         self.last_index = self._log[-1].index
         while self._memberships[-1][0] >= index:
             self._memberships.pop()
@@ -221,6 +224,7 @@ class Journal:
         self._log[: position + 1] = [Entry(upto, base.term, base.kind, b"")]
         del self._sequences[:position]
         del self._ends[:position]
+        self.term_starts = [entry for entry in self.term_starts if entry.index > upto]
         newer = [known for known in self._memberships if known[0] > upto]
         self._memberships = [(upto, base_membership), *newer]
         self.first_index = upto
@@ -287,6 +291,7 @@ class Journal:
         self._log = [Entry(index, term, EntryKind.NOOP, b"")]
         self._sequences = [0]
         self._ends = [0]
+        self.term_starts = []
         self._memberships = [(index, membership)]
         self.first_index, self.last_index, self.membership = index, index, membership
 
@@ -298,3 +303,5 @@ class Journal:
         if entry.kind is EntryKind.MEMBERSHIP:
             self.membership = decode_membership(entry.data)
             self._memberships.append((entry.index, self.membership))
+        elif entry.kind is EntryKind.NOOP and entry.data:
+            self.term_starts.append(entry)

@@ -47,6 +47,7 @@ _PRIVATE_METHODS = (
     "onBecomeLeader",
 )
 _ROLES = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
+_TOKEN_BYTES = 8
 _ENORMOUS = 10**12
 """A value for settings of the library that must never trigger."""
 
@@ -108,8 +109,9 @@ class _Log:
     The library only reads the last entry, and appends a new leader's no-op entry.
     """
 
-    def __init__(self, journal: Journal) -> None:
+    def __init__(self, journal: Journal, nonce: int) -> None:
         self._journal = journal
+        self._nonce = nonce
 
     def __len__(self) -> int:
         return 1
@@ -120,8 +122,9 @@ class _Log:
         return None, self._journal.last_index, self._journal.last_term
 
     def add(self, _: bytes, index: LogIndex, term: Term) -> None:
-        """Append a new leader's no-op entry."""
-        self._journal.append(Entry(index, term, EntryKind.NOOP, b""))
+        """Append a new leader's no-op entry, with a token that no repeat of this term can have."""
+        token = hashlib.sha256(repr((self._nonce, term, _Step.now)).encode()).digest()
+        self._journal.append(Entry(index, term, EntryKind.NOOP, token[:_TOKEN_BYTES]))
 
     def setCurrentTerm(self, term: Term, vote: MemberId | None) -> None:
         self._journal.save_term(term, vote)
@@ -199,14 +202,17 @@ def _nodes_property(name: str) -> property:
 class Library(library.SyncObj):
     """One member's pysyncobj instance, reduced to elections."""
 
-    def __init__(self, state: State) -> None:
-        """Start as a follower; the base class draws an election timeout from `state`."""
+    def __init__(self, state: State, nonce: int) -> None:
+        """Start as a follower; the base class draws an election timeout from `state`.
+
+        `nonce` is a random number of this start.
+        """
         self.state = state
         _Step.now = state.now
         super().__init__(
             _Peer(state.me),
             [],
-            _settings(state.journal, state.timing),
+            _settings(_Log(state.journal, nonce), state.timing),
             nodeClass=_Peer,
             transport=_VoteTransport(state),
         )
@@ -346,10 +352,10 @@ class Library(library.SyncObj):
         raise AssertionError("unreachable: the membership comes from the log")
 
 
-def _settings(journal: Journal, timing: RaftTiming) -> SyncObjConf:
+def _settings(log: _Log, timing: RaftTiming) -> SyncObjConf:
     return SyncObjConf(
         autoTick=False,
-        journalFile=_Log(journal),
+        journalFile=log,
         appendEntriesUseBatch=True,
         dynamicMembershipChange=False,
         commandsWaitLeader=False,

@@ -74,14 +74,15 @@ class Raft(State):
         limits = limits or Limits()
         self._step_bytes = limits.apply_step_bytes
         self._leader_rules = Leader(self, self._transfer, limits)
-        self._reads = ReadIndex(self, self._leader_rules, first_round=entropy.bits(62))
+        nonce = entropy.bits(62)
+        self._reads = ReadIndex(self, self._leader_rules, first_round=nonce)
         self._is_applying = False
         self.batch_end = LogIndex(0)
         """No applied batch goes past this index, so that the host sees the state at it."""
         self._advanced_commit = LogIndex(0)
         """The commit index at the end of the last `advance`."""
         self._enter()
-        self._library = Library(self)
+        self._library = Library(self, nonce)
         self._follower_rules = Follower(self, self._library, self._pre_votes)
         # The first election comes early, since a new cluster has no leader to wait for. In a
         # running cluster, Pre-Vote keeps this member from disrupting the leader.

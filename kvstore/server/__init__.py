@@ -10,6 +10,7 @@ read `server`.
   the event loop and the worker threads.
 * `lifecycle`: the phases of the process, with start, founding, repair and stop.
 * `net`: listening sockets and client connections. `peer_documents` is HTTP on the peer port.
+  `client_ports` opens the listeners.
   `http_guards` checks origins and hosts; `cluster_overview` queries the members for the web UI.
 * `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.
 * `discovery`: finding the initial members, or joining a cluster.

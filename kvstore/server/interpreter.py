@@ -31,6 +31,12 @@ def tune_interpreter() -> None:
     _keep_freed_memory()
 
 
+def collect_former_member() -> None:
+    """Free a member that has stopped: its parts refer to each other, and are frozen."""
+    gc.unfreeze()
+    gc.collect()
+
+
 def give_back_memory() -> None:
     """Return freed heap memory to the kernel.
 

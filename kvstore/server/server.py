@@ -1,39 +1,36 @@
 """The composition root: builds a member from its configuration, and runs it until it stops.
 
-It connects the member's pure core to the event loop, threads, disk, sockets and signals.
+It connects the member's pure core to the event loop, threads, disk and sockets.
 """
 
 import asyncio
 import contextlib
 import logging
-import os
-import signal
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from importlib import import_module
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kvstore.apply import Outcome, Reply, attributes_operation
 from kvstore.apply.command import OperationKind
-from kvstore.backend.directory_lock import lock_directory
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import (
     MemberFailed,
+    MemberLeft,
     MemberRemoved,
     RpcError,
     SpaceExceeded,
     Stopped,
 )
 from kvstore.base.ids import MemberId
+from kvstore.base.phase import PhaseReport
 from kvstore.base.urls import Url, url_texts
 from kvstore.console.page import Page
 from kvstore.member import MemberConfig
-from kvstore.member.bootstrap import open_member, stored_identity
+from kvstore.member.bootstrap import Identity, OpenedMember
 from kvstore.member.failures import FailStopWorker
-from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.node import Node
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
@@ -45,31 +42,32 @@ from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.server import http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.change_log import ChangeLog
+from kvstore.server.client_ports import listen_at
 from kvstore.server.cluster_overview import ClusterOverview
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.data_directory import scaled_to_disk
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
-from kvstore.server.lifecycle import founding, repair
-from kvstore.server.lifecycle.checks import check_files, check_not_replaced, renew_unused_birth
+from kvstore.server.lifecycle import founding
 from kvstore.server.lifecycle.commit_hint import CommitHint
 from kvstore.server.lifecycle.directory import PeersFile, RepairDirectory
 from kvstore.server.lifecycle.duplicates import DuplicateGuard
 from kvstore.server.lifecycle.handover import hand_over
-from kvstore.server.lifecycle.identity import load_identity
-from kvstore.server.lifecycle.requester import REPAIRABLE
-from kvstore.server.lifecycle.standings import Refusals
+from kvstore.server.lifecycle.machine import Event
+from kvstore.server.lifecycle.opening import open_data
+from kvstore.server.lifecycle.probes import phase_metric, serve_in_phase
+from kvstore.server.lifecycle.process import Process
+from kvstore.server.lifecycle.standings import Standings
 from kvstore.server.metrics.expvar import variables
 from kvstore.server.net.listener import Listener
-from kvstore.server.net.sockets import ListeningSockets, Reserved
+from kvstore.server.net.sockets import Reserved
 from kvstore.server.peer_documents import peer_documents
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
 from kvstore.server.services import Services
 from kvstore.server.systemd import notify_systemd
-from kvstore.server.tls_setup import make_tls
+from kvstore.server.tls_setup import MemberTls
 from kvstore.transport.discovery import ClusterDescription
 from kvstore.transport.session import Channel, PeerIdentity, Refusal
 from kvstore.transport.transport import PeerTransport
-from kvstore.wal import RealDisk
 from kvstore.wire.grpc.tallies import Tallies
 from kvstore.wire.http import HttpHandler
 
@@ -91,10 +89,12 @@ _FIRST_REVISION = 1
 """The revision of an empty keyspace."""
 
 
-async def run(config: ServerConfig, reserved: Reserved) -> bool:
+async def run(
+    config: ServerConfig,
+    reserved: Reserved,
+    reported: Callable[[PhaseReport], None] = lambda _report: None,
+) -> None:
     """Run a member until SIGTERM or SIGINT; `reserved` are the sockets that are already bound.
-
-    Returns whether the member has been repaired, after which the process must start again.
 
     Raises:
         MemberFailed: the member cannot start, or has to stop.
@@ -102,34 +102,28 @@ async def run(config: ServerConfig, reserved: Reserved) -> bool:
         OSError: an address cannot be bound.
     """
     config = replace(config, limits=scaled_to_disk(config.limits, config.wal_directory))
-    peers, sockets = config.cluster.peers, ListeningSockets((), reserved)
-    # The client ports are closed during a wait, so that clients fail over at once.
-    if peers is not None and not await founding.prepare(config, peers, on_wait=sockets.close):
-        return False
-    try:
-        return await _run_or_repair(config, reserved)
-    except MemberRemoved:
-        if peers is None:
-            await check_not_replaced(config)
-        raise
+    await Process(config, reserved, Server, reported).run()
 
 
-async def _run_or_repair(config: ServerConfig, reserved: Reserved) -> bool:
-    server = Server(config, reserved)
-    try:
-        try:
-            await server.start()
-            tune_interpreter()
-            await server.serve()
-        finally:
-            await server.close()
-    except REPAIRABLE as failure:
-        return await repair.repair(config, failure)
-    except MemberRemoved as removal:
-        if config.cluster.peers is None or server.has_seen_its_removal:
-            raise
-        return await repair.repair(config, removal)  # it joins anew
-    return False
+def _member_config(config: ServerConfig, identity: Identity, timing: RaftTiming) -> MemberConfig:
+    return MemberConfig(
+        cluster_id=identity.cluster_id,
+        member_id=identity.member_id,
+        name=config.name,
+        client_urls=config.listen.advertised_client_urls,
+        heartbeat_s=timing.heartbeat_s,
+        election_timeout_s=timing.election_s,
+        watch_progress_interval_s=config.watch_progress_interval_s,
+        strict_reconfiguration=config.cluster.is_strict,
+        learners_max=config.cluster.learners_max,
+        peers=config.cluster.peers,
+        auto_compaction=config.auto_compaction,
+        auto_defragmentation_bytes=config.auto_defragmentation_bytes,
+        opened_at_ms=config.opened_at_ms,
+        corruption=config.corruption,
+        versions=config.versions,
+        limits=config.limits,
+    )
 
 
 def _log_unpruned(problem: BaseException | None) -> None:
@@ -141,62 +135,59 @@ class Server:
     """One running member, with its sockets, threads and timers."""
 
     peer_message: Callable[[MemberId, Channel, bytes], None]
+    _tick_timer: asyncio.TimerHandle
 
-    def __init__(self, config: ServerConfig, reserved: Reserved) -> None:
-        self._config = config
-        self._sockets = ListeningSockets(
-            (*config.listen.served_urls, *config.listen.peer_urls), reserved
-        )
+    def __init__(self, process: Process, tls: MemberTls) -> None:
+        self._config = config = process.config
+        self._lifecycle = process.lifecycle
+        self._sockets = process.sockets
+        self._probe_ports = process.probe_ports
+        self._tls = tls
+        self.probes: HttpHandler | None = None
         self._loop = asyncio.get_running_loop()
         self._clock = SystemClock()
         self._entropy = SystemEntropy()
         self._ended: asyncio.Future[None] = self._loop.create_future()
         self._peer_connected = asyncio.Event()
         self._scheduler = LoopScheduler(self._loop)
-        self._log_worker = ThreadWorker(self._loop, "wal")
-        self._disk_worker = ThreadWorker(self._loop, "disk")
-        self._copy_worker = ThreadWorker(self._loop, "copy")
-        self._scan_worker = ThreadWorker(self._loop, "scans")
-        self._auth_worker = ThreadWorker(self._loop, "passwords")
-        self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = self._clock.monotonic()
         self._memory_release_due = self._tick_due + _MEMORY_RELEASE_INTERVAL_S
         self._listeners: list[Listener] = []
         self._grpc_listener: Listener | None = None
-        self._has_to_replay = False
-        self._has_announced_ready = False
         self._backup: BackupAgent | None = None
         has_histograms = config.measures_rpcs or config.slow_rpc_s
         self._tallies = Tallies(clock=self._clock.monotonic if has_histograms else None)
-        self._closers: list[Callable[[], Awaitable[None] | None]] = [self._sockets.close]
+        self._closers = contextlib.AsyncExitStack()
 
-    async def start(self) -> None:  # noqa: PLR0915
-        """Open the data directory, start the member, and listen for clients if it is ready."""
-        config = self._config
-        self._tls = await make_tls(config.listen, config.data_dir, self._clock)
-        check_files(config)
-        is_restart = stored_identity(config.data_dir) is not None
-        identity, initial = await load_identity(config, self._tls.context_for_peer, self._entropy)
-        directory = config.data_dir / "member"
-        lock = lock_directory(directory)
-        self._closers.append(lambda: os.close(lock))
-        opened = open_member(
-            identity,
-            LmdbKeyspaces(directory, config.limits),
-            config.wal_directory,
-            disk=RealDisk(),
-            initial_members=initial,
-            limits=config.limits,
-            entropy=self._entropy,
-            is_alone=config.cluster.is_forced_alone,
-        )
-        founding.check_address(config, identity.member_id, opened.journal.membership)
-        if is_restart:
-            identity = renew_unused_birth(config.data_dir, opened)
-        hint = CommitHint(config.data_dir, identity.birth, opened.journal)
-        self._closers.append(hint.close)
-        hint.check_log(opened.journal, identity.member_id, is_forced=config.cluster.is_forced_alone)
-        give_back_memory()
+    async def run(self) -> None:
+        """Open the data directory, and serve until `drain` is called or the member fails."""
+        async with self._closers:
+            config, tls = self._config, self._tls
+            opened, hint = await open_data(config, tls.context_for_peer, self._closers)
+            give_back_memory()
+            headers = ResponseHeaders(opened.identity.cluster_id, opened.identity.member_id)
+            self._build_node(opened, headers)
+            self._follow_commits(hint)
+            self._serve_peers(opened.identity)
+            self._start_services(headers, opened.identity)
+            self._node.start()
+            self._tick_due = self._clock.monotonic()
+            self._tick()
+            self._closers.callback(lambda: self._tick_timer.cancel())  # noqa: PLW0108 - the last
+            has_to_replay = opened.applied.index < opened.journal.last_index
+            del opened  # a snapshot or a defragmentation replaces its keyspace
+            if not config.corruption.at_start and not has_to_replay:
+                await self._listen(self._services)
+            tune_interpreter()
+            await self._serve(has_to_replay=has_to_replay)
+
+    def _build_node(self, opened: OpenedMember, headers: ResponseHeaders) -> None:
+        config, identity = self._config, opened.identity
+        files = self._closers.enter_context(contextlib.ExitStack())
+        files.callback(opened.close)
+        # A backlog of logins or scans would hold up the stop.
+        self._auth_worker = self._worker("passwords", ThreadWorker.abandon)
+        self._disk_worker = self._worker("disk", ThreadWorker.close)
         incarnation = self._entropy.bits(63)
         peer = PeerIdentity(
             identity.cluster_id,
@@ -212,29 +203,11 @@ class Server:
         self._transport = PeerTransport(
             peer, self, self._clock, self._entropy, limits=config.limits, tls=self._tls.peers
         )
-        headers = ResponseHeaders(identity.cluster_id, identity.member_id)
         poller = None
         if config.busy_poll_s > 0 and has_processor_to_spare():
             poller = BusyPoller(config.busy_poll_s, clock=self._clock, scheduler=self._scheduler)
         self._node = Node(
-            MemberConfig(
-                cluster_id=identity.cluster_id,
-                member_id=identity.member_id,
-                name=config.name,
-                client_urls=config.listen.advertised_client_urls,
-                heartbeat_s=timing.heartbeat_s,
-                election_timeout_s=timing.election_s,
-                watch_progress_interval_s=config.watch_progress_interval_s,
-                strict_reconfiguration=config.cluster.is_strict,
-                learners_max=config.cluster.learners_max,
-                peers=config.cluster.peers,
-                auto_compaction=config.auto_compaction,
-                auto_defragmentation_bytes=config.auto_defragmentation_bytes,
-                opened_at_ms=config.opened_at_ms,
-                corruption=config.corruption,
-                versions=config.versions,
-                limits=config.limits,
-            ),
+            _member_config(config, identity, timing),
             opened,
             lambda host: Raft(
                 identity.member_id,
@@ -249,10 +222,10 @@ class Server:
             incarnation=incarnation,
             links=self._transport,
             scheduler=self._scheduler,
-            log_worker=self._log_worker,
             disk_worker=self._disk_worker,
-            copy_worker=self._copy_worker,
-            scan_worker=self._scan_worker,
+            copy_worker=self._worker("copy", ThreadWorker.close),
+            scan_worker=self._worker("scans", ThreadWorker.abandon),
+            log_worker=self._worker("wal", ThreadWorker.close),
             clock=self._clock,
             entropy=self._entropy,
             header=headers.field,
@@ -260,46 +233,18 @@ class Server:
             flush_responses=self._flush_responses,
             round_confirmed=None if poller is None else poller.round_confirmed,
         )
+        files.pop_all()
+        files.callback(self._node.close)
+        self._closers.callback(self._node.stop)
         self._member = self._node.member
-        self._refusals = Refusals(self._member, repairs_itself=config.cluster.repairs_itself)
         self.peer_message = self._member.receive  # bound directly, to save a call per message
-        if identity.member_id in self._member.cluster.applied.removed:
-            raise MemberRemoved("this member was removed from the cluster")
-        self._follow_commits(hint)
-        files = RepairDirectory(config.data_dir, config.wal_directory)
-        self._peers_file = PeersFile(files, self._member, self._disk_worker)
-        if config.cluster.peers is not None:
-            prune = partial(self._disk_worker.submit, files.prune_former_members, _log_unpruned)
-            self._node.recovery.when_done(prune)
-        self._guard = DuplicateGuard(config, self._member, self._transport, self._disk_worker)
-        self._overview = ClusterOverview(
-            self._member, config.listen.ui_cluster_name, self._tls.context_for_peer
-        )
-        self._serve_peers()
-        self._closers += [
-            self._node.close,
-            self._auth_worker.abandon,  # a backlog of logins would hold up the stop
-            self._disk_worker.close,
-            self._copy_worker.close,
-            self._scan_worker.abandon,
-            self._log_worker.close,
-            self._node.stop,
-        ]
-        self._start_services(headers)
-        if config.backup.target:
-            from kvstore.server.continuous_backup import ContinuousBackup  # noqa: PLC0415
 
-            backup = ContinuousBackup(config, self._node, identity.birth)
-            self._backup = backup.agent
-            self._closers.append(backup.close)
-        self._node.start()
-        self._tick_due = self._clock.monotonic()
-        self._tick()
-        self._has_to_replay = opened.applied.index < opened.journal.last_index
-        if not config.corruption.at_start and not self._has_to_replay:
-            await self._listen(self._services)
+    def _worker(self, name: str, end: Callable[[ThreadWorker], None]) -> ThreadWorker:
+        worker = ThreadWorker(self._loop, name)
+        self._closers.callback(end, worker)
+        return worker
 
-    def _start_services(self, headers: ResponseHeaders) -> None:
+    def _start_services(self, headers: ResponseHeaders, identity: Identity) -> None:
         config = self._config
         self._services = Services(
             self._node,
@@ -311,7 +256,16 @@ class Server:
             slow_rpc_s=config.slow_rpc_s,
         )
         self._changes = ChangeLog(self._member, self._committed_at_start, self._services.readiness)
-        self._closers.append(self._changes.limit.summarize)
+        self._closers.callback(self._changes.limit.summarize)
+        self._overview = ClusterOverview(
+            self._member, config.listen.ui_cluster_name, self._tls.context_for_peer
+        )
+        if config.backup.target:
+            from kvstore.server.continuous_backup import ContinuousBackup  # noqa: PLC0415
+
+            backup = ContinuousBackup(config, self._node, identity.birth)
+            self._backup = backup.agent
+            self._closers.push_async_callback(backup.close)
 
     def _start_tracing(self) -> Callable[[str, Method], Method] | None:
         if self._config.tracing is None:
@@ -319,11 +273,26 @@ class Server:
         from kvstore.server.tracing import Tracing  # noqa: PLC0415 - an extra
 
         tracing = Tracing(self._config.tracing, self._member, self._entropy)
-        self._closers.append(tracing.close)
+        self._closers.callback(tracing.close)
         return tracing.traced
 
-    def _serve_peers(self) -> None:
-        transport = self._transport
+    def _serve_peers(self, identity: Identity) -> None:
+        config, transport = self._config, self._transport
+        files = RepairDirectory(config.data_dir, config.wal_directory)
+        self._peers_file = PeersFile(files, self._member, self._disk_worker)
+        if config.cluster.peers is not None:
+            prune = partial(self._disk_worker.submit, files.prune_former_members, _log_unpruned)
+            self._node.recovery.when_done(prune)
+        self._guard = DuplicateGuard(config, self._member, transport, self._disk_worker)
+        self._standings = standings = Standings(
+            self._member,
+            repairs_itself=config.cluster.repairs_itself,
+            birth=identity.birth,
+            data_dir=str(config.data_dir),
+            disconnect=transport.disconnect,
+        )
+        transport.history = lambda: standings.history().encode()
+        transport.shares_history = lambda peer, history: standings.handle(peer, None, history)
         transport.describe = self._description
         transport.serve_repair = self._node.repairs.serve
         transport.documents = peer_documents(self._member)
@@ -339,7 +308,7 @@ class Server:
 
     async def _listen(self, services: Services) -> None:
         config, member = self._config, self._member
-        self._closers.append(self._drain)
+        self._closers.push_async_callback(self._close_listeners)
         checks = HealthChecks(member)
         gateway = Gateway(
             services.methods,
@@ -360,15 +329,17 @@ class Server:
         )
         listen = config.listen
         handle = Page(partial(self._overview.serve, http.handle)) if listen.has_ui else http.handle
-        client_http = http_guards.for_clients(services.recovery_gate.guarded_http(handle), listen)
+        guarded = services.recovery_gate.guarded_http(handle)
+        client_http = http_guards.for_clients(
+            partial(serve_in_phase, self._lifecycle, guarded), listen
+        )
         if listen.client_http_urls:
             # HTTP has dedicated ports, so the others serve only gRPC.
             await self._serve_at(services.methods, HttpRoutes.refuse, listen.client_urls)
             await self._serve_at({}, client_http, listen.client_http_urls)
         else:
             await self._serve_at(services.methods, client_http, listen.client_urls)
-        probes = http_guards.for_metrics(http.handle_probe, listen)
-        await self._serve_at({}, probes, listen.metrics_urls)
+        self.probes = http.handle_probe
         self._publish()
 
     def _metrics(self, checks: HealthChecks) -> Callable[[], bytes]:
@@ -397,8 +368,8 @@ class Server:
 
         load = partial(import_module, "kvstore.server.metrics.registry")
         timer = self._loop.call_later(_METRICS_AFTER_S, self._auth_worker.submit, load, loaded)
-        self._closers.append(timer.cancel)
-        return lambda: text()()  # noqa: PLW0108 - `text` must not be called yet
+        self._closers.callback(timer.cancel)
+        return lambda: text()() + phase_metric(self._lifecycle.phase)
 
     async def _serve_at(
         self, methods: Mapping[str, Method], http: HttpHandler, urls: Sequence[Url]
@@ -422,43 +393,27 @@ class Server:
         self._listeners.append(listener)
         if methods:
             self._grpc_listener = listener
-        schemes: dict[tuple[str, int], set[str]] = {}
-        for url in urls:
-            schemes.setdefault((url.host, url.port), set()).add(url.scheme)
-        for (host, port), served in schemes.items():
-            secure = self._tls.client_port if served & {"https", "unixs"} else None
-            if served <= {"unix", "unixs"}:
-                await listener.listen_unix(Path(host), tls=secure)
-                continue
-            sockets = self._sockets.at(host, port)
-            if secure is not None:
-                listener.listen_tls(sockets, secure, serves_cleartext="http" in served)
-            else:
-                await listener.listen(sockets)
+        await listen_at(listener, urls, self._sockets, self._tls)
 
-    async def serve(self) -> None:
-        """Run until a shutdown signal arrives or the member fails."""
-        for number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.add_signal_handler(number, self._end)
-        if self._config.cluster.peers is not None:
-            self._loop.add_signal_handler(signal.SIGUSR1, self._node.voters.leave)
+    async def _serve(self, *, has_to_replay: bool) -> None:
+        note_doubt = self._lifecycle.note_doubt
         try:
             async with asyncio.TaskGroup() as tasks:
                 listen_urls = url_texts(self._config.listen.peer_urls)
                 peers = tasks.create_task(self._transport.run(listen_urls, self._sockets.at))
                 overview = tasks.create_task(self._overview.run())
-                guard = tasks.create_task(self._guard.run(self._tls.context_for_peer))
+                guard = tasks.create_task(self._guard.run(self._tls.context_for_peer, note_doubt))
                 waiting = tasks.create_task(self._watch_isolation())
-                if self._has_to_replay and not self._member.is_recovering:  # which is stricter
+                if has_to_replay and not self._member.is_recovering:  # which is stricter
                     await self._replay()
                 if self._config.corruption.at_start:
                     await self._check_initial_hashes()
-                # `start` deferred this. A member that is stopping may not have replayed its log.
+                # `run` deferred this. A member that is stopping may not have replayed its log.
                 if not (self._listeners or self._ended.done()):
                     await self._listen(self._services)
                 await self._ended
                 await hand_over(self._node)
-                await self._drain()
+                await self._close_listeners()
                 peers.cancel()
                 overview.cancel()
                 guard.cancel()
@@ -467,7 +422,7 @@ class Server:
             # Only one task can fail here, and its exception is clearer than the group.
             raise group.exceptions[0] from None
 
-    async def _drain(self) -> None:
+    async def _close_listeners(self) -> None:
         """Send the clients away, and finish their calls, which need the links to the peers."""
         listeners, self._listeners = self._listeners, []
         for listener in listeners:
@@ -476,18 +431,18 @@ class Server:
         for listener in listeners:
             await listener.close(grace_s=_SHUTDOWN_GRACE_S)
 
-    @property
-    def has_seen_its_removal(self) -> bool:
+    def _has_seen_its_removal(self) -> bool:
         """Whether the member has left or was removed while it served, not while it was away."""
         voters, member = self._node.voters, self._member
-        was_serving = self._has_announced_ready and not voters.was_away
+        was_serving = self._lifecycle.phase.has_served and not voters.was_away
         return voters.is_leaving or (
             was_serving and member.id in member.consensus.membership.removed
         )
 
     async def _watch_isolation(self) -> None:
         if (peers := self._config.cluster.peers) is not None:
-            await founding.watch_isolation(self._member, peers, self._tls.context_for_peer)
+            context_for, note = self._tls.context_for_peer, self._lifecycle.note_wait
+            await founding.watch_isolation(self._member, peers, context_for, note)
 
     async def _replay(self) -> None:
         """Replay the log before serving, so that no client reads older state than it saw here.
@@ -527,18 +482,22 @@ class Server:
         if compared.done() and not compared.result():
             raise MemberFailed(f"{member.id:016x} found data inconsistency with peers")
 
-    async def close(self) -> None:
-        """Release all resources, in reverse order of acquisition."""
-        for number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.remove_signal_handler(number)
-        if self._config.cluster.peers is not None:
-            founding.refuse_to_leave()
-        if self._tick_timer is not None:
-            self._tick_timer.cancel()
-        for closer in reversed(self._closers):
-            result = closer()
-            if result is not None:
-                await result
+    # --- MemberServer
+
+    def announce(self) -> None:
+        """Tell scripts and systemd that the member is ready, as etcd does."""
+        fields = {"member": f"{self._member.id:x}", "urls": list(self._member.config.client_urls)}
+        logger.info("ready to serve client requests", extra=fields)
+        notify_systemd("READY=1")
+
+    def drain(self) -> None:
+        """Have `run` hand over, finish the accepted calls, and return."""
+        if not self._ended.done():
+            self._ended.set_result(None)
+
+    def leave(self, refused: Callable[[str], None]) -> None:
+        """Ask for this member's removal."""
+        self._node.voters.leave(refused)
 
     # --- PeerInbox
 
@@ -551,9 +510,9 @@ class Server:
         """Notify the member that the link to a peer is down."""
         self._member.peer_disconnected(member)
 
-    def peer_refused(self, member: MemberId, reason: Refusal) -> None:
+    def peer_refused(self, member: MemberId, reason: Refusal, history: bytes) -> None:
         """Handle a refused connection, which may stop the member."""
-        self._refusals.handle(member, reason)
+        self._standings.handle(member, reason, history)
 
     def _flush_responses(self) -> None:
         if self._grpc_listener is not None:
@@ -580,7 +539,9 @@ class Server:
             self._node.tick()
             self._services.tick()
             self._changes.tick()
-            self._tls.tick(self._listeners, self._transport)
+            self._standings.tick()
+            self._lifecycle.on(self._condition())
+            self._tls.tick([*self._listeners, *self._probe_ports], self._transport)
             self._peers_file.tick()
             if now >= self._memory_release_due:
                 self._memory_release_due = now + _MEMORY_RELEASE_INTERVAL_S
@@ -589,36 +550,33 @@ class Server:
             self._tick_due = self._clock.monotonic() + interval_s
             self._tick_timer = self._loop.call_later(interval_s, self._tick)
 
+    def _condition(self) -> Event:
+        if self._transport.waits_to_be_dialed:
+            return Event.DOUBTED
+        if self._member.is_recovering:
+            return Event.EMPTY
+        return Event.CURRENT if self._services.readiness.is_ready else Event.BEHIND
+
     def _publish(self) -> None:
         """Propose this member's name and client URLs; it is ready once they are applied."""
         payload = attributes_operation(self._member.id, self._node.versions.attributes())
 
         def published(outcome: Outcome) -> None:
             if isinstance(outcome, Reply):
-                self._node.recovery.when_done(self._announce_ready)
+                self._node.recovery.when_done(self._published)
                 if worthwhile_bytes := self._config.defragments_above_bytes:
                     self._node.defragmentation.start_if_worthwhile(worthwhile_bytes)
             elif self._member.failure is None:
-                if isinstance(outcome, SpaceExceeded) and not self._has_announced_ready:
+                if isinstance(outcome, SpaceExceeded) and not self._lifecycle.phase.has_served:
                     # A member on a full disk serves reads, so systemd must not time out its start.
-                    self._member.read(self._announce_ready)
+                    self._member.read(self._published)
                 self._scheduler.later(_PUBLISH_RETRY_S, self._publish)
 
         self._member.propose(OperationKind.MEMBER_ATTRIBUTES, payload, published)
 
-    def _announce_ready(self, error: RpcError | None = None) -> None:
-        if error is None and not (self._has_announced_ready or self._member.is_recovering):
-            self._has_announced_ready = True
-            urls = list(self._member.config.client_urls)
-            logger.info(
-                "ready to serve client requests",
-                extra={"member": f"{self._member.id:x}", "urls": urls},
-            )
-            notify_systemd("READY=1")
-
-    def _end(self) -> None:
-        if not self._ended.done():
-            self._ended.set_result(None)
+    def _published(self, error: RpcError | None = None) -> None:
+        if error is None and not self._member.is_recovering:
+            self._lifecycle.on(Event.PUBLISHED)
 
     def _member_stopped(self, failure: BaseException) -> None:
         if self._ended.done() or isinstance(failure, Stopped):
@@ -629,4 +587,6 @@ class Server:
             failure = stop
         if not isinstance(failure, MemberRemoved):  # removal is no failure; the CLI reports it
             logger.critical("member failed and is stopping", exc_info=failure)
+        elif self._has_seen_its_removal():
+            failure = MemberLeft(str(failure))
         self._ended.set_exception(failure)

@@ -9,7 +9,6 @@ from kvstore.base.errors import RpcError
 from kvstore.testing.errors import FaultUnavailable, MemberDidNotStart
 from kvstore.testing.member_clock import MemberClock
 from kvstore.testing.process import (
-    READY_LINE,
     START_TIMEOUT_S,
     ServerProcess,
     member_environment,
@@ -146,12 +145,12 @@ class Member:
         self._is_paused = False
 
     def wait_until_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until the member logs that it serves clients.
+        """Wait until the member reports that it serves clients.
 
         Raises:
             MemberDidNotStart: the process exited, or `timeout_s` passed.
         """
-        self._process.wait_for(lambda: READY_LINE in self.log(), "ready", timeout_s)
+        self._process.wait_for(self._process.has_served, "ready", timeout_s)
 
     def wait_until_healthy(self, timeout_s: float = START_TIMEOUT_S) -> None:
         """Wait until the member serves linearizable reads.

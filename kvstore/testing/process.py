@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvstore.base import member_http
+from kvstore.base.phase import DESCRIPTOR_VARIABLE, Phase, reported_phases
 from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.program import Program
 from kvstore.testing.watchdog import Watchdog
@@ -33,6 +34,7 @@ class ServerProcess:
     def __init__(self, name: str, log_file: Path) -> None:
         self.name = name
         self.log_file = log_file
+        self._phase_file = log_file.with_suffix(".phases")
         self._run: _Run | None = None
         self._log_start = 0
 
@@ -59,7 +61,7 @@ class ServerProcess:
     def launch(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
         """Start the process, without waiting until it is ready."""
         assert not self.is_running, f"{self.name} is already running"
-        with self.log_file.open("ab") as log:
+        with self.log_file.open("ab") as log, self._phase_file.open("wb") as phases:
             self._log_start = log.tell()
             watchdog = Watchdog()
             try:
@@ -68,7 +70,8 @@ class ServerProcess:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=subprocess.STDOUT,
-                    env=environment,
+                    env={**environment, DESCRIPTOR_VARIABLE: str(phases.fileno())},
+                    pass_fds=(phases.fileno(),),
                     # In a separate group, Ctrl-C reaches only the owner, which stops the server.
                     process_group=watchdog.group,
                 )
@@ -76,6 +79,14 @@ class ServerProcess:
                 watchdog.close()
                 raise
         self._run = _Run(process, watchdog)
+
+    def phases(self) -> list[Phase]:
+        """Return the phases that the current or last process has reported."""
+        return reported_phases(self._phase_file)
+
+    def has_served(self) -> bool:
+        """Whether the process has been ready. etcd and earlier releases only log that."""
+        return Phase.SERVING in phases if (phases := self.phases()) else READY_LINE in self.log()
 
     def log(self) -> str:
         """Return the output of the current or last process."""

@@ -53,8 +53,8 @@ class PeerInbox(Protocol):
         """Handle a message from `member`; raising `ProtocolError` closes the link."""
         ...
 
-    def peer_refused(self, member: MemberId, reason: Refusal) -> None:
-        """`member` refused the connection. This member may have to stop."""
+    def peer_refused(self, member: MemberId, reason: Refusal, history: bytes) -> None:
+        """`member` refused the connection, perhaps with its history. This member may stop."""
         ...
 
 
@@ -176,7 +176,7 @@ class Connection(asyncio.Protocol):
             self._fail(problem)
             reason = problem.reason if isinstance(problem, PeerRefused) else None
             if reason is Refusal.ALREADY_BOOTSTRAPPED and self.dialed is not None:
-                self._inbox.peer_refused(self.dialed, Refusal.OTHER_BIRTH)
+                self._inbox.peer_refused(self.dialed, Refusal.OTHER_BIRTH, b"")
             return
         if session.control:
             self.flush()

@@ -18,6 +18,9 @@ connection's hello advertises support for this; older members ignore the flag.
 
 The version in a hello is the cluster version that its sender has applied. A member refuses one that
 it does not support, so a member that is too old gets no link.
+
+From cluster version 5 on, the member that accepts sends its history before its hello or a refusal
+as removed, and the one that dialed responds with its own. Each decides whether the link may open.
 """
 
 from collections import deque
@@ -30,7 +33,7 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
-from kvstore.base.cluster_version import FIRST_VERSION, NEWEST_VERSION
+from kvstore.base.cluster_version import FIRST_VERSION, HISTORIES, NEWEST_VERSION
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import KIB, MIB, Limits
@@ -165,6 +168,7 @@ _SUPPORTS_BIDIRECTIONAL: Final = 1 << 63
 _PRIORITY_HELLO_KIND: Final = 8
 REPAIR_REQUEST_KIND: Final = 9
 REPAIR_RESPONSE_KIND: Final = 10
+_HISTORY_KIND: Final = 11
 _SUPPORTS_PRIORITY: Final = _MORE
 """The flag of a hello's frame: the member accepts a priority connection.
 
@@ -211,6 +215,8 @@ class PeerSession:
         birth_of: Callable[[MemberId], int] = lambda member: 0,
         describe: Callable[[], bytes] = bytes,
         cluster_version: Callable[[], int] = lambda: FIRST_VERSION,
+        history: Callable[[], bytes] = bytes,
+        shares_history: Callable[[MemberId, bytes], bool] = lambda member, history: True,
         limits: Limits,
         now: float,
     ) -> None:
@@ -220,6 +226,11 @@ class PeerSession:
         cluster description for a joining member, or b"".
         """
         self._describe = describe
+        self._history = history
+        self._shares_history = shares_history
+        self.peer_history = b""
+        self.is_forked = False
+        """Whether the handshake has failed because of `peer_history`."""
         self._cluster_version = cluster_version
         self._birth_of = birth_of
         self._identity = identity
@@ -441,8 +452,13 @@ class PeerSession:
                 return RefusalReceived(Refusal(_REFUSE.unpack(payload)[1]))
         except (error, ValueError) as problem:
             raise ProtocolError(f"malformed control message: {problem}") from problem
+        if kind == _HISTORY_KIND and not self.peer_history:
+            return self._on_history(payload[1:])
         if self.peer is None:
             return self._on_request(kind, payload)
+        return self._on_link_control(kind, payload)
+
+    def _on_link_control(self, kind: int, payload: bytes) -> Event | None:
         if payload == _PING:
             self._ponged_at = self._received_at
             self._send_control(_PONG)
@@ -451,7 +467,7 @@ class PeerSession:
             if not self._pending_pings:
                 raise ProtocolError("a pong without a ping")
             return RoundTrip(self._received_at - self._pending_pings.popleft())
-        if payload == _BIDIRECTIONAL and not self._receives:
+        if payload == _BIDIRECTIONAL and self._dialed is not None and not self._receives:
             self._receives = True
             return Bidirectional()
         raise ProtocolError(f"control message of unknown kind {kind}")
@@ -476,7 +492,7 @@ class PeerSession:
         incarnation: int,
         birth: int,
         wanted: int,
-    ) -> HelloReceived | RefusalReceived:
+    ) -> HelloReceived | RefusalReceived | None:
         if self.peer is not None:
             raise ProtocolError("a second hello")
         if magic != _MAGIC:
@@ -490,7 +506,10 @@ class PeerSession:
         if cluster_id != mine.cluster_id:
             text = f"peer {peer:x} belongs to cluster {cluster_id:x}, not {mine.cluster_id:x}"
             self._refuse(Refusal.WRONG_CLUSTER, text)
+        tells_history = version >= HISTORIES and self._dialed is None and wanted == mine.member_id
         if peer in self._removed:
+            if tells_history:
+                self._send_history()
             self._refuse(Refusal.REMOVED, f"peer {peer:x} was removed from the cluster")
         if wanted != mine.member_id or peer in {0, mine.member_id}:
             text = (
@@ -503,13 +522,48 @@ class PeerSession:
         if self._dialed not in {None, peer}:
             text = f"peer {peer:x} responded instead of {self._dialed:x}"
             self._refuse(Refusal.WRONG_MEMBER, text)
+        return self._accept(peer, kind, incarnation, tells_history=tells_history)
+
+    def _accept(
+        self, peer: MemberId, kind: int, incarnation: int, *, tells_history: bool
+    ) -> HelloReceived | None:
+        if self.peer_history:
+            self._send_history()
+            self._check_history(peer)
         self.peer = peer
         self._peer_supports_bidirectional = bool(incarnation & _SUPPORTS_BIDIRECTIONAL)
         self.peer_incarnation = incarnation & ~_SUPPORTS_BIDIRECTIONAL
         if self._dialed is None:
             self.is_priority = kind == _PRIORITY_HELLO_KIND
+            awaits_history = tells_history and not self.is_priority and self._send_history()
             self._send_hello(peer)
+            if awaits_history:
+                self._receives = False
+                return None
         return HelloReceived(peer, self.peer_incarnation)
+
+    def _on_history(self, history: bytes) -> HelloReceived | None:
+        is_due = not self._receives if self._dialed is None else self.peer is None
+        if not (is_due and history):
+            raise ProtocolError("a history outside of the handshake")
+        self.peer_history = history
+        if self.peer is None:
+            return None  # a hello or a refusal follows
+        self._check_history(self.peer)
+        self._receives = True
+        return HelloReceived(self.peer, self.peer_incarnation)
+
+    def _check_history(self, peer: MemberId) -> None:
+        if not self._shares_history(peer, self.peer_history):
+            self.is_forked = True
+            raise ProtocolError(
+                f"peer {peer:x} has another history: the disks of one side were reverted"
+            )
+
+    def _send_history(self) -> bool:
+        if history := self._history():
+            self._send_control(bytes([_HISTORY_KIND]) + history)
+        return bool(history)
 
     def _send_hello(self, peer: MemberId) -> None:
         mine = self._identity

@@ -63,7 +63,7 @@ For the other channels `send` schedules a flush, which costs an extra loop itera
 class PeerTransport:
     """All links of one member."""
 
-    def __init__(  # noqa: PLR0913  # injected dependencies
+    def __init__(  # noqa: PLR0913, PLR0915  # injected dependencies
         self,
         identity: PeerIdentity,
         inbox: PeerInbox,
@@ -87,6 +87,10 @@ class PeerTransport:
         """Returns the cluster description for a joining member; see `discovery`."""
         self.cluster_version: Callable[[], int] = lambda: FIRST_VERSION
         """Returns the applied cluster version; a peer that does not support it gets no link."""
+        self.history: Callable[[], bytes] = bytes
+        """Returns this member's history, for a handshake."""
+        self.shares_history: Callable[[MemberId, bytes], bool] = lambda member, history: True
+        """Gets a peer's history, and returns whether the peer may have a link."""
         self.serve_repair: Callable[[bytes, bool, Callable[[bytes], None]], None] | None = None
         """Gets a repair request, whether its sender is authenticated, and how to respond."""
         self.documents: Documents = {}
@@ -182,6 +186,13 @@ class PeerTransport:
     def refuse(self, members: frozenset[MemberId]) -> None:
         """Refuse future connections from these members, with the reason that they were removed."""
         self._removed = members
+
+    def disconnect(self, member: MemberId) -> None:
+        """Close the link to a peer with another history, and drop what is queued for it."""
+        link = self._link(member)
+        for connection in (link.outgoing, link.incoming):
+            if connection is not None:
+                connection.abort("the peer has another history")
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
         """Queue a message for the next `flush`; return False if it was dropped."""
@@ -327,7 +338,7 @@ class PeerTransport:
         if peer is None and reason is Refusal.ALREADY_BOOTSTRAPPED and connection.is_authenticated:
             peer = connection.session.peer  # an emptied member whose flags list nobody never dials
         if peer is not None:
-            self._inbox.peer_refused(peer, reason)
+            self._inbox.peer_refused(peer, reason, connection.session.peer_history)
         connection.abort(f"the peer refused the connection: {reason.name}")
 
     def http_exchange(self) -> HttpExchange:
@@ -375,6 +386,8 @@ class PeerTransport:
             birth_of=self.birth_of,
             describe=self.describe,
             cluster_version=self.cluster_version,
+            history=self.history,
+            shares_history=self.shares_history,
             limits=self._limits,
             now=now,
         )
@@ -423,7 +436,9 @@ class PeerTransport:
                 # A certificate error needs an operator, so log it even in the middle of an outage.
                 is_new_error = isinstance(problem, ssl.SSLError) and reason != before
                 link.dial_failed(reason, is_new_error=is_new_error)
-                if (accepted := link.make_bidirectional()) is not None:
+                if connection.session.is_forked:
+                    self.disconnect(member)
+                elif (accepted := link.make_bidirectional()) is not None:
                     logger.warning(
                         "cannot dial a peer that is connected to this member; check its peer URLs. "
                         "Using its connection in both directions",

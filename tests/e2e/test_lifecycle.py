@@ -1,14 +1,23 @@
 """Real members stop, lose data and return, and their cluster keeps one history."""
 
+import shutil
 import socket
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
+from click.testing import CliRunner
 
+from kvstore.base import member_http
+from kvstore.base.phase import Phase
+from kvstore.cli.doctor import doctor
+from kvstore.cli.doctor_findings import label_in
 from kvstore.client import Client
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
 from tests.support.clusters.process import KVSTORED, ClusterProcess, wait_until
+from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.slow]
 
@@ -85,3 +94,37 @@ def is_listening(member):
     host, port = member.endpoint.split(":")
     with socket.socket() as probe:
         return probe.connect_ex((host, int(port))) == 0
+
+
+def test_the_metrics_port_is_served_during_a_repair_and_after_it():
+    (port,) = free_ports(1)
+
+    def probe(path):
+        return member_http.get(f"http://127.0.0.1:{port}{path}", timeout_s=30)
+
+    with ClusterProcess(KVSTORED, 3) as cluster:
+        member, absent, _ = cluster.members
+        absent.kill()
+        member.kill()
+        shutil.rmtree(member.data_dir / "member" / "wal")
+        member.start_with(f"--listen-metrics-urls=http://127.0.0.1:{port}", "--log-level=error")
+        member.wait_for(lambda: Phase.REPAIRING in member.phases(), "repairing", 60)
+        assert probe("/livez").text == "ok\n"
+        assert label_in(probe("/metrics").text, "kvstore_member_phase") == "repairing"
+        with pytest.raises(OSError, match="503"):
+            probe("/readyz")
+        absent.start()
+        member.wait_for(member.has_served, "ready", 60)
+        assert "etcd_server_has_leader 1" in probe("/metrics").text
+        assert member.stop() == 0
+        assert member.phases()[-2:] == [Phase.STOPPING, Phase.STOPPED]
+
+
+def test_a_member_without_its_vote_is_shown_as_joining():
+    with ClusterProcess(KVSTORED) as cluster, Client(cluster.endpoints) as client:
+        client.member_add(cluster.newcomer("second").peer_url)
+        endpoints = f"--endpoints={cluster.endpoints[0]}"
+        command = [sys.executable, "-m", "kvstore.cli.control", endpoints, "member", "list"]
+        listed = subprocess.run(command, capture_output=True, text=True, check=True)
+        assert (len(listed.stdout.splitlines()), "is joining" in listed.stderr) == (2, True)
+        assert "is joining" in CliRunner().invoke(doctor, [endpoints]).stdout

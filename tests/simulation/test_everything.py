@@ -124,3 +124,18 @@ def test_votes_return_to_the_listed_nodes_after_their_rolling_restart() -> None:
     episodes = [fleets.scale_up, restart_the_listed_and_lose_the_others]
     outcome = run_seed(0, episodes=episodes, is_founding=True)
     assert not outcome.guarantee, outcome.detail
+
+
+def test_an_emptied_founder_that_lists_only_itself_asks_the_peers_that_dial_it() -> None:
+    async def empty_the_founder(site) -> None:
+        await site.calm()
+        await site.expect_service(site.members)
+        founder = site.members[0]
+        await founder.stop()
+        founder.wipe()
+        founder.configure([founder])
+        founder.start()
+
+    outcome = run_seed(0, episodes=[empty_the_founder])
+    assert not outcome.guarantee, outcome.detail
+    assert outcome.counts["member replaced"]

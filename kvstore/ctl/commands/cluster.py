@@ -50,13 +50,28 @@ def list_members(context: click.Context, words: tuple[str, ...], consistency: st
 
     del words  # etcdctl ignores them
     session = get_session(context)
-    reply = session.exchange(calls.member_list(linearizable=consistency != "s"))
+    with contextlib.closing(session.connection()) as connection:
+        listing = calls.member_list(linearizable=consistency != "s")
+        reply = session.exchange_over(connection, listing)
+        for joining in _joining(session, connection):  # stdout stays as etcdctl's
+            note = f"member {joining:x} is joining: it has no vote until it has caught up"
+            click.echo(note, err=True)
     if session.settings.write_out != "table":
         session.show(reply)
         return
     titles = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
     has_replicas = any(member.isReadReplica for member in reply.members)
     _print_table((*titles, "Role") if has_replicas else titles, member_rows(reply))
+
+
+def _joining(session: Session, connection: "Connection") -> list[int]:
+    from kvstore.client import admin_calls
+
+    try:
+        versions = session.exchange_over(connection, admin_calls.cluster_version())
+    except Stop:  # etcd has neither this RPC nor such members
+        return []
+    return [member.ID for member in versions.members if member.is_joining]
 
 
 _CLUSTER_HELP = "Use the endpoints of all members"

@@ -181,11 +181,12 @@ class Applier:
             if entry.kind is EntryKind.COMMAND:
                 for _ in txn.apply(entry.index, entry.term, entry.data, read.get(entry.index)):
                     yield False
-                continue
-            if entry.kind is EntryKind.MEMBERSHIP:
+            elif entry.kind is EntryKind.MEMBERSHIP:
                 membership = decode_membership(entry.data)
                 txn.set_membership(entry.data, membership.removed, len(membership.members))
-            txn.skip(entry.index, entry.term)
+                txn.skip(entry.index, entry.term)
+            else:
+                txn.apply_noop(entry.index, entry.term, entry.data)
         yield True
         committing = clock()
         applied = txn.commit()

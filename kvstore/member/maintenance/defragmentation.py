@@ -201,13 +201,12 @@ class Defragmentation:
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
                 yield from apply_txn.apply(entry.index, entry.term, entry.data)
-            else:
-                if entry.kind is EntryKind.MEMBERSHIP:
-                    membership = decode_membership(entry.data)
-                    apply_txn.set_membership(
-                        entry.data, membership.removed, len(membership.members)
-                    )
+            elif entry.kind is EntryKind.MEMBERSHIP:
+                membership = decode_membership(entry.data)
+                apply_txn.set_membership(entry.data, membership.removed, len(membership.members))
                 apply_txn.skip(entry.index, entry.term)
+            else:
+                apply_txn.apply_noop(entry.index, entry.term, entry.data)
             yield
         try:
             copy.backend.reserve_written()

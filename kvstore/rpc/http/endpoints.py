@@ -26,6 +26,7 @@ _CHECK_PATHS = tuple(
     for path in (f"/{kind}", *(f"/{kind}/{name}" for name in names))
 )
 PROBE_PATHS = frozenset(("/health", "/metrics", *_CHECK_PATHS))
+METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 NOT_FOUND = HttpResponse(
     status=404, body=b"404 page not found\n", headers={"x-content-type-options": "nosniff"}
@@ -104,7 +105,7 @@ class HttpRoutes:
 
         def report(problem: str) -> None:
             self._checks.count_health(is_healthy=not problem)
-            respond(_health_response(problem))
+            respond(health_response(problem))
 
         for _, alarm in self._member.keyspace.tables.alarms.raised():
             if ALARM_NAMES[alarm] not in excluded:
@@ -149,13 +150,7 @@ class HttpRoutes:
         respond(HttpResponse(status=200, body=body, content_type="application/json"))
 
     def _serve_metrics(self, _: HttpRequest, respond: Respond) -> None:
-        respond(
-            HttpResponse(
-                status=200,
-                body=self._metrics(),
-                content_type="text/plain; version=0.0.4; charset=utf-8",
-            )
-        )
+        respond(HttpResponse(status=200, body=self._metrics(), content_type=METRICS_TYPE))
 
     def _serve_variables(self, _: HttpRequest, respond: Respond) -> None:
         variables = self._variables()
@@ -192,7 +187,8 @@ def _redirect(request: HttpRequest) -> HttpResponse | None:
     )
 
 
-def _health_response(problem: str) -> HttpResponse:
+def health_response(problem: str) -> HttpResponse:
+    """Return the response to `/health`; a healthy one if `problem` is empty."""
     content = {"health": "false" if problem else "true", "reason": problem}
     body = json.dumps(content, separators=(",", ":")).encode()
     if problem:

@@ -61,7 +61,10 @@ class ClusterVersionService:
             version=versions.version,
             members=[
                 versions_pb2.MemberVersion(
-                    ID=peer, name=published[peer].name if supported else "", version_max=supported
+                    ID=peer,
+                    name=published[peer].name if supported else "",
+                    version_max=supported,
+                    is_joining=peer in member.cluster.applied.joining,
                 )
                 for peer, supported in versions.supported().items()
             ],

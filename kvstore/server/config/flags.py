@@ -249,7 +249,7 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
             "With --peers, give the vote of a member that is gone for this long to a read replica"
             " (0: never). Not in etcd.", duration_s),
         Flag("forget-after", "0s",
-            "With --peers, remove a member that is gone for this long (0: never). Not in etcd.",
+            "With --peers, remove a non-voter that is gone for this long (0: never). Not in etcd.",
             duration_s),
         Flag("initial-cluster", "", "The initial members and their peer URLs: name=url,name=url."),
         Flag("initial-cluster-state", "new",

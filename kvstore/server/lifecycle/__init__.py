@@ -1,7 +1,13 @@
-"""The files and sockets of automatic repair; `kvstore.member.repair` makes the decisions.
+"""The life of a member's process: start, founding, repair and stop.
 
-* `checks` finds a loss before a start, and `procedure` repairs it. Both use `asking`.
-* `fetching` receives a keyspace.
-* `duplicates` stops a process that runs on a copy of a member's disk.
-* `directory` and `place_file` have the files.
+Start with `machine`, the table of phases and events, and `loop`, which runs it. `process` carries
+out the steps on real files, sockets and signals, and `probes` serves their state.
+
+| step | decisions, without I/O | files and sockets |
+|---|---|---|
+| inspect, open | | `checks`, `opening`, `identity`, `commit_hint`, `directory` |
+| survey | `candidate` | `founding`, `asking` |
+| repair | `requester` | `repair`, `fetching`, `asking` |
+| run | `history`, `standings` | `duplicates`, `place_file` |
+| stop | | `handover` |
 """

@@ -1,15 +1,19 @@
 """What a member that is not running asks its peers, and whom."""
 
 import asyncio
-from collections.abc import Iterable
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
 from kvstore.backend.damage import NEXT_STEP
+from kvstore.base.clock import SystemClock
 from kvstore.base.errors import (
     DataLost,
     MemberFailed,
     MemberRemoved,
+    MemberSuperseded,
     ProtocolError,
 )
 from kvstore.base.etcd_ids import cluster_id, member_id
@@ -17,13 +21,66 @@ from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.urls import url_texts
 from kvstore.member.repair.messages import CAUSE_CHARACTERS_MAX, NOBODY, Request, Response
 from kvstore.member.repair.responder import CONFIRMATION_S_MAX
+from kvstore.raft.consensus import Membership
 from kvstore.server.config.settings import ServerConfig
+from kvstore.server.lifecycle.candidate import LISTEN_S, urls_of
 from kvstore.server.lifecycle.directory import RepairDirectory
+from kvstore.server.net.sockets import ListeningSockets
+from kvstore.server.tls_setup import make_tls
+from kvstore.transport.callers import ServeRepair, noting_callers
 from kvstore.transport.discovery import ContextFor, ask_for_repair
 
-WAITING_FOR_PEERS: Final = "waiting for peers"
-"""With --peers, the log message of every wait before a start. Supervisors look for it."""
+logger = logging.getLogger(__name__)
+
+NoteWait = Callable[[str], None]
+"""Gets for whom the process waits, and why."""
 _CONNECT_S: Final = 2.0
+
+
+def log_wait(note: NoteWait, peers: Sequence[str], why: str, unreachable: Sequence[str]) -> None:
+    """Tell the log and the supervisor of a node with --peers for whom it waits."""
+    fields = {"peers": peers, "why": why, "unreachable": unreachable}
+    logger.warning("waiting for peers", extra=fields)
+    note(f"{', '.join(peers)} ({'; '.join([why, *unreachable])})")
+
+
+@contextlib.asynccontextmanager
+async def listening(
+    config: ServerConfig,
+    serve: ServeRepair,
+    *,
+    dialed_as: Callable[[MemberId], None] | None = None,
+    called_by: Callable[[Membership], None] | None = None,
+) -> AsyncIterator[ContextFor]:
+    """Listen on the peer port while no member runs; yield the contexts for dialing the peers.
+
+    With `dialed_as`, a port that is taken is no error: this process may be a duplicate.
+    """
+    tls = await make_tls(config.listen, config.data_dir, SystemClock())
+    urls = config.listen.peer_urls
+    async with noting_callers(
+        url_texts(urls),
+        ListeningSockets(urls, {}).at,
+        tls.peers,
+        dialed_as or (lambda _member: None),
+        serve,
+        called_by=called_by,
+        must_listen=dialed_as is None,
+    ):
+        yield tls.context_for_peer
+
+
+async def peers_that_dial(config: ServerConfig) -> set[str]:
+    """Listen for the members of a cluster that has this process's URL; return their URLs."""
+    own, found = set(peer_urls_by_flags(config)), set[str]()
+
+    def called_by(membership: Membership) -> None:
+        if own & (urls := urls_of(membership, membership.members)):
+            found.update(urls - own)
+
+    async with listening(config, lambda _request, _is_trusted: None, called_by=called_by):
+        await asyncio.sleep(LISTEN_S)
+    return found
 
 
 async def ask_peer(url: str, request: Request, context_for: ContextFor) -> Response | Exception:
@@ -110,7 +167,8 @@ def request_by_flags(config: ServerConfig) -> Request:
 
 def request_after(failure: MemberFailed, config: ServerConfig, files: RepairDirectory) -> Request:
     """Return the request of a member that has stopped with `failure`."""
-    was_removed = isinstance(failure, MemberRemoved)
+    # The files of a removed member are pruned, but a superseded one may have a write's only copy.
+    was_removed = isinstance(failure, MemberRemoved) and not isinstance(failure, MemberSuperseded)
     request = replace(request_by_flags(config), cause=cause_of(failure), was_removed=was_removed)
     identity = files.identity()
     if identity is None:

@@ -19,7 +19,7 @@ from kvstore.server.lifecycle.requester import Join, on_removal
 
 PATIENCE_S: Final = 5.0
 """How long a mistake in the configuration must show before it ends the process."""
-_LISTEN_S: Final = 2.0
+LISTEN_S: Final = 2.0
 """A member that runs dials an absent peer within this time."""
 _DIALED_S: Final = 10.0
 """How long a member's call shows that its cluster exists."""
@@ -127,7 +127,7 @@ class Candidate:
         self._mistakes = Mistakes(config)
         self.contacts = set(config.others)
         """Whom to survey: the listed peers, and the members that are known of."""
-        self._quiet_at = now + _LISTEN_S
+        self._quiet_at = now + LISTEN_S
         self._candidates: dict[str, MemberId] = {}
         """On the founder, all listed peers, if the last survey found them ready to found."""
         self._is_survey_stale = False

@@ -14,13 +14,20 @@ from kvstore.member.bootstrap import Identity, OpenedMember, new_birth, store_id
 from kvstore.member.repair.messages import NOBODY, Response
 from kvstore.raft.journal import FIRST_INDEX
 from kvstore.server.config.settings import ServerConfig
-from kvstore.server.lifecycle.asking import ask_peers, cause_of, peers_to_ask, request_by_flags
+from kvstore.server.lifecycle.asking import (
+    ask_peers,
+    cause_of,
+    peers_that_dial,
+    peers_to_ask,
+    request_by_flags,
+)
 from kvstore.server.lifecycle.directory import RepairDirectory
 from kvstore.server.lifecycle.requester import (
     has_run_before,
     successor_of,
 )
 from kvstore.server.tls_setup import make_tls
+from kvstore.transport.address import PeerAddress
 from kvstore.transport.discovery import ContextFor
 
 
@@ -29,6 +36,7 @@ def check_files(config: ServerConfig) -> None:
 
     Raises:
         DataLost, DamagedDataDirectory: the member must be repaired.
+        MemberSuperseded, HistoryAbandoned: an earlier run has yielded to another history.
     """
     files = RepairDirectory(config.data_dir, config.wal_directory)
     if _has_asked_with_other_flags(config, files):
@@ -39,6 +47,8 @@ def check_files(config: ServerConfig) -> None:
             f"{files.record} holds an unfinished repair. Remove that file only to start on the "
             "old data, if no other copy is left"
         )
+    if (verdict := files.stored_verdict()) is not None and not config.cluster.is_forced_alone:
+        raise verdict
     identity = files.member / "identity.json"
     is_lost = not identity.exists() and files.has_data()
     if is_lost and config.cluster.repairs_itself and peers_to_ask(config, files):
@@ -66,6 +76,8 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> li
     """
     files = RepairDirectory(config.data_dir, config.wal_directory)
     request, contacts = request_by_flags(config), peers_to_ask(config, files)
+    if config.cluster.repairs_itself and not contacts and _is_reachable_by_others(config):
+        contacts = await peers_that_dial(config)  # kubeadm's first member lists only itself
     if not (config.cluster.repairs_itself and contacts):
         return []
     responses, _ = await ask_peers(contacts, request, context_for)
@@ -79,6 +91,11 @@ async def check_first_start(config: ServerConfig, context_for: ContextFor) -> li
     return [*responses.values()]
 
 
+def _is_reachable_by_others(config: ServerConfig) -> bool:
+    """Whether other machines can dial the member. A local one must not pay for the wait."""
+    return not all(PeerAddress.of(url).is_loopback for url in config.listen.advertised_peer_urls)
+
+
 async def check_not_replaced(config: ServerConfig) -> None:
     """Ask the peers whether a removed member has a successor, as after a start without its volume.
 
@@ -89,7 +106,7 @@ async def check_not_replaced(config: ServerConfig) -> None:
     """
     files = RepairDirectory(config.data_dir, config.wal_directory)
     identity = files.identity()
-    if identity is None:
+    if identity is None or config.cluster.peers is not None:
         return
     request = replace(request_by_flags(config), cluster_id=identity.cluster_id, derived=NOBODY)
     tls = await make_tls(config.listen, config.data_dir, SystemClock())

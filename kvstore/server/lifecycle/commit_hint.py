@@ -17,7 +17,8 @@ from struct import Struct
 from typing import Final
 
 from kvstore.base.errors import LogEndLost
-from kvstore.base.ids import LogIndex, MemberId, Term
+from kvstore.base.ids import LogIndex, Term
+from kvstore.member.bootstrap import OpenedMember
 from kvstore.raft.consensus import Entry
 from kvstore.raft.journal import Journal
 
@@ -46,13 +47,13 @@ class CommitHint:
         self.at_start = LogIndex(index if journal.term_at(index) == term else 0)
         """That index, if the log has the entry; otherwise 0."""
 
-    def check_log(self, journal: Journal, member: MemberId, *, is_forced: bool) -> None:
+    def check_log(self, opened: OpenedMember, *, is_forced: bool) -> None:
         """Deal with a log that ends below `floor`. `is_forced`: the operator accepts the loss.
 
         Raises:
             LogEndLost: no other voter can have the missing entries.
         """
-        term, index = self.floor
+        (term, index), journal, member = self.floor, opened.journal, opened.identity.member_id
         if (journal.last_term, journal.last_index) >= self.floor:
             return
         loss = (
@@ -67,6 +68,7 @@ class CommitHint:
         if is_forced:
             self.floor = Term(0), LogIndex(0)
             return
+        opened.recovery_mark.set_for_fetch()  # the keyspace is older than what clients have seen
         logger.error(
             "the log has lost its end: the member votes only for one that has those entries",
             extra={"why": loss, "fix": f"Start all members. If none has them, {accept}"},

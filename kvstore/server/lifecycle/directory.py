@@ -2,6 +2,7 @@
 
     repair.json        the request of an unfinished repair; no member starts while it exists
     duplicate          exists if the member was found running elsewhere; bars any further repair
+    abandoned          why this history has yielded to another; no member starts on it unforced
     peers              the peer URLs that the member last knew, one per line
     set-aside/<id>/    the files that the member <id> replaced, and their last `repair.json`
     set-aside/<id>-<generation>/   a damaged keyspace of the member <id>, which fetched another
@@ -21,7 +22,12 @@ from kvstore.backend.directory_lock import LOCK_FILE, lock_directory
 from kvstore.base import failpoint
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.entropy import Entropy
-from kvstore.base.errors import DamagedDataDirectory, ProtocolError
+from kvstore.base.errors import (
+    DamagedDataDirectory,
+    HistoryAbandoned,
+    MemberSuperseded,
+    ProtocolError,
+)
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.member import Member
@@ -56,6 +62,8 @@ class RepairDirectory:
         self.member = data_dir / "member"
         self.record = self.member / _RECORD
         self.duplicate = self.member / "duplicate"
+        self.abandoned = self.member / "abandoned"
+        self.listed = self.member / "listed"
 
     def locked(self) -> ExitStack:
         """Create the directories if needed, and hold their lock for a `with` block."""
@@ -124,16 +132,31 @@ class RepairDirectory:
 
     def store_request(self, request: Request) -> None:
         """Store a request durably, which keeps the member from starting on the old files."""
-        unfinished = self.record.with_suffix(".new")
+        self._store(self.record, request.encode())
+        failpoint.hit("repair_after_request")
+
+    def abandon(self, verdict: MemberSuperseded | HistoryAbandoned) -> None:
+        """Store a verdict durably: at the next start, the other history may be unreachable."""
+        self._store(self.abandoned, f"{type(verdict).__name__}: {verdict}".encode())
+
+    def stored_verdict(self) -> MemberSuperseded | HistoryAbandoned | None:
+        """Return what `abandon` has stored."""
+        if not self.abandoned.exists():
+            return None
+        name, _, why = self.abandoned.read_text(errors="replace").strip().partition(": ")
+        kind = MemberSuperseded if name == MemberSuperseded.__name__ else HistoryAbandoned
+        return kind(f"{self.abandoned} records that {why}")
+
+    def _store(self, path: Path, line: bytes) -> None:
+        unfinished = path.with_suffix(".new")
         file = self._disk.create(unfinished)
         try:
-            file.write_durably(request.encode() + b"\n", 0)
+            file.write_durably(line + b"\n", 0)
         finally:
             file.close()
-        self._disk.rename(unfinished, self.record)
+        self._disk.rename(unfinished, path)
         self._disk.sync_directory(self.member)
         self._disk.sync_directory(self._data_dir)
-        failpoint.hit("repair_after_request")
 
     def mark_as_duplicate(self) -> None:
         """Record durably that another process runs as this member."""
@@ -160,7 +183,8 @@ class RepairDirectory:
         if stored is None or WalIdentity(stored.cluster_id, stored.member_id) != owner:
             self._move(self._log_files(), self._log_aside(name))
             failpoint.hit("repair_between_moves")
-            self._move([*self._keyspaces(), *self.member.glob("identity.json")], aside)
+            marks = [*self.member.glob(self.abandoned.name), *self.member.glob("identity.json")]
+            self._move([*self._keyspaces(), *marks], aside)
             failpoint.hit("repair_before_identity")
             store_identity(self._data_dir, identity)
         failpoint.hit("repair_before_log")

@@ -5,7 +5,7 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, NoReturn
 
 from kvstore.base.errors import DuplicateMember
@@ -30,6 +30,7 @@ logger = logging.getLogger(__name__)
 _POLL_S: Final = 2.0
 _FIRST_LOG_S: Final = 5.0
 _LOG_INTERVAL_S: Final = 30.0
+_MAY_BE_COPY: Final = "the data directory may be a copy, so the member waits until a peer dials it"
 _RUNS_ELSEWHERE: Final = "the leader is connected to another process that runs as this member"
 _NOT_DIALED: Final = (
     "its --name and peer URLs are not the member's, and no peer reaches it at the member's peer URL"
@@ -81,7 +82,7 @@ class DuplicateGuard:
             is_copy = self._file.is_copy()
             transport.waits_to_be_dialed = must_be_dialed(flags, self._registered, is_copy=is_copy)
 
-    async def run(self, context_for: ContextFor) -> NoReturn:
+    async def run(self, context_for: ContextFor, note: Callable[[str], None]) -> NoReturn:
         """Ask the peers about this member whenever it has no link, until canceled.
 
         Raises:
@@ -89,9 +90,9 @@ class DuplicateGuard:
         """
         while True:
             await asyncio.sleep(_POLL_S)
-            await self._watch_isolation(context_for)
+            await self._watch_isolation(context_for, note)
 
-    async def _watch_isolation(self, context_for: ContextFor) -> None:
+    async def _watch_isolation(self, context_for: ContextFor, note: Callable[[str], None]) -> None:
         member, transport = self._member, self._transport
         request = Request(cluster_id=member.config.cluster_id, peer_urls=(), old=member.id)
         isolation = Isolation(
@@ -117,10 +118,9 @@ class DuplicateGuard:
                 )
             if transport.waits_to_be_dialed and now >= log_at:
                 log_at = now + _LOG_INTERVAL_S
-                logger.warning(
-                    "the data directory may be a copy, so the member waits until a peer dials it",
-                    extra={"peer-urls": list(self._registered.peer_urls), "fix": self._advice()},
-                )
+                fields = {"peer-urls": list(self._registered.peer_urls), "fix": self._advice()}
+                logger.warning(_MAY_BE_COPY, extra=fields)
+                note(f"{_MAY_BE_COPY}. {self._advice()}")
             await asyncio.sleep(_POLL_S)
 
     def _contacts(self, responses: Sequence[Response]) -> set[str]:

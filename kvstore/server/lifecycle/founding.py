@@ -5,27 +5,24 @@ which the directory last started.
 """
 
 import asyncio
-import contextlib
 import logging
-import signal
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final, NoReturn
 
 from kvstore.base.atomic_file import write_atomically
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
-from kvstore.base.errors import DataLost, ForeignDataDirectory, PeersDisagree
+from kvstore.base.errors import ForeignDataDirectory, PeersDisagree
 from kvstore.base.ids import ClusterId, MemberId
-from kvstore.base.urls import url_texts
 from kvstore.member import Member
 from kvstore.member.config import PeersConfig
 from kvstore.member.repair.messages import Request, Response
 from kvstore.raft.consensus import Membership
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.lifecycle import repair
-from kvstore.server.lifecycle.asking import WAITING_FOR_PEERS, ask_peer, problem_text
+from kvstore.server.lifecycle.asking import NoteWait, ask_peer, listening, log_wait, problem_text
 from kvstore.server.lifecycle.candidate import (
     Candidate,
     Enter,
@@ -42,9 +39,6 @@ from kvstore.server.lifecycle.candidate import (
 )
 from kvstore.server.lifecycle.directory import RepairDirectory
 from kvstore.server.lifecycle.requester import Join, new_member_id
-from kvstore.server.net.sockets import ListeningSockets
-from kvstore.server.tls_setup import make_tls
-from kvstore.transport.callers import ServeRepair, noting_callers
 from kvstore.transport.discovery import ContextFor
 
 logger = logging.getLogger(__name__)
@@ -58,44 +52,55 @@ _LOG_INTERVAL_S: Final = 30.0
 _JOINS: Final = "the node has no data"
 
 
-async def prepare(config: ServerConfig, peers: PeersConfig, on_wait: Callable[[], None]) -> bool:
-    """Wait until the directory is a member's; return False after a signal.
+def needs_survey(config: ServerConfig) -> bool:
+    """Whether the directory of a node with --peers has no cluster, or is new to its list."""
+    if (peers := config.cluster.peers) is None:
+        return False
+    files = RepairDirectory(config.data_dir, config.wal_directory)
+    if _is_candidate(files):
+        return True
+    if files.identity() is None or files.stored_request() or config.cluster.is_forced_alone:
+        return False
+    return not files.listed.exists() or files.listed.read_bytes() != _list_text(peers)
 
-    `on_wait` is called unless that is so at once.
+
+async def find_cluster(config: ServerConfig, note: NoteWait) -> None:
+    """Wait until the directory is a member's, or holds a request to join.
 
     Raises:
         PeersDisagree, ForeignDataDirectory: the configuration is wrong. No data was changed.
     """
-    refuse_to_leave()
-    files = RepairDirectory(config.data_dir, config.wal_directory)
-    listed, text = files.member / "listed", "".join(f"{url}\n" for url in peers.listed).encode()
-    stored, identity = files.stored_request(), files.identity()
-    is_empty = not (files.record.exists() or files.has_data() or files.has_identity())
-    is_candidate = is_empty or (stored is not None and stored.surveys)
-    if not is_candidate:
-        is_known = listed.exists() and listed.read_bytes() == text
-        if is_known or identity is None or stored is not None or config.cluster.is_forced_alone:
-            return True
-    on_wait()
-    with files.locked(), repair.until_signal():
+    peers, files = config.cluster.peers, RepairDirectory(config.data_dir, config.wal_directory)
+    assert peers is not None
+    with files.locked():
+        is_candidate, identity = _is_candidate(files), files.identity()
         if identity is not None and not is_candidate:
-            await _check_cluster(config, peers, identity.cluster_id, is_alone=not files.peers())
-        write_atomically(listed, text)
-        if is_candidate and not await _found_or_find(config, peers, files, stored):
-            await repair.run_repair(config, files, DataLost(_JOINS))
-        return True
-    return False
+            is_alone = not files.peers()
+            await _check_cluster(config, peers, identity.cluster_id, note, is_alone=is_alone)
+        write_atomically(files.listed, _list_text(peers))
+        if is_candidate:
+            await _found_or_find(config, peers, files, note)
+
+
+def _is_candidate(files: RepairDirectory) -> bool:
+    if (stored := files.stored_request()) is not None:
+        return stored.surveys
+    return not (files.record.exists() or files.has_data() or files.has_identity())
+
+
+def _list_text(peers: PeersConfig) -> bytes:
+    return "".join(f"{url}\n" for url in peers.listed).encode()
 
 
 async def _found_or_find(
-    config: ServerConfig, peers: PeersConfig, files: RepairDirectory, stored: Request | None
-) -> bool:
-    """Return True once the directory is a founder's, or False once it holds a request to join."""
+    config: ServerConfig, peers: PeersConfig, files: RepairDirectory, note: NoteWait
+) -> None:
+    stored = files.stored_request()
     # A directory from another address may be a copy, whose ID the original uses.
     if stored is None or stored.peer_urls != (peers.url,):
         stored = replace(survey_request(peers, new_member_id(SystemEntropy())), cause=_JOINS)
         files.store_request(stored)
-    candidate, pacing = Candidate(peers, stored.new, _CLOCK.monotonic()), _Pacing()
+    candidate, pacing = Candidate(peers, stored.new, _CLOCK.monotonic()), _Pacing(note)
 
     def serve(data: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
         response = candidate.serve(Request.decode(data), _CLOCK.monotonic(), is_trusted=is_trusted)
@@ -104,19 +109,19 @@ async def _found_or_find(
     def called_by(membership: Membership) -> None:
         candidate.on_called(membership, _CLOCK.monotonic())
 
-    async with _listening(config, serve, called_by) as context_for:
+    async with listening(config, serve, called_by=called_by) as context_for:
         while True:
             survey = await _survey(candidate.contacts, candidate.begin_survey(), context_for)
             # Nothing is awaited until the port closes, so a member never responds as a candidate.
             match candidate.step(survey, _CLOCK.monotonic()):
                 case Join() as join:
                     repair.start_over(config, files, join)
-                    return True
+                    return
                 case Enter(cluster):
                     files.store_peers(candidate.contacts)
                     request = Request(cluster_id=cluster, peer_urls=(peers.url,), cause=_JOINS)
                     files.store_request(request)
-                    return False
+                    return
                 case Refuse(why):
                     raise PeersDisagree(why)
                 case WaitFor() as wait:
@@ -124,14 +129,14 @@ async def _found_or_find(
 
 
 async def _check_cluster(
-    config: ServerConfig, peers: PeersConfig, cluster: ClusterId, *, is_alone: bool
+    config: ServerConfig, peers: PeersConfig, cluster: ClusterId, note: NoteWait, *, is_alone: bool
 ) -> None:
-    mistakes, pacing = Mistakes(peers), _Pacing()
+    mistakes, pacing = Mistakes(peers), _Pacing(note)
 
     def serve(data: bytes, _is_trusted: bool) -> bytes | None:  # noqa: FBT001
         return waiting_response(cluster).encode() if Request.decode(data).surveys else None
 
-    async with _listening(config, serve) as context_for:
+    async with listening(config, serve) as context_for:
         while True:
             survey = await _survey(peers.others, survey_request(peers), context_for)
             step = check_cluster(cluster, survey, is_alone=is_alone)
@@ -142,15 +147,6 @@ async def _check_cluster(
             if refusal := mistakes.refusal(survey, _CLOCK.monotonic()):
                 raise PeersDisagree(refusal.why)
             await pacing.wait(step, survey)
-
-
-def refuse_to_leave() -> None:
-    """Handle SIGUSR1 while no member runs. By default, it would kill the process."""
-
-    def refuse() -> None:
-        logger.error("the member cannot leave", extra={"why": "it is not running"})
-
-    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, refuse)
 
 
 def check_address(config: ServerConfig, member: MemberId, membership: Membership) -> None:
@@ -200,12 +196,14 @@ def _misplacement(url: str, member: MemberId, membership: Membership) -> str:
     )
 
 
-async def watch_isolation(member: Member, peers: PeersConfig, context_for: ContextFor) -> NoReturn:
+async def watch_isolation(
+    member: Member, peers: PeersConfig, context_for: ContextFor, note: NoteWait
+) -> NoReturn:
     """Whenever a running member has no leader, log for whom it waits; stop it if it is wrong."""
     interval_s = 2 * member.config.election_timeout_s
     while True:
         await asyncio.sleep(interval_s)
-        period, pacing = Leaderless(peers, member.config.cluster_id, member.id), _Pacing()
+        period, pacing = Leaderless(peers, member.config.cluster_id, member.id), _Pacing(note)
         while member.seconds_without_leader() > interval_s and member.failure is None:
             membership, linked = member.consensus.membership, member.cluster.linked_since
             absent = urls_of(membership, membership.voters - linked.keys() - {member.id})
@@ -221,7 +219,8 @@ async def watch_isolation(member: Member, peers: PeersConfig, context_for: Conte
 class _Pacing:
     """Pauses between surveys, and logs for whom the node waits."""
 
-    def __init__(self) -> None:
+    def __init__(self, note: NoteWait) -> None:
+        self._note = note
         self._began_at = _CLOCK.monotonic()
         self._logged = WaitFor()
         self._log_at = self._began_at
@@ -238,8 +237,7 @@ class _Pacing:
             silent = [
                 f"{url}: {got.why}" for url, got in survey.items() if isinstance(got, Silence)
             ]
-            fields = {"peers": list(wait.peers), "why": wait.why, "unreachable": silent}
-            logger.warning(WAITING_FOR_PEERS, extra=fields)
+            log_wait(self._note, list(wait.peers), wait.why, silent)
 
 
 async def _survey(urls: Iterable[str], request: Request, context_for: ContextFor) -> Survey:
@@ -256,21 +254,3 @@ async def _survey(urls: Iterable[str], request: Request, context_for: ContextFor
 
     asked = sorted(urls)
     return dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
-
-
-@contextlib.asynccontextmanager
-async def _listening(
-    config: ServerConfig, serve: ServeRepair, called_by: Callable[[Membership], None] | None = None
-) -> AsyncIterator[ContextFor]:
-    tls = await make_tls(config.listen, config.data_dir, _CLOCK)
-    urls = config.listen.peer_urls
-    async with noting_callers(
-        url_texts(urls),
-        ListeningSockets(urls, {}).at,
-        tls.peers,
-        lambda _member: None,
-        serve,
-        called_by=called_by,
-        must_listen=True,
-    ):
-        yield tls.context_for_peer

@@ -30,7 +30,7 @@ async def load_identity(
     """
     stored = stored_identity(config.data_dir)
     if config.cluster.peers is not None:
-        assert stored is not None  # `founding.prepare` has stored it, with the first membership
+        assert stored is not None  # `founding` has stored it, with the first membership
         return stored, Membership()
     listed = "" if stored is None else stored.initial_members
     if stored is None and config.cluster.discovery.is_wanted:

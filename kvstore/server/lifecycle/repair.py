@@ -7,8 +7,7 @@ import asyncio
 import contextlib
 import logging
 import shutil
-import signal
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, NoReturn
@@ -16,18 +15,21 @@ from typing import Final, NoReturn
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import (
+    BirthRefused,
     DuplicateMember,
     MemberFailed,
     MemberRemoved,
 )
-from kvstore.base.urls import url_texts
 from kvstore.member.bootstrap import Identity, new_birth
 from kvstore.member.repair.donor import WaitingDonor
 from kvstore.member.repair.messages import Request, Response, Verdict
 from kvstore.server.config.settings import ServerConfig
 from kvstore.server.lifecycle.asking import (
-    WAITING_FOR_PEERS,
+    NoteWait,
     ask_peers,
+    listening,
+    log_wait,
+    peers_that_dial,
     peers_to_ask,
     request_after,
 )
@@ -36,46 +38,46 @@ from kvstore.server.lifecycle.directory import COPIES_MAX, SET_ASIDE, RepairDire
 from kvstore.server.lifecycle.fetching import KeyspaceFetch, storage_of
 from kvstore.server.lifecycle.place_file import PlaceFile
 from kvstore.server.lifecycle.requester import (
-    Fetch,
     GiveUp,
     Join,
     Requester,
-    Store,
     Wait,
     is_stored_at_once,
+    negotiate,
 )
-from kvstore.server.net.sockets import ListeningSockets
-from kvstore.server.tls_setup import make_tls
-from kvstore.transport.callers import noting_callers
 from kvstore.transport.discovery import ContextFor
 
 logger = logging.getLogger(__name__)
 
 _FIRST_LOG_S: Final = 5.0
 _LOG_INTERVAL_S: Final = 30.0
+_CLOCK: Final = SystemClock()
 _ENTROPY: Final = SystemEntropy()
 
 
-async def repair(config: ServerConfig, failure: MemberFailed) -> bool:
-    """Repair the member; return True to start it again, or False after a signal.
+async def repair(
+    config: ServerConfig, failure: MemberFailed, note: NoteWait = lambda _waiting: None
+) -> None:
+    """Return once the member can be opened again.
 
     Raises:
         MemberFailed: there is no repair, for the reason in the message.
     """
     files = RepairDirectory(config.data_dir, config.wal_directory)
-    with files.locked(), until_signal():
-        await run_repair(config, files, failure)
-        return True
-    return False
+    with files.locked():
+        await _repair(config, files, failure, note)
 
 
-async def run_repair(config: ServerConfig, files: RepairDirectory, failure: MemberFailed) -> None:
-    """Like `repair`, for a caller that holds the directory's lock and handles signals."""
+async def _repair(
+    config: ServerConfig, files: RepairDirectory, failure: MemberFailed, note: NoteWait
+) -> None:
     stored = files.stored_request()
     request = stored or request_after(failure, config, files)
     if stored is None and is_stored_at_once(failure):
         files.store_request(request)
     contacts = peers_to_ask(config, files)
+    if not contacts and isinstance(failure, BirthRefused):  # by a peer that the flags do not list
+        files.store_peers(contacts := await peers_that_dial(config))
     if why := _not_attempted_because(config, files, request, contacts):
         failure.add_note(f"There is no automatic repair: {why}.")
         raise failure
@@ -95,10 +97,20 @@ async def run_repair(config: ServerConfig, files: RepairDirectory, failure: Memb
         is_copy=PlaceFile(config.data_dir).is_copy(),
     )
     donor = WaitingDonor(storage, failure) if storage else None
-    async with _listening(config, requester, donor) as context_for:
-        join = await _negotiate(files, requester, contacts, fetch, context_for)
-    if join:
-        start_over(config, files, join)
+
+    def serve(data: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
+        if Request.decode(data).surveys:
+            return waiting_response(requester.request.cluster_id).encode()
+        return donor.serve(data, is_trusted) if donor else None
+
+    with contextlib.closing(donor) if donor else contextlib.nullcontext():
+        async with listening(config, serve, dialed_as=requester.on_dialed) as context_for:
+            peers = _Peers(files, contacts, fetch, context_for, note)
+            ending = await negotiate(requester, peers, _CLOCK)
+    if isinstance(ending, GiveUp):
+        _give_up(files, request, ending)
+    if ending is not None:
+        start_over(config, files, ending)
 
 
 def _not_attempted_because(
@@ -126,74 +138,53 @@ def _not_attempted_because(
     return ""
 
 
-@contextlib.asynccontextmanager
-async def _listening(
-    config: ServerConfig, requester: Requester, donor: WaitingDonor | None
-) -> AsyncIterator[ContextFor]:
-    """Tell `requester` whom the peers dial at this process; yield the contexts for dialing them."""
-    tls = await make_tls(config.listen, config.data_dir, SystemClock())
-    urls = config.listen.peer_urls
-    sockets = ListeningSockets(urls, {})
+class _Peers:
+    """Implements `Peers` on the peer ports."""
 
-    def serve(request: bytes, is_trusted: bool) -> bytes | None:  # noqa: FBT001
-        if Request.decode(request).surveys:
-            return waiting_response(requester.request.cluster_id).encode()
-        return donor.serve(request, is_trusted) if donor else None
+    def __init__(
+        self,
+        files: RepairDirectory,
+        contacts: set[str],
+        fetch: KeyspaceFetch | None,
+        context_for: ContextFor,
+        note: NoteWait,
+    ) -> None:
+        self._files = files
+        self._contacts = contacts
+        self._fetch = fetch
+        self._context_for = context_for
+        self._note = note
+        self._responses: dict[str, Response] = {}
+        self._problems: list[str] = []
+        # An ordinary election must not prompt the advice to force a new cluster.
+        self._log_at = _CLOCK.monotonic() + _FIRST_LOG_S
 
-    try:
-        async with noting_callers(
-            url_texts(urls), sockets.at, tls.peers, requester.on_dialed, serve
-        ):
-            yield tls.context_for_peer
-    finally:
-        if donor:
-            donor.close()
+    async def ask(self, request: Request) -> list[Response]:
+        asked: set[str] = set()
+        while asked != self._contacts:  # the leader may be among those that the others name
+            asked = set(self._contacts)
+            self._responses, self._problems = await ask_peers(asked, request, self._context_for)
+            self._contacts |= _listed_in(self._responses.values(), request) - {*request.peer_urls}
+        return [*self._responses.values()]
 
+    async def fetch(self, request: Request, offer: Response) -> bool:
+        assert self._fetch is not None
+        url = next(url for url, response in self._responses.items() if response is offer)
+        return await self._fetch.run(url, self._context_for, request, offer)
 
-async def _negotiate(
-    files: RepairDirectory,
-    requester: Requester,
-    contacts: set[str],
-    fetch: KeyspaceFetch | None,
-    context_for: ContextFor,
-) -> Join | None:
-    """Return the member's successor; None if the member is to start again under its ID."""
-    clock = SystemClock()
-    # An ordinary election must not prompt the advice to force a new cluster.
-    log_at = clock.monotonic() + _FIRST_LOG_S
+    def store(self, request: Request) -> None:
+        self._files.store_request(request)
 
-    while True:
-        request = requester.request
-        responses, problems = await ask_peers(contacts, request, context_for)
-        known = contacts | _listed_in(responses.values(), request) - set(request.peer_urls)
-        if known != contacts:
-            contacts = known  # the leader may be among the new ones
-            continue
-        match requester.step([*responses.values()], clock.monotonic()):
-            case Fetch(offer):
-                assert fetch is not None
-                url = next(url for url, response in responses.items() if response is offer)
-                if await fetch.run(url, context_for, request, offer):
-                    return None
-            case Join() as join:
-                return join
-            case Store(to_store):
-                files.store_request(to_store)
-            case GiveUp() as refusal:
-                _give_up(files, request, refusal)
-            case Wait(pause_s, why):
-                if why and clock.monotonic() >= log_at:
-                    log_at = clock.monotonic() + _LOG_INTERVAL_S
-                    _log_wait(request, why, contacts - responses.keys() or contacts, problems)
-                await asyncio.sleep(pause_s)
-
-
-def _log_wait(request: Request, why: str, awaited: set[str], problems: list[str]) -> None:
-    fields = {"why": why, "cause": request.cause, "unreachable": problems}
-    if request.joins:
-        logger.warning(WAITING_FOR_PEERS, extra={"peers": sorted(awaited), **fields})
-    else:
-        logger.warning("the repair is waiting", extra=fields)
+    async def wait(self, request: Request, wait: Wait) -> None:
+        if wait.why and _CLOCK.monotonic() >= self._log_at:
+            self._log_at = _CLOCK.monotonic() + _LOG_INTERVAL_S
+            if request.joins:
+                awaited = self._contacts - self._responses.keys() or self._contacts
+                log_wait(self._note, sorted(awaited), wait.why, self._problems)
+            else:
+                fields = {"why": wait.why, "cause": request.cause, "unreachable": self._problems}
+                logger.warning("the repair is waiting", extra=fields)
+        await asyncio.sleep(wait.pause_s)
 
 
 def _give_up(files: RepairDirectory, request: Request, refusal: GiveUp) -> NoReturn:
@@ -245,18 +236,3 @@ def _listed_in(responses: Iterable[Response], request: Request) -> set[str]:
         if member != response.holder
         for url in urls
     }
-
-
-@contextlib.contextmanager
-def until_signal() -> Iterator[None]:
-    """Let SIGTERM and SIGINT end the block quietly."""
-    task = asyncio.current_task()
-    assert task is not None
-    for number in (signal.SIGTERM, signal.SIGINT):
-        task.get_loop().add_signal_handler(number, task.cancel)
-    try:
-        with contextlib.suppress(asyncio.CancelledError):
-            yield
-    finally:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            task.get_loop().remove_signal_handler(number)

@@ -1,14 +1,15 @@
 """The decisions of a member whose data is damaged or gone. No I/O.
 
-The caller sends `Requester.request` to all peers, passes their responses to `step`, and does what
-that returns. It must store a `Store`'s request durably before it sends anything more.
+`negotiate` sends `Requester.request` to all peers, passes their responses to `step`, and does what
+that returns, through the `Peers` of a real or a simulated process.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
+from kvstore.base.clock import Clock
 from kvstore.base.cluster_version import READ_REPLICAS
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import (
@@ -280,6 +281,36 @@ class Requester:
         self.request = replace(request, replaces=leader.holder)
         why = "" if leader.holder else _why_not_added(leader)
         return Wait(_PAUSE_S / 2, why) if why else Wait(_SOON_S)
+
+
+class Peers(Protocol):
+    """The I/O of a negotiation."""
+
+    async def ask(self, request: Request) -> list[Response]: ...
+
+    async def fetch(self, request: Request, offer: Response) -> bool:
+        """Fetch the offered keyspace; return whether the member is to start again."""
+        ...
+
+    def store(self, request: Request) -> None: ...
+
+    async def wait(self, request: Request, wait: Wait) -> None: ...
+
+
+async def negotiate(requester: Requester, peers: Peers, clock: Clock) -> Join | GiveUp | None:
+    """Return how the repair ends; None if the member is to start again under its ID."""
+    while True:
+        request = requester.request
+        match requester.step(await peers.ask(request), clock.monotonic()):
+            case Fetch(offer):
+                if await peers.fetch(request, offer):
+                    return None
+            case Store(to_store):
+                peers.store(to_store)
+            case Wait() as wait:
+                await peers.wait(request, wait)
+            case Join() | GiveUp() as ending:
+                return ending
 
 
 def _why_not_added(leader: Response) -> str:

@@ -1,151 +1,335 @@
-"""Decides whether refused connections stop a member. No I/O.
+"""How each peer stands to this member's history, and when the member yields to them. No I/O.
 
-A refusal proves only that two data directories disagree, and the peer's may be the stale one. So a
-member with data of its own yields to a majority, and one without yields to any peer
-(docs/internals/repair.md).
+A disagreement proves only that two data directories differ, and the peer's may be the stale one.
+`_RULES` says how many peers it takes (docs/internals/lifecycle.md).
 """
 
 import logging
+import shlex
+from collections.abc import Callable, Mapping
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from kvstore.apply.meta import too_old
-from kvstore.base.errors import ForeignDataDirectory, MemberFailed
+from kvstore.base.errors import (
+    DataLost,
+    ForeignDataDirectory,
+    HistoryAbandoned,
+    MemberFailed,
+    MemberSuperseded,
+    ReplicaDiffers,
+)
 from kvstore.base.ids import MemberId
 from kvstore.base.log_throttle import LogThrottle
 from kvstore.member import Member
 from kvstore.raft.journal import FIRST_INDEX
+from kvstore.server.lifecycle.candidate import urls_of
+from kvstore.server.lifecycle.history import History, fork_of
 from kvstore.server.lifecycle.requester import on_birth_refusal, on_removal
 from kvstore.transport.session import Refusal
 
 logger = logging.getLogger(__name__)
 
 FOREIGN_AFTER_S: Final = 10.0
-"""How long a majority must be of another cluster. Until then, its addresses may just be stale."""
+"""How long another history must prevail. Until then, the peers' addresses may just be stale."""
 _VALID_S: Final = 5.0
-"""A peer that still refuses does so again within this time, since it is dialed every second."""
+"""A peer that still disagrees does so again within this time, since it is dialed every second."""
+_NO_VOTE: Final = (1 << 62, 0)
+"""A floor that no log reaches."""
 
-_FOREIGN: Final = (Refusal.WRONG_CLUSTER, Refusal.ALREADY_BOOTSTRAPPED, Refusal.OTHER_BIRTH)
+
+class Standing(Enum):
+    """What a handshake has shown of a peer."""
+
+    SAME = auto()
+    """It has this history, of which either side may lack the end."""
+    FORKED = auto()
+    """It has another continuation of this history, as after a revert of disks."""
+    FOREIGN = auto()
+    """It has another cluster ID or other birth IDs, as after a restore."""
+    SUPERSEDES = auto()
+    """It is of this history, and has removed most of the voters: --force-new-cluster."""
+    REMOVED = auto()
+    """It is of this history, and has removed this member."""
+    DISOWNS = auto()
+    """It has removed this member's ID, but may be of another history."""
+    REMEMBERS = auto()
+    """It knows this member, which may have been emptied, with another data directory."""
+    NEWER = auto()
+    """It has a cluster version that this member lacks."""
+    UNRELATED = auto()
+    """It is another member than was dialed, or too old."""
+
+
+class Yields(Enum):
+    """When a member stops for the peers of one standing."""
+
+    NEVER = auto()
+    AT_ONCE = auto()
+    WITHOUT_QUORUM = auto()
+    """Once the other voters are no majority."""
+    IF_OUTWEIGHED = auto()
+    """Once `Standings._is_outweighed` has held for `FOREIGN_AFTER_S`."""
+
+
 _STALE: Final = (
     "one of the two members has an old disk, was restored differently, or has other cluster flags: "
     "stop that one"
 )
-_FIXES: Final = {
-    Refusal.WRONG_CLUSTER: _STALE,
-    Refusal.ALREADY_BOOTSTRAPPED: _STALE,
-    Refusal.WRONG_VERSION: "it does not support the cluster version: upgrade or remove it",
-    Refusal.REMOVED: (
-        "if this member was not removed, stop that peer: it is of another cluster, or was started "
-        "with --force-new-cluster by mistake"
+_RULES: Final[Mapping[Standing, tuple[Yields, str]]] = {
+    Standing.SAME: (Yields.NEVER, ""),
+    Standing.FORKED: (Yields.IF_OUTWEIGHED, _STALE),
+    Standing.FOREIGN: (Yields.IF_OUTWEIGHED, _STALE),
+    Standing.SUPERSEDES: (Yields.AT_ONCE, ""),
+    Standing.REMOVED: (Yields.AT_ONCE, ""),
+    Standing.DISOWNS: (Yields.WITHOUT_QUORUM, "if this member was not removed, stop that peer"),
+    Standing.REMEMBERS: (Yields.AT_ONCE, ""),
+    Standing.NEWER: (
+        Yields.WITHOUT_QUORUM,
+        "upgrade this member, or stop that peer if it is stale",
     ),
-    Refusal.TOO_OLD: "upgrade this member, or stop that peer if it is left from another cluster",
+    Standing.UNRELATED: (Yields.NEVER, "check that peer's URL and release, and read its log"),
 }
-_NEXT_STEP: Final = (
-    "Nothing was deleted. To join them, move the data directory away, and start this member again "
-    "while they run. To keep this data instead, stop them; in a restore, restore every member from "
-    "the same file with the same options"
-)
+"""For each standing, when the member stops, and the advice that it logs until then."""
 
 
-class _Run(NamedTuple):
-    """A peer's refusals without a pause."""
+class _Meeting(NamedTuple):
+    """A peer's handshakes with one result, and without a pause."""
 
-    reason: Refusal
+    standing: Standing
+    refusal: Refusal | None
+    history: History | None
     first_at: float
     last_at: float
 
 
-class Refusals:
-    """The recent refusals of one running member's peers."""
+class Standings:
+    """The peers of one running member. Owns Raft's `floor` from its creation on."""
 
-    def __init__(self, member: Member, *, repairs_itself: bool) -> None:
+    def __init__(
+        self,
+        member: Member,
+        *,
+        repairs_itself: bool,
+        birth: int = 0,
+        data_dir: str = "DATA_DIR",
+        disconnect: Callable[[MemberId], None] = lambda _: None,
+    ) -> None:
         self._member = member
         self._repairs_itself = repairs_itself
-        self._runs: dict[MemberId, _Run] = {}
+        self._birth = birth
+        self._data_dir = data_dir
+        self._disconnect = disconnect
+        self._own_floor = member.consensus.floor
+        self._meetings: dict[MemberId, _Meeting] = {}
         self._log_throttle = LogThrottle(member.clock)
+        member.register(on_leader_change=self._compare_again)
 
-    def handle(self, peer: MemberId, reason: Refusal) -> None:
-        """Log a refusal, and stop the member if it is the one that is wrong."""
-        is_logged = reason is Refusal.OTHER_BIRTH  # by the connection
-        if not is_logged and self._log_throttle.admits((peer, reason)):
-            fields = {"peer": f"{peer:x}", "why": reason.name}
-            if reason in _FIXES:
-                fields["fix"] = _FIXES[reason]
-            level = logging.WARNING if reason is Refusal.REMOVED else logging.ERROR
+    def history(self) -> History:
+        """Return this member's history."""
+        return History.of(self._member, self._birth)
+
+    def handle(self, peer: MemberId, refusal: Refusal | None, history: bytes = b"") -> bool:
+        """Act on a handshake, which may stop the member; return whether a link may open.
+
+        Raises:
+            ProtocolError: the peer's history is malformed.
+        """
+        theirs = History.decode(history) if history else None
+        standing = self._standing(peer, refusal, theirs)
+        is_logged = refusal is Refusal.OTHER_BIRTH  # by the connection
+        if refusal and not is_logged and self._log_throttle.admits((peer, refusal)):
+            fields = {"peer": f"{peer:x}", "why": refusal.name}
+            if fix := _RULES[standing][1]:
+                fields["fix"] = fix
+            level = logging.WARNING if refusal is Refusal.REMOVED else logging.ERROR
             logger.log(level, "a peer refused the connection", extra=fields)
-        if (failure := self.decide(peer, reason)) is not None:
+        if (failure := self.decide(peer, refusal, theirs)) is not None:
             self._member.stop(failure)
+        return standing is Standing.SAME
 
-    def decide(self, peer: MemberId, reason: Refusal) -> MemberFailed | None:
-        """Record a refusal; return the failure with which the member must stop, if it must."""
+    def decide(
+        self, peer: MemberId, refusal: Refusal | None, history: History | None = None
+    ) -> MemberFailed | None:
+        """Record a handshake; return the failure with which the member must stop, if it must."""
+        now, standing = self._member.clock.monotonic(), self._standing(peer, refusal, history)
+        yields, _ = _RULES[standing]
+        self._forget_outdated()
+        is_continued = peer in self._peers(yields)
+        first_at = self._meetings[peer].first_at if is_continued else now
+        meeting = _Meeting(standing, refusal, history, first_at, now)
+        if not self._member.links.is_linked(peer):  # or else this was another process
+            self._meetings[peer] = meeting
+        self._set_floor()
+        if yields is Yields.IF_OUTWEIGHED:
+            lasting = self._peers(yields, for_s=FOREIGN_AFTER_S)
+            return self._outweighed(lasting) if self._is_outweighed(lasting) else None
+        if yields is Yields.AT_ONCE or (
+            yields is Yields.WITHOUT_QUORUM and not self._has_quorum_without(self._peers(yields))
+        ):
+            return self._failure(peer, meeting)
+        return None
+
+    def tick(self) -> None:
+        """Stop waiting for peers that are gone."""
+        if self._member.consensus.floor != self._own_floor:
+            self._forget_outdated()
+            self._set_floor()
+
+    # --- what a handshake shows
+
+    def _standing(
+        self, peer: MemberId, refusal: Refusal | None, theirs: History | None
+    ) -> Standing:
         member = self._member
-        self._record(peer, reason)
+        match refusal:
+            case None:
+                is_forked = theirs is not None and fork_of(self.history(), theirs)
+                return Standing.FORKED if is_forked else Standing.SAME
+            case Refusal.REMOVED:
+                return self._standing_of_remover(peer, theirs)
+            case Refusal.TOO_OLD:
+                return Standing.NEWER
+            case Refusal.WRONG_MEMBER | Refusal.WRONG_VERSION:
+                return Standing.UNRELATED
+            # An emptied member could form a quorum with those that do not know of the loss. A
+            # founder whose flags list only itself is such a quorum, and is never recovering.
+            case Refusal.ALREADY_BOOTSTRAPPED if (
+                member.started_empty or member.consensus.journal.is_alone
+            ):
+                return Standing.REMEMBERS
+            case _:
+                return Standing.FOREIGN
+
+    def _standing_of_remover(self, peer: MemberId, theirs: History | None) -> Standing:
+        member, membership = self._member, self._member.consensus.membership
+        if member.started_empty or member.id in membership.removed:
+            return Standing.REMOVED
+        known = member.keyspace.tables.attributes.get(peer)
+        if known is None:  # at a start, the peer's attributes may be in the log
+            has_unapplied = member.consensus.last_index > member.keyspace.applied_index
+            is_starting = has_unapplied and not member.leader_changes
+            return Standing.REMOVED if is_starting else Standing.DISOWNS
+        if theirs is None:
+            return Standing.REMOVED
+        if known.birth != theirs.birth:
+            return Standing.DISOWNS
+        if membership.has_majority(theirs.membership.removed):
+            return Standing.SUPERSEDES
+        return Standing.FORKED if fork_of(self.history(), theirs) else Standing.REMOVED
+
+    def _compare_again(self, _is_leader: bool) -> None:  # noqa: FBT001
+        """A new term forks from a peer that was ahead. That peer must get none of its entries."""
+        own = self.history()
+        for peer, meeting in self._meetings.items():
+            if meeting.history is not None and fork_of(own, meeting.history):
+                self._disconnect(peer)
+
+    def _forget_outdated(self) -> None:
+        since, links = self._member.clock.monotonic() - _VALID_S, self._member.links
+        self._meetings = {
+            peer: met
+            for peer, met in self._meetings.items()
+            if (met.standing is Standing.SAME if links.is_linked(peer) else met.last_at >= since)
+        }
+
+    def _peers(self, yields: Yields, *, for_s: float = 0.0) -> set[MemberId]:
+        return {
+            peer
+            for peer, met in self._meetings.items()
+            if _RULES[met.standing][0] is yields and met.last_at - met.first_at >= for_s
+        }
+
+    # --- what follows from all of them
+
+    def _set_floor(self) -> None:
+        """Elect no leader that lacks what a voter has committed, or whose history is yielding."""
+        raft = self._member.consensus
+        committed = [
+            (met.history.committed_term, met.history.committed)
+            for peer, met in self._meetings.items()
+            if met.standing is Standing.SAME and met.history and peer in raft.membership.voters
+        ]
+        if self._is_outweighed(self._peers(Yields.IF_OUTWEIGHED)):
+            committed.append(_NO_VOTE)
+        last = (raft.journal.last_term, raft.journal.last_index)
+        raft.floor = max([self._own_floor, *(entry for entry in committed if entry > last)])
+
+    def _has_quorum_without(self, peers: set[MemberId]) -> bool:
+        membership = self._member.consensus.membership
+        return membership.has_majority(membership.voters - peers)
+
+    def _is_outweighed(self, peers: set[MemberId]) -> bool:
+        """Whether `peers` are most of the voters or of --peers, or of a larger running cluster."""
+        membership, config = self._member.consensus.membership, self._member.config.peers
+        listed = set(config.listed if config else ())
+        meetings = [self._meetings[peer] for peer in peers]
+        forks = [met.history for met in meetings if met.standing is Standing.FORKED and met.history]
+        return (
+            membership.has_majority(peers)
+            or 2 * len(urls_of(membership, peers) & listed) > len(listed)
+            or any(_prevails(theirs, self.history()) for theirs in forks)
+        )
+
+    def _failure(self, peer: MemberId, meeting: _Meeting) -> MemberFailed:
+        member = self._member
         has_entries = not self._repairs_itself or member.consensus.last_index > FIRST_INDEX
-        if reason is Refusal.REMOVED and self._is_removed(peer):
-            return on_removal(has_entries=has_entries)
-        if reason is Refusal.TOO_OLD and self._leaves_no_quorum(reason):
+        if meeting.standing is Standing.NEWER:
             cause = f"member {peer:x} has a newer cluster version"
             return too_old(cause, member.config.versions.version_max)
-        if reason is Refusal.ALREADY_BOOTSTRAPPED and self._may_have_lost_data():
+        if meeting.standing is Standing.REMEMBERS:
             return on_birth_refusal(member.id, has_entries=has_entries)
-        return self._foreign(reason) if reason in _FOREIGN else None
+        if meeting.standing is Standing.SUPERSEDES:
+            return MemberSuperseded(
+                f"member {peer:x} has removed most of the voters, as --force-new-cluster does. It "
+                f"has {meeting.history}, and this member has {self.history()}. "
+                + self._choices("run `kvstorectl member add`, and start it as that prints")
+            )
+        return on_removal(has_entries=has_entries)
 
-    def _record(self, peer: MemberId, reason: Refusal) -> None:
-        now, links = self._member.clock.monotonic(), self._member.links
-        earlier = self._runs.get(peer)
-        is_continued = earlier is not None and now - earlier.last_at <= _VALID_S
-        self._runs[peer] = _Run(reason, earlier.first_at if earlier and is_continued else now, now)
-        # A connected peer has not refused: another process listens at one of its URLs.
-        self._runs = {
-            other: run
-            for other, run in self._runs.items()
-            if now - run.last_at <= _VALID_S and not links.is_linked(other)
-        }
+    def _outweighed(self, peers: set[MemberId]) -> MemberFailed:
+        member, meeting = self._member, self._meetings[min(peers)]
+        names = ", ".join(f"{peer:x}" for peer in sorted(peers))
+        cause = f"the data directory does not belong with the majority: members {names} have "
+        if meeting.standing is Standing.FORKED and (theirs := meeting.history):
+            cause += (
+                f"{theirs}, and this member has {self.history()}. The disks of either side were "
+                "reverted without the other's"
+            )
+            # No quorum of theirs has rested on this directory, and a repair sets it aside.
+            there = theirs.membership
+            if self._repairs_itself and member.id not in there.voters | there.removed:
+                return ReplicaDiffers(cause) if member.id in there.members else DataLost(cause)
+        elif meeting.refusal is Refusal.WRONG_CLUSTER:
+            cause += (
+                f"another cluster ID than {member.config.cluster_id:x}. Either side was restored "
+                "without the other, from another file or with other options, or was first started "
+                "with another --initial-cluster or token"
+            )
+        else:
+            cause += (
+                "the same cluster ID, but another history. Either side was restored or started "
+                "anew without the other"
+            )
+        kind = HistoryAbandoned if self._has_quorum_without(peers) else ForeignDataDirectory
+        return kind(f"{cause}. {self._choices('and start this member again while they run')}")
 
-    def _leaves_no_quorum(self, reason: Refusal) -> bool:
-        membership = self._member.consensus.membership
-        refusing = {peer for peer, run in self._runs.items() if run.reason is reason}
-        return not membership.has_majority(membership.voters - refusing)
-
-    def _may_have_lost_data(self) -> bool:
-        """Whether the directory may be an emptied one, which must not wait for a second peer.
-
-        It could form a quorum with members that do not know of the loss. An emptied founder whose
-        flags list only itself is such a quorum, and is never recovering.
-        """
-        member = self._member
-        return member.started_empty or member.consensus.membership.members == {member.id}
-
-    def _is_removed(self, peer: MemberId) -> bool:
-        member = self._member
-        if member.started_empty or member.id in member.consensus.membership.removed:
-            return True
-        # --force-new-cluster removes a majority, which must not come back as a second cluster. So
-        # a member believes a peer that has run in its own history; at a start, one that may have.
-        has_unapplied = member.consensus.last_index > member.keyspace.applied_index
-        is_known = peer in member.keyspace.tables.attributes
-        if is_known or (has_unapplied and not member.leader_changes):
-            return True
-        return self._leaves_no_quorum(Refusal.REMOVED)
-
-    def _foreign(self, reason: Refusal) -> ForeignDataDirectory | None:
-        member = self._member
-        lasting = {
-            peer
-            for peer, run in self._runs.items()
-            if run.reason in _FOREIGN and run.last_at - run.first_at >= FOREIGN_AFTER_S
-        }
-        if not member.consensus.membership.has_majority(lasting):
-            return None
-        peers = ", ".join(f"{peer:x}" for peer in sorted(lasting))
-        cause = (
-            f"have another cluster ID than {member.config.cluster_id:x}. Either side was restored "
-            "without the other, from another file or with other options, or was first started with "
-            "another --initial-cluster or token"
-            if reason is Refusal.WRONG_CLUSTER
-            else "have the same cluster ID, but another history. Either side was restored or "
-            "started anew without the other"
+    def _choices(self, to_join: str) -> str:
+        move = shlex.join(["mv", self._data_dir, f"{self._data_dir}.old"])
+        return (
+            f"Nothing was deleted. To join them, move the data directory away (`{move}`), "
+            f"{to_join}. To keep this data instead, stop them, and start this member once with "
+            "--force-new-cluster; in a restore, restore every member from the same file with the "
+            "same options"
         )
-        return ForeignDataDirectory(
-            f"the data directory does not belong with the majority: members {peers} {cause}. "
-            f"{_NEXT_STEP}"
-        )
+
+
+def _prevails(theirs: History, own: History) -> bool:
+    """Whether another cluster is the one to go on. Both sides of a fork agree on that."""
+    fork = fork_of(own, theirs)
+
+    def rank(history: History) -> tuple[int, bool, bool]:
+        has_branched_off = fork in history.marks.marks
+        return len(history.membership.voters), history.has_leader, not has_branched_off
+
+    return theirs.has_leader and rank(theirs) > rank(own)

@@ -46,6 +46,13 @@ class WorkCollector(Collector):
             ("member", "state"),
             [((f"{peer:x}", state), 1) for peer, state in sorted(node.repairs.states().items())],
         )
+        marks = node.member.machine.term_marks
+        yield gauges(
+            "kvstore_member_history",
+            "The last term that this member has applied, by the token with which it began.",
+            ("token",),
+            [((mark.token.hex(),), mark.term) for mark in (marks.marks[-1:] if marks else ())],
+        )
         yield gauge(
             "kvstore_member_is_recovering",
             "Whether this member started without data, and serves no clients until it catches up.",

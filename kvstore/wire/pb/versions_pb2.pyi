@@ -62,20 +62,24 @@ class MemberVersion(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     VERSION_MAX_FIELD_NUMBER: _builtins.int
+    IS_JOINING_FIELD_NUMBER: _builtins.int
     ID: _builtins.int
     name: _builtins.str
     version_max: _builtins.int
     """The newest cluster version that the member supported when it last started; 0 if it never has."""
+    is_joining: _builtins.bool
+    """Whether etcd's member list shows it as a voter, although it has no vote until it has caught up."""
     def __init__(
         self,
         *,
         ID: _builtins.int = ...,
         name: _builtins.str = ...,
         version_max: _builtins.int = ...,
+        is_joining: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "name", b"name", "version_max", b"version_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "is_joining", b"is_joining", "name", b"name", "version_max", b"version_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,6 +6,7 @@ With `--founding`, the hosts are started with `--peers`, and manage their member
 import sys
 from functools import partial
 
+from kvstore.base.phase import Phase
 from tests.simulation import failed_seeds
 from tests.simulation.everything import fleets
 from tests.simulation.everything.episodes import EPISODES
@@ -19,6 +20,7 @@ PROBES = (
     "restore of a snapshot",
     "restore asks for a chain",
     "snapshot saved",
+    *(f"phase: {phase}" for phase in Phase if phase not in {Phase.SURVEYING, Phase.DISK_FULL}),
     "member replaced",
     "usage measured",
     "clients of all",

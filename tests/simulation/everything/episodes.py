@@ -7,7 +7,7 @@ from pathlib import Path
 from kvstore.backend.lmdb_file import DATA_FILE
 from kvstore.wal.segment import HEADER_BYTES, SUFFIX
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.everything import restores
+from tests.simulation.everything import mistakes, restores
 from tests.simulation.everything.clients import CONFIDENTIAL
 from tests.simulation.everything.histories import Endpoint
 from tests.simulation.everything.hosts import Host
@@ -233,4 +233,5 @@ EPISODES = (
     restores.restore_with_stale_member,
     restores.restore_with_other_flags,
     restores.restore_one_by_one,
+    *mistakes.EPISODES,
 )

@@ -10,12 +10,16 @@ from pathlib import Path
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.oracle import Oracle
 from kvstore.wire.pb import rpc_pb2
+from tests.simulation.everything.histories import Endpoint
 from tests.simulation.everything.hosts import Host
+from tests.simulation.everything.mistakes import stop_in_any_order
+from tests.simulation.everything.restores import FromSnapshot
 from tests.simulation.everything.runtime import Loop
 from tests.simulation.everything.site import Site
 from tests.simulation.outcome import VIRTUAL_MIN_S
 
 VOTERS = 3
+_MAJORITY = 2
 _HOSTS = 5
 _REPLACE_AFTER_S = 6
 _FORGET_AFTER_S = 14
@@ -48,16 +52,12 @@ class Fleet(Site):
         self.lists[host] = listed
         host.cluster_flags = [f"--peers={','.join(peer.peer_url for peer in listed)}"]
 
-    async def crash(self, *hosts: Host) -> None:
-        """Kill hosts at the same moment, for good."""
-        for host in hosts:
-            host.is_enabled = False
-            host.kill()
-        await asyncio.gather(*(host.stop() for host in hosts))
-
     def wipe(self, host: Host) -> None:
         host.wipe()
         self._clusters.pop(host, None)
+
+    def forget_cluster(self) -> None:
+        self._clusters.clear()
 
     def voters(self) -> list[Host]:
         """Return the voters of a settled cluster."""
@@ -108,12 +108,23 @@ class Fleet(Site):
             host.start()
 
     def _check_one_cluster(self, host: Host) -> None:
+        if host.endpoint.history is not self.history:  # a restore has missed it
+            return
         cluster = host.process.node.member.config.cluster_id
         if others := {other: known for other, known in self._clusters.items() if known != cluster}:
             self.oracle.fail("one_cluster", f"{host} runs in cluster {cluster}, beside {others}")
         self._clusters[host] = cluster
         if not self._first_start.done():
             self._first_start.set_result(host)
+
+    def _reserved_votes(self) -> set[int]:
+        """Return the voters in the leader's list, if they are a bare majority."""
+        for host in self.members:
+            if (member := host.process.node.member).is_leader:
+                now, listed = member.consensus.membership, member.config.peers.listed
+                voters = {voter for voter in now.voters if now.peer_urls[voter][0] in listed}
+                return voters if len(voters) == _MAJORITY else set()
+        return set()
 
     async def _is_whole(self) -> bool:
         request = rpc_pb2.MemberListRequest(linearizable=True)
@@ -124,6 +135,10 @@ class Fleet(Site):
             return False
         nodes = [host.process.node.member for host in self.members]
         membership, ids = nodes[0].consensus.membership, {member.id for member in nodes}
+        if absent := self._reserved_votes() - ids:
+            request = rpc_pb2.MemberRemoveRequest(ID=min(absent))
+            await self.ask("Cluster/MemberRemove", request, self.members)  # as the guide says
+            return False
         return (
             all(member.cluster.applied == membership for member in nodes)
             and all(member.consensus.membership == membership for member in nodes)
@@ -169,7 +184,10 @@ async def scale_down(fleet: Fleet) -> None:
 
 async def _retire(fleet: Fleet, host: Host) -> None:
     await fleet.linger(0.0, 0.0, 0.05, 0.5)
-    way = fleet.rng.choice(("SIGTERM", "SIGTERM", "SIGUSR1", "MemberRemove"))
+    # Listed nodes that only stop keep their majority.
+    lists = [set(listed) for listed in fleet.lists.values() if host in listed]
+    may_stop = all(len(listed & set(fleet.members)) >= _MAJORITY for listed in lists)
+    way = fleet.rng.choice(("SIGUSR1", "MemberRemove", *["SIGTERM"] * 2 * may_stop))
     member = host.process.node.member
     fleet.oracle.record(f"{'the leader' if member.is_leader else 'a member'} goes: {way}")
     if way == "SIGTERM":
@@ -256,6 +274,50 @@ async def missing_volumes(fleet: Fleet) -> None:
         host.start()
 
 
+async def _shut_down(fleet: Fleet) -> tuple[list[Host], list[Host]]:
+    """Stop five hosts with one list of three, in any order; return those three, and the others."""
+    await scale_up(fleet)
+    await fleet.settle()
+    listed = fleet.voters()
+    await fleet.crash(*fleet.hosts)
+    for host in fleet.hosts:
+        fleet.enlist(host, listed)
+        host.start()
+    await fleet.settle()
+    await fleet.expect(lambda: fleet.root.save(listed[0]), "no snapshot is saved")
+    await stop_in_any_order(fleet, fleet.hosts, is_graceful=True)
+    return listed, [host for host in fleet.hosts if host not in listed]
+
+
+async def shutdown(fleet: Fleet) -> None:
+    """After a shutdown, the listed hosts serve without the others."""
+    fleet.members, _ = await _shut_down(fleet)
+    for host in fleet.members:
+        host.start()
+
+
+async def restore_of_the_listed(fleet: Fleet) -> None:
+    """Restore one listed host, empty the other two, and forget the rest for a while."""
+    listed, forgotten = await _shut_down(fleet)
+    fleet.forget_cluster()
+    for host in listed:
+        host.wipe()
+    fleet.members = listed[:1]
+    source = FromSnapshot(fleet, is_bumped=False)
+    fleet.put_in_service(source.restore(listed[0], listed[0].data_dir))
+    fleet.members = listed
+    for host in listed:
+        host.endpoint = Endpoint(fleet.history)
+    for host in fleet.hosts:
+        host.start()
+    await fleet.settle()
+    await fleet.linger(8.0)
+    await fleet.crash(*forgotten)
+    for host in forgotten:
+        host.wipe()
+        host.endpoint = Endpoint(fleet.history)
+
+
 async def rest(fleet: Fleet) -> None:
     """Leave the hosts alone for as long as the seed needs to count."""
     await asyncio.sleep(max(START + VIRTUAL_MIN_S - fleet.sim.now, 5.0))
@@ -269,4 +331,6 @@ EPISODES = (
     rolling_restart,
     lost_disk,
     missing_volumes,
+    shutdown,
+    restore_of_the_listed,
 )

@@ -69,6 +69,14 @@ class History:
         clone._compacted, clone._kept = self._compacted, self._kept
         return clone
 
+    def up_to(self, revision: int) -> "History":
+        """Return the history of a disk that has at least `revision`, and goes on by itself."""
+        branch = self.copy()
+        branch._states = {at: state for at, state in self._states.items() if at <= revision}
+        branch._writes = {at: write for at, write in self._writes.items() if at <= revision}
+        branch.acknowledged = revision
+        return branch
+
     def verify(self) -> None:
         """Check that every state is the result of all writes up to its revision."""
         expected: State = {}

@@ -9,6 +9,7 @@ from random import Random
 
 from kvstore.base.errors import ForeignDataDirectory, KvstoreError, MemberFailed, MemberRemoved
 from kvstore.base.limits import KIB
+from kvstore.base.phase import Phase, PhaseReport
 from kvstore.server import server
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 from tests.simulation.everything.histories import Endpoint
@@ -46,6 +47,7 @@ class Host:
         """Whether the supervisor restarts the server after a failure."""
         self.is_alive = False
         """Whether the client port is open."""
+        self.phase = Phase.STOPPED
         self.methods = {}
         self.http = None
         self.connections: dict[object, Callable[[], None]] = {}
@@ -149,8 +151,16 @@ class Host:
             task = self._loop.create_task(self._run(), context=process.context.copy())
             task.add_done_callback(self._exited, context=self._loop.kernel.context)
 
-    async def _run(self) -> bool:
-        return await server.run(self._config(), {})
+    async def _run(self) -> None:
+        await server.run(self._config(), {}, self._reported)
+
+    def _reported(self, report: PhaseReport) -> None:
+        if report.phase is not self.phase:
+            self._loop.sim.log(self, "is", report.phase, report.error)
+            self._site.oracle.record(f"phase: {report.phase}")
+        if (self.phase, report.phase) == (Phase.REPAIRING, Phase.INSPECTING):
+            self._site.oracle.record("member replaced")
+        self.phase = report.phase
 
     def _config(self) -> ServerConfig:
         config = load(self.command_line(), {})
@@ -163,7 +173,7 @@ class Host:
         )
 
     def _exited(self, task: asyncio.Task) -> None:
-        process, self.process = self.process, None
+        process, self.process, self.phase = self.process, None, Phase.STOPPED
         was_killed, sim = not process.is_alive, self._loop.sim
         self.close_port()
         self._loop.kill(process)
@@ -174,14 +184,12 @@ class Host:
         sim.log(self, "exits:", repr(failure))
         if failure is not None and _is_bug(failure):
             self._loop.failed(failure)
-        elif failure is None and task.result():
-            self._site.oracle.record("member replaced")
-            sim.after(_RESTART_S[0], self._spawn, self._starts)
         elif failure is None or isinstance(failure, MemberRemoved):
             self.is_enabled = False
         else:
             self._site.oracle.record(f"exit: {type(failure).__name__}")
-            if isinstance(failure, ForeignDataDirectory) and process.node.member.is_recovering:
+            is_recovering = process.node is not None and process.node.member.is_recovering
+            if isinstance(failure, ForeignDataDirectory) and is_recovering:
                 # It started empty while its restored peers were unreachable, and so derived another
                 # cluster ID. The operator does what the message says.
                 self.wipe()

@@ -60,7 +60,7 @@ def _check(site: Site, data_dir: Path, source: History, revision: int) -> Histor
         return source.restored(revision, machine.store.revision)
 
 
-class _FromSnapshot:
+class FromSnapshot:
     """Restores every member from one file."""
 
     def __init__(self, site: Site, *, is_bumped: bool) -> None:
@@ -142,7 +142,7 @@ class _Restore:
     def __init__(self, site: Site, snapshot_share: float = _SNAPSHOT_SHARE) -> None:
         self._site = site
         has_file = bool(site.root.snapshots) and site.rng.random() < snapshot_share
-        kind = _FromSnapshot if has_file else _FromBackup
+        kind = FromSnapshot if has_file else _FromBackup
         self._source = kind(site, is_bumped=site.rng.random() < 0.6)
         self.history: History | None = None
         self.hosts = site.rng.sample(site.members, len(site.members))

@@ -20,6 +20,7 @@ from kvstore.base.entropy import SystemEntropy
 from kvstore.ctl.commands import backups
 from kvstore.member.node import Node
 from kvstore.server import continuous_backup, server
+from kvstore.server.lifecycle import process as process_steps
 from kvstore.server.net.resolver import run_in_thread
 from kvstore.server.net.sockets import ListeningSockets
 from kvstore.server.runtime import ThreadWorker
@@ -68,10 +69,6 @@ class Loop(NetworkLoop):
 
     def add_signal_handler(self, sig, callback, *args) -> None:
         setattr(self.current_process, _HANDLERS[sig], callback)
-
-    def remove_signal_handler(self, sig) -> bool:
-        setattr(self.current_process, _HANDLERS[sig], None)
-        return True
 
 
 class _Worker:
@@ -199,6 +196,7 @@ def simulated(loop: Loop, seed: int) -> Iterator[None]:
             (server, name, lambda *_: None)
             for name in ("tune_interpreter", "give_back_memory", "notify_systemd")
         ),
+        (process_steps, "collect_former_member", lambda: None),
         (continuous_backup, "BackupAgent", noting("agent", BackupAgent)),
         *_wherever_imported(ThreadWorker, _Worker),
         *_wherever_imported(ListeningSockets, _Sockets),

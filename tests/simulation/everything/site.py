@@ -114,6 +114,13 @@ class Site:
         self.has_users = True
         await self.expect_service(self.members)
 
+    async def crash(self, *hosts: Host) -> None:
+        """Kill hosts at the same moment, for good."""
+        for host in hosts:
+            host.is_enabled = False
+            host.kill()
+        await asyncio.gather(*(host.stop() for host in hosts))
+
     async def linger(self, *typical_s: float) -> None:
         await asyncio.sleep(self.rng.choice(typical_s) * (0.5 + self.rng.random()))
 
@@ -123,13 +130,15 @@ class Site:
             self.sim.log("waiting for the troubles to end")
             await asyncio.sleep(left_s + 0.001)
 
-    async def expect(self, holds: Callable[[], Awaitable[object]], otherwise: str):
+    async def expect(
+        self, holds: Callable[[], Awaitable[object]], otherwise: str, *, every_s: float = _RETRY_S
+    ):
         """Repeat `holds` until its result is true, and return that."""
         end = self.sim.now + _PATIENCE_S
         while not (result := await holds()):
             if self.sim.now > end:
                 self.oracle.fail("an_intact_majority_serves", otherwise)
-            await asyncio.sleep(_RETRY_S)
+            await asyncio.sleep(every_s)
         return result
 
     async def expect_service(self, hosts: Sequence[Host], *, rounds: int = 1) -> None:

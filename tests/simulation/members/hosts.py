@@ -1,39 +1,42 @@
-"""Machines that repair themselves, with the server's decisions but without its files and sockets.
+"""Machines that repair themselves, with the server's lifecycle but without its files and sockets.
 
 A member that has only lost its keyspace stays the same `Host`. A replacement is a new `Host` at the
 same peer URL. The one that it replaces counts as removed.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from random import Random
+from types import coroutine
+from typing import NoReturn
 
 from kvstore.base.cluster_version import CHECKSUMS
-from kvstore.base.errors import DataLost, KeyspaceDamaged, ProtocolError
+from kvstore.base.errors import DataLost, KeyspaceDamaged, MemberFailed, ProtocolError
 from kvstore.base.ids import MemberId, Term
 from kvstore.member.bootstrap import Identity
 from kvstore.member.repair.donor import WaitingDonor
 from kvstore.member.repair.messages import NOBODY, Chunk, Request, Response
 from kvstore.member.repair.recipient import IntactLog, Recipient, Storage
 from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.history import History
+from kvstore.server.lifecycle.loop import Lifecycle
+from kvstore.server.lifecycle.machine import Event
 from kvstore.server.lifecycle.requester import (
     REPAIRABLE,
-    Fetch,
-    GiveUp,
     Join,
     Requester,
-    Store,
     Wait,
     has_run_before,
     is_stored_at_once,
+    negotiate,
 )
-from kvstore.server.lifecycle.standings import Refusals
+from kvstore.server.lifecycle.standings import Standings
 from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces
 from kvstore.simulation.fakes.peer_network import SimNetwork
-from kvstore.simulation.fakes.simulator import SeededEntropy, Simulator
+from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy, Simulator
 from kvstore.simulation.machine import _WAL, CLUSTER, Machine, MachineProfile
 from kvstore.simulation.oracle import Oracle
 from kvstore.transport.session import Refusal
@@ -43,6 +46,16 @@ _TIMEOUT_S = 5.0
 _LATE = 0.1
 """The share of lost requests that still arrive, long after their sender has given up on them."""
 _CHUNKS_PER_TROUBLE = 10
+
+
+class _Exit(BaseException):
+    """Ends a process at once."""
+
+
+@coroutine
+def _until(begin: Callable[[Callable[..., None]], None]):
+    """Call `begin` with a callback, and wait for that callback's result."""
+    return (yield begin)
 
 
 class Site:
@@ -74,15 +87,19 @@ class Site:
     def shakes_hands(self, one: MemberId, two: MemberId) -> bool:
         """Whether two members accept each other's hello. One that is refused may stop."""
         is_accepted = True
-        for host, peer in ((self.hosts[one], self.hosts[two]), (self.hosts[two], self.hosts[one])):
+        pairs = ((self.hosts[one], self.hosts[two]), (self.hosts[two], self.hosts[one]))
+        for host, peer in pairs:
             known = peer.node.member.machine.attributes.get(host.id)
             if peer.refuses(host.id):
-                host.post(0.0, host.on_refusal, peer.id, Refusal.REMOVED)
+                host.post(0.0, host.on_refusal, peer.id, Refusal.REMOVED, peer.standings.history())
                 is_accepted = False
             elif known is not None and known.birth not in {0, host.birth}:
                 host.post(0.0, host.on_refusal, peer.id, Refusal.ALREADY_BOOTSTRAPPED)
                 peer.post(0.0, peer.on_refusal, host.id, Refusal.OTHER_BIRTH)
                 is_accepted = False
+        for host, peer in pairs if is_accepted else ():
+            if not host.standings.handle(peer.id, None, peer.standings.history().encode()):
+                host.has_forked(peer.id)
         return is_accepted
 
     def dialed_at(self, host: "Host") -> list[MemberId]:
@@ -183,7 +200,7 @@ class Host(Machine):
         self._log: IntactLog | None = None
         self._donor: WaitingDonor | None = None
         self._is_empty = False
-        self._is_repairing = False
+        self._process: Coroutine | None = None
 
     def is_at(self, urls: tuple[str, ...]) -> bool:
         """Whether one of these URLs leads to this host."""
@@ -191,8 +208,8 @@ class Host(Machine):
 
     def serve_while_waiting(self, request: Request) -> bytes | None:
         """Respond to another member under repair, if this one is under repair too."""
-        is_listening = self._is_repairing and not self._is_empty
-        return self._donor.serve(request.encode(), True) if is_listening and self._donor else None
+        is_listening = self._donor is not None and not self._is_empty
+        return self._donor.serve(request.encode(), True) if is_listening else None
 
     def link_up(self, peer: MemberId) -> None:
         if self._site.hosts[peer].is_at(self.node.member.cluster.peers.get(peer, ())):
@@ -244,66 +261,78 @@ class Host(Machine):
     # --- the process
 
     def start(self) -> None:
-        if self._is_repairing:
-            return
-        if self.stored is None and self._marked is not None and self._has_fetched():
-            self._marked, self.is_damaged = None, False
-        if self.stored is not None or self._marked is not None:
-            self._begin_repair(KeyspaceDamaged("an earlier run found damage"))
-        elif self._is_empty:
-            self._is_repairing = True
-            self._site.ask(self.id, self._by_flags(), self._probed)
-        else:
-            try:
-                super().start()
-            except REPAIRABLE as failure:
-                if not self.is_damaged:
-                    raise
-                self._disk.kill()
-                self._begin_repair(failure)
-            if self.is_alive:
-                self._refusals = Refusals(self.node.member, repairs_itself=True)
+        if self._process is None:
+            self._process = Lifecycle(self, lambda _report: None, rejoins=False).run()
+            self._continue(self._process)
 
-    def on_refusal(self, peer: MemberId, reason: Refusal) -> None:
+    def _continue(self, process: Coroutine, result: object = None) -> None:
+        """Run the process up to its next wait, unless it has been killed."""
+        if process is not self._process:
+            return
+        try:
+            begin_wait = process.send(result)
+        except (StopIteration, _Exit):
+            self._process = None
+        else:
+            begin_wait(partial(self._continue, process))
+
+    def _end(self) -> None:
+        self._process = None
+        super()._end()
+
+    def on_refusal(self, peer: MemberId, reason: Refusal, history: History | None = None) -> None:
         """Let the member decide on a refused connection, as the server does."""
-        if (failure := self._refusals.decide(peer, reason)) is not None:
+        if (failure := self.standings.decide(peer, reason, history)) is not None:
             # A member that was removed before it got an entry must ask whether it was replaced.
             self.is_damaged |= reason is Refusal.REMOVED and isinstance(failure, DataLost)
             self.node.member.stop(failure)
 
     def _stopped(self, failure: BaseException) -> None:
         if self.is_damaged and isinstance(failure, REPAIRABLE):
-            self.post(0.0, self._exit_and_repair, failure)
+            self.post(0.0, self._continue, self._process, failure)
         else:
             super()._stopped(failure)
 
-    def _exit_and_repair(self, failure: BaseException) -> None:
-        self.kill()
-        self._begin_repair(failure)
+    def _open(self, entropy: SeededEntropy) -> None:
+        super()._open(entropy)
+        self.standings = Standings(
+            self.node.member, repairs_itself=True, birth=self.birth, disconnect=self.has_forked
+        )
 
-    def _by_flags(self) -> Request:
-        return Request(cluster_id=CLUSTER, peer_urls=self.urls)
+    def _tick(self) -> None:
+        self.standings.tick()
+        super()._tick()
 
-    def _probed(self, responses: list[Response]) -> None:
-        self._is_repairing = False
-        is_new = self._site.state == "new"
-        if has_run_before(responses, self.id if is_new else NOBODY):
-            self.stored = replace(self._by_flags(), cause="the disk is empty")
-            self.start()
-        elif is_new:
-            self._oracle.record("emptied member starts under its first ID")
-            self._is_empty, self.birth = False, self._site.random.getrandbits(63)
-            self.start()
-        elif (
-            leader := next((response for response in responses if response.is_confirmed), None)
-        ) is None:
-            self._restart_later()
-        elif leader.holder:
-            self._join(Join(CLUSTER, leader.holder, leader.membership))
-        else:
-            self.is_removed = True
+    def has_forked(self, peer: MemberId) -> None:
+        """Fail the run: within a minority of faults, no comparison may find a fork."""
+        self._oracle.fail("one_history", f"{self.id} takes the history of {peer} for another")
 
-    def _begin_repair(self, failure: BaseException) -> None:
+    # --- the lifecycle's `Steps`
+
+    async def inspect(self) -> Event:
+        if self.stored is None and self._marked is not None and self._has_fetched():
+            self._marked, self.is_damaged = None, False
+        if self._is_empty and self.stored is None:
+            await self._find_place()
+        if self.stored is not None or self._marked is not None:
+            raise KeyspaceDamaged("an earlier run found damage")
+        return Event.DONE
+
+    async def run_member(self) -> None:
+        try:
+            super().start()
+        except REPAIRABLE:
+            self._disk.kill()
+            raise
+        if self.is_alive:
+            process, failure = self._process, await _until(lambda _resume: None)
+            self.kill()
+            self._process = process
+            raise failure
+
+    async def repair(self, failure: MemberFailed) -> None:
+        if not self.is_damaged:
+            raise failure
         self._sim.log(self.id, "repairs itself:", failure)
         self._oracle.record(f"repair after {type(failure).__name__}")
         request = self.stored or replace(self._by_flags(), cause=str(failure))
@@ -311,11 +340,78 @@ class Host(Machine):
             request = replace(request, old=self.id, birth=self.birth)
         if is_stored_at_once(failure):
             self.stored = request
-        self._is_repairing = True
         self._heal_disk()
         self._donor = None if self.stored else WaitingDonor(self._storage(), failure)
         self._log = None if self.stored else self._storage().intact_log(failure)
-        self._ask(Requester(request, failure, SeededEntropy(self._site.random), self._log))
+        self._requester = Requester(request, failure, SeededEntropy(self._site.random), self._log)
+        try:
+            ending = await negotiate(self._requester, self, DriftingClock(self._sim))
+        finally:
+            self._donor = None
+        if isinstance(ending, Join):
+            self._join(ending)
+        elif ending is not None:
+            self.gave_up, self.is_removed = ending
+            self._oracle.record("repair refused: removed" if self.is_removed else "repair given up")
+            self._exit_for_a_restart()
+
+    async def _find_place(self) -> None:
+        responses = await _until(partial(self._site.ask, self.id, self._by_flags()))
+        is_new = self._site.state == "new"
+        leader = next((response for response in responses if response.is_confirmed), None)
+        if has_run_before(responses, self.id if is_new else NOBODY):
+            self.stored = replace(self._by_flags(), cause="the disk is empty")
+        elif is_new:
+            self._oracle.record("emptied member starts under its first ID")
+            self._is_empty, self.birth = False, self._site.random.getrandbits(63)
+        elif leader is not None and leader.holder:
+            self._join(Join(CLUSTER, leader.holder, leader.membership))
+        else:
+            self.is_removed = leader is not None
+            self._exit_for_a_restart()
+
+    # --- the negotiation's `Peers`
+
+    async def ask(self, request: Request) -> list[Response]:
+        for member in self._site.dialed_at(self):
+            self._requester.on_dialed(member)
+        responses = await _until(partial(self._site.ask, self.id, self._requester.request))
+        random = self._site.random
+        if random.random() < self._site.trouble:
+            self._oracle.record("crash during a repair")
+            loses_disk = random.random() < 1 / 3 and not self._has_peer_without_log()
+            (self.empty() if loses_disk else self)._exit_for_a_restart()
+        self._sim.log(self.id, "repair:", [response.verdict.value for response in responses])
+        return responses
+
+    async def fetch(self, request: Request, offer: Response) -> bool:
+        recipient = Recipient(self._storage(), self._log, self._requester.request)
+        ask = partial(self._site.ask_for_chunk, self.id, offer.donor)
+        try:
+            while not self._add(recipient, await _until(partial(ask, recipient.request))):
+                pass
+        except ProtocolError:
+            recipient.discard()
+            await _until(partial(self._sim.after, 1.0))
+            return False
+        self._oracle.record("keyspace fetched")
+        return True
+
+    def store(self, request: Request) -> None:
+        self.stored = request
+
+    async def wait(self, request: Request, wait: Wait) -> None:
+        self.waits_because = wait.why
+        await _until(partial(self._sim.after, wait.pause_s))
+
+    # --- the disk and the supervisor
+
+    def _by_flags(self) -> Request:
+        return Request(cluster_id=CLUSTER, peer_urls=self.urls)
+
+    def _exit_for_a_restart(self) -> NoReturn:
+        self._restart_later()
+        raise _Exit
 
     def _heal_disk(self) -> None:
         """End the faults that were meant for the process that has exited, as `start` does."""
@@ -343,71 +439,20 @@ class Host(Machine):
         log = self._storage().intact_log(KeyspaceDamaged())
         return log is not None and log.generation != self._marked
 
-    def _fetch(self, requester: Requester, donor: MemberId, recipient: Recipient) -> None:
-        done = partial(self._add, requester, donor, recipient)
-        self._site.ask_for_chunk(self.id, donor, recipient.request, done)
-
-    def _add(
-        self, requester: Requester, donor: MemberId, recipient: Recipient, chunk: Chunk
-    ) -> None:
+    def _add(self, recipient: Recipient, chunk: Chunk) -> bool:
         random = self._site.random
         self._heal_disk()
         if random.random() < 2 * self._site.trouble:  # only the last chunk reaches the WAL's disk
             self._disk.fault, self._start_cut_after = self._fault, random.randint(1, 12)
         try:
-            is_installed = recipient.add(chunk)
-        except ProtocolError:
-            recipient.discard()
-            self._sim.after(1.0, self._ask, requester)
-            return
+            return recipient.add(chunk)
         except PowerCut:
             self._oracle.record("power cut while installing a keyspace")
             self._disk.crash(SeededEntropy(random))
             self.keyspaces.crash()
-        else:
-            if not is_installed:
-                self._fetch(requester, donor, recipient)
-                return
-            self._oracle.record("keyspace fetched")
+            self._exit_for_a_restart()
         finally:
             self._start_cut_after = None
-        self._is_repairing = False
-        self._restart_later()
-
-    def _ask(self, requester: Requester) -> None:
-        for member in self._site.dialed_at(self):
-            requester.on_dialed(member)
-        self._site.ask(self.id, requester.request, partial(self._step, requester))
-
-    def _step(self, requester: Requester, responses: list[Response]) -> None:
-        random = self._site.random
-        if random.random() < self._site.trouble:
-            self._is_repairing = False
-            self._oracle.record("crash during a repair")
-            loses_disk = random.random() < 1 / 3 and not self._has_peer_without_log()
-            (self.empty() if loses_disk else self)._restart_later()
-            return
-        step = requester.step(responses, self._sim.now)
-        self._sim.log(self.id, "repair:", [response.verdict.value for response in responses], step)
-        match step:
-            case Wait(pause_s, why):
-                self.waits_because = why
-                self._sim.after(pause_s, self._ask, requester)
-            case Store(request):
-                self.stored = request
-                self._ask(requester)
-            case Fetch(offer):
-                assert self._log is not None
-                self._fetch(
-                    requester, offer.donor, Recipient(self._storage(), self._log, requester.request)
-                )
-            case Join():
-                self._is_repairing = False
-                self._join(step)
-            case GiveUp(why, is_removed):
-                self._oracle.record("repair refused: removed" if is_removed else "repair given up")
-                self._is_repairing, self.gave_up, self.is_removed = False, why, is_removed
-                self._restart_later()  # as a supervisor does
 
     def _has_peer_without_log(self) -> bool:
         """Whether losing this disk too could leave no majority with its WALs."""
@@ -416,7 +461,7 @@ class Host(Machine):
             for host in self._site.hosts.values()
         )
 
-    def _join(self, join: Join) -> None:
+    def _join(self, join: Join) -> NoReturn:
         self._oracle.record("member replaced")
         self.is_removed = True
         host = self._site.add(join.member_id, join.membership)
@@ -426,3 +471,4 @@ class Host(Machine):
             host.founding_version = join.cluster_version
         self._site.on_replacement(host)
         host.start()
+        raise _Exit

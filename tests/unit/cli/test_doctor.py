@@ -297,3 +297,12 @@ def test_a_refused_request_is_a_note(monkeypatch: pytest.MonkeyPatch) -> None:
     for finding in (command._of_usage(session, endpoint), *of_peer_ports(session, endpoint)):
         assert finding.grade is Grade.NOTE
         assert finding.text.endswith("permission denied")
+
+
+@pytest.mark.parametrize("difference", [{"leader": 2}, {"members": (2,)}, {"history": "b"}])
+def test_endpoints_with_leaders_must_agree(difference) -> None:
+    first = replace(GOOD, leader=1, members=(1,), history="a")
+    second = replace(first, endpoint="b:1", **difference)
+    (found,) = [each for each in findings.members([first, second]) if each.grade is Grade.BAD]
+    assert f"disagree on the {next(iter(difference))}: a:1 has" in found.text
+    assert not bad(findings.members([first, replace(second, leader=0)]))

@@ -1,11 +1,11 @@
 """A node that cannot start names the cause, and advises in terms of its arguments."""
 
-import json
-
+from kvstore.base.phase import Phase, PhaseReport
 from kvstore.embed.status import Status
 from kvstore.raft.consensus import Membership
-from kvstore.server.lifecycle.asking import problem_text
+from kvstore.server.lifecycle.asking import log_wait, problem_text
 from kvstore.server.lifecycle.founding import why_leaderless
+from kvstore.server.lifecycle.loop import Lifecycle
 from kvstore.server.lifecycle.requester import _DUPLICATE
 
 MEMBERSHIP = Membership(
@@ -29,13 +29,14 @@ def test_only_a_node_without_tls_is_told_that_it_may_lack_the_secret():
 def test_the_suspicion_of_a_copy_outlasts_later_waits():
     status = Status()
     copy = "the data directory may be a copy, so the member waits until a peer dials it"
-    status.read(json.dumps({"msg": copy, "fix": "start it with --name app1:2380"}))
-    status.read(json.dumps({"msg": "waiting for peers", "peers": ["a"], "why": "b"}))
+    lifecycle = Lifecycle(None, status.update, rejoins=True)
+    lifecycle.note_doubt(f"{copy}. start it with --name app1:2380")
+    log_wait(lifecycle.note_wait, ["a"], "b", [])
     assert status.waiting == f'a (b). Also, {copy}. open the node with name="app1:2380"'
 
 
 def test_a_duplicate_is_advised_on_its_address():
     status = Status()
-    status.read(json.dumps({"level": "fatal", "error": _DUPLICATE, "cause": "DuplicateMember"}))
+    status.update(PhaseReport(Phase.STOPPED, cause="DuplicateMember", error=_DUPLICATE))
     status.exited(1)
     assert status.failure.message.endswith("is a duplicate. Give each node its own address")

@@ -210,8 +210,8 @@ def test_waiting_changes_are_limited() -> None:
     assert set(results) == {None}
 
 
-def test_the_last_member_logs_that_it_cannot_leave_and_goes_on(caplog) -> None:
-    lab = lab_of(1)
-    lab.leader().node.voters.leave()
+def test_the_last_member_says_why_it_cannot_leave_and_goes_on() -> None:
+    lab, refusals = lab_of(1), []
+    lab.leader().node.voters.leave(refusals.append)
     lab.put(lab.leader(), b"k", b"v")
-    assert "the member cannot leave" in caplog.messages
+    assert refusals == ["etcdserver: re-configuration failed due to not enough started members"]

@@ -49,7 +49,9 @@ async def test_a_lone_member_does_not_wait_forever_for_new_peers_that_reject_it(
     config = load([f"--data-dir={tmp_path}", f"--peers={own},{other}", *flags], {})
 
     with pytest.raises(PeersDisagree, match=f"{other}: unknown CA.*the same secret or CA"):
-        await founding._check_cluster(config, config.cluster.peers, ClusterId(1), is_alone=True)
+        await founding._check_cluster(
+            config, config.cluster.peers, ClusterId(1), print, is_alone=True
+        )
 
 
 async def test_too_many_requests_for_the_overview_are_refused_until_the_others_are_served(

@@ -1,21 +1,27 @@
 """Which refusals stop a member: those of a majority, or any if its data may be lost."""
 
+from dataclasses import replace
+
 import pytest
 
 from kvstore.base.errors import (
     DiskEmptied,
     ForeignDataDirectory,
+    HistoryAbandoned,
     MemberFailed,
     MemberRemoved,
+    MemberSuperseded,
     MemberTooOld,
 )
 from kvstore.base.etcd_ids import restored_cluster_id
 from kvstore.base.ids import ClusterId, MemberId
+from kvstore.member.config import PeersConfig
 from kvstore.member.repair.messages import Response, Verdict
 from kvstore.raft.consensus import Membership
+from kvstore.server.lifecycle.history import History
 from kvstore.server.lifecycle.identity import cluster_to_join
 from kvstore.server.lifecycle.requester import REPAIRABLE
-from kvstore.server.lifecycle.standings import FOREIGN_AFTER_S, Refusals
+from kvstore.server.lifecycle.standings import FOREIGN_AFTER_S, Standings
 from kvstore.simulation.machine import Machine
 from kvstore.transport.session import Refusal
 from tests.support.simulated.member_lab import MemberLab
@@ -43,7 +49,7 @@ def refused(  # noqa: PLR0913 - keyword options
     every_s: float = 1.0,
 ) -> MemberFailed | None:
     """Have `peers` refuse `machine` again and again; return the failure that stops it."""
-    refusals = Refusals(machine.node.member, repairs_itself=True)
+    refusals = Standings(machine.node.member, repairs_itself=True)
     for _ in range(int(for_s / every_s)):
         for peer in peers:
             if failure := refusals.decide(peer.id, reason):
@@ -111,7 +117,7 @@ def test_refusals_that_pass_or_pause_stop_nobody() -> None:
 def test_a_peer_that_refuses_for_another_reason_is_not_of_another_history(reason: Refusal) -> None:
     lab = running()
     machine, (stale, other) = cut_off(lab)
-    refusals = Refusals(machine.node.member, repairs_itself=True)
+    refusals = Standings(machine.node.member, repairs_itself=True)
     for _ in range(int(FOREIGN_AFTER_S) + 2):
         assert refusals.decide(other.id, reason) is None
         assert refusals.decide(stale.id, Refusal.WRONG_CLUSTER) is None
@@ -188,10 +194,98 @@ def test_an_empty_member_takes_the_id_of_the_restored_cluster_that_waits_for_it(
 def test_a_lasting_refusal_is_logged_twice_a_minute(caplog: pytest.LogCaptureFixture) -> None:
     lab = running()
     machine, (peer, _) = cut_off(lab)
-    refusals = Refusals(machine.node.member, repairs_itself=True)
+    refusals = Standings(machine.node.member, repairs_itself=True)
     for _ in range(40):
         refusals.handle(peer.id, Refusal.WRONG_CLUSTER)
         lab.elapse(1.0)
     refusals.handle(peer.id, Refusal.REMOVED)
     logged = [vars(record)["why"] for record in caplog.records if "a peer refused" in record.msg]
     assert logged == ["WRONG_CLUSTER", "WRONG_CLUSTER", "REMOVED"]
+
+
+def meeting(**options):
+    """Return a lab, the standings of a member that is cut off, and a peer's ID and history."""
+    lab = running()
+    lab.publish()
+    machine, (peer, _) = cut_off(lab)
+    standings = Standings(machine.node.member, repairs_itself=True, **options)
+    return lab, standings, peer.id, History.of(peer.node.member, peer.birth)
+
+
+def forked(history: History, voters=(1, 2, 3), *, has_leader=False) -> History:
+    marks = tuple(mark._replace(token=b"\xff" * 8) for mark in history.marks.marks)
+    return replace(
+        history,
+        marks=history.marks._replace(marks=marks),
+        has_leader=has_leader,
+        membership=Membership(voters=frozenset(voters)),
+    )
+
+
+def insisted(lab, standings, peers, refusal, history) -> MemberFailed | None:
+    for _ in range(int(FOREIGN_AFTER_S) + 2):
+        failures = [standings.decide(peer, refusal, history) for peer in peers]
+        lab.elapse(1.0)
+    return failures[-1]
+
+
+def test_a_voter_that_has_forked_from_the_majority_names_both_histories_and_its_choices() -> None:
+    lab, standings, _, theirs = meeting(data_dir="/my data")
+    failure = insisted(lab, standings, [2, 3], None, forked(theirs))
+    assert type(failure) is ForeignDataDirectory
+    for part in (forked(theirs), standings.history(), "mv '/my data'", "--force-new-cluster"):
+        assert str(part) in str(failure)
+
+
+def test_a_member_that_is_no_voter_of_the_other_history_is_repaired() -> None:
+    lab, standings, _, theirs = meeting()
+    failure = insisted(lab, standings, [2, 3], None, forked(theirs, (2, 3, 4)))
+    assert isinstance(failure, REPAIRABLE)
+
+
+@pytest.mark.parametrize("refusal", [None, Refusal.REMOVED])
+def test_one_forked_peer_prevails_only_with_a_running_cluster_that_is_no_smaller(refusal) -> None:
+    lab, standings, peer, theirs = meeting()
+    assert insisted(lab, standings, [peer], refusal, forked(theirs)) is None
+    assert insisted(lab, standings, [peer], refusal, forked(theirs, [2], has_leader=True)) is None
+    failure = insisted(lab, standings, [peer], refusal, forked(theirs, has_leader=True))
+    assert isinstance(failure, HistoryAbandoned)
+
+
+def test_only_a_forced_peer_with_the_known_birth_id_supersedes_a_member() -> None:
+    lab, standings, peer, theirs = meeting()
+    alone = Membership(voters=frozenset({2}), removed=frozenset({1, 3}))
+    forced = replace(theirs, membership=alone)
+    assert insisted(lab, standings, [peer], Refusal.REMOVED, replace(forced, birth=99)) is None
+    assert isinstance(standings.decide(peer, Refusal.REMOVED, forced), MemberSuperseded)
+
+
+def test_a_member_waits_for_a_voter_that_is_ahead_only_while_it_is_there() -> None:
+    lab, standings, peer, theirs = meeting()
+    raft, own = lab.machines[0].node.member.consensus, standings.history()
+    assert standings.handle(peer, None, replace(theirs, committed=99, last_index=99).encode())
+    assert not raft.reaches_floor(own.last_term, own.last_index)
+    lab.elapse(6.0)
+    standings.tick()
+    assert raft.reaches_floor(own.last_term, own.last_index)
+
+
+def test_a_new_leader_drops_a_read_replica_that_was_ahead() -> None:
+    lab, dropped = running(), []
+    successor = lab.follower()
+    standings = Standings(successor.node.member, repairs_itself=True, disconnect=dropped.append)
+    assert standings.handle(9, None, replace(standings.history(), committed=99).encode())
+    lab.leader().node.member.consensus.transfer_leadership(successor.id)
+    lab.elapse(1.0)
+    assert (successor.leads, dropped) == (True, [9])
+
+
+def test_voters_yield_to_another_cluster_on_most_of_their_listed_peers() -> None:
+    lab = RepairLab(5)
+    machine, (first, second, *_) = cut_off(lab)
+    member, listed = machine.node.member, (*first.urls, *second.urls, "http://third:2380")
+    member.config = replace(member.config, peers=PeersConfig(url=machine.urls[0], listed=listed))
+    assert refused(lab, machine, [first], Refusal.WRONG_CLUSTER) is None
+    failure = refused(lab, machine, [first, second], Refusal.WRONG_CLUSTER)
+    assert isinstance(failure, HistoryAbandoned)
+    assert not member.consensus.reaches_floor(1000, 1000)

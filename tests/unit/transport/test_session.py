@@ -4,6 +4,7 @@ import struct
 
 import pytest
 
+from kvstore.base.cluster_version import HISTORIES
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import MIB, Limits
@@ -362,3 +363,47 @@ def test_a_malformed_frame_is_refused(is_connected, data, problem) -> None:
     session = connected()[1] if is_connected else acceptor()
     with pytest.raises(ProtocolError, match=problem):
         session.receive_data(data, now=0.0)
+
+
+def with_history(member: int, *, version=HISTORIES, accepts=True, **options) -> PeerSession:
+    return PeerSession(
+        identity(member),
+        dialed=TWO if member == ONE else None,
+        cluster_version=lambda: version,
+        history=lambda: b"of %d" % member,
+        shares_history=lambda _peer, _history: accepts,
+        limits=LIMITS,
+        now=0.0,
+        **options,
+    )
+
+
+def test_a_link_opens_only_once_both_sides_have_the_others_history() -> None:
+    dialing, accepting = with_history(1), with_history(2)
+    assert pump(dialing, accepting) == []
+    assert pump(accepting, dialing, chunk=1) == [HelloReceived(TWO, 102)]
+    assert pump(dialing, accepting) == [HelloReceived(ONE, 101)]
+    assert (dialing.peer_history, accepting.peer_history) == (b"of 2", b"of 1")
+
+
+def test_both_sides_learn_of_a_fork() -> None:
+    dialing, accepting = with_history(1, accepts=False), with_history(2, accepts=False)
+    pump(dialing, accepting)
+    for sender, receiver in ((accepting, dialing), (dialing, accepting)):
+        with pytest.raises(ProtocolError, match="another history"):
+            pump(sender, receiver)
+        assert receiver.is_forked
+
+
+def test_a_peer_that_may_be_older_gets_no_history() -> None:
+    dialing, accepting = with_history(1, version=HISTORIES - 1), with_history(2)
+    assert pump(dialing, accepting) == [HelloReceived(ONE, 101)]
+    assert (pump(accepting, dialing), dialing.peer_history) == ([HelloReceived(TWO, 102)], b"")
+
+
+def test_a_removed_peer_gets_the_history_with_its_refusal() -> None:
+    dialing, accepting = with_history(1), with_history(2, removed=frozenset({ONE}))
+    with pytest.raises(PeerRefused):
+        pump(dialing, accepting)
+    assert pump(accepting, dialing) == [RefusalReceived(Refusal.REMOVED)]
+    assert dialing.peer_history == b"of 2"

@@ -46,7 +46,7 @@ class Inbox:
     def peer_message(self, member: MemberId, channel: Channel, payload: bytes) -> None:
         self.seen.put_nowait((member, channel, payload))
 
-    def peer_refused(self, member: MemberId, reason: Refusal) -> None:
+    def peer_refused(self, member: MemberId, reason: Refusal, history: bytes) -> None:
         self.seen.put_nowait(("refused", member, reason))
 
 
