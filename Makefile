@@ -264,6 +264,7 @@ upgrade: $(READY) ## Test a rolling upgrade from each release, and the rollback
 	@$(BIN)/python -m tests.compatibility.programs
 	@$(BIN)/python -m tests.compatibility.wedged
 	@$(BIN)/python -m tests.compatibility.repairs
+	@$(BIN)/python -m tests.compatibility.lifecycle
 	@$(BIN)/python -m tests.compatibility.kube.upgrade
 	@$(BIN)/python -m tests.compatibility.kube.volumes
 

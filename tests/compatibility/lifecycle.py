@@ -1,0 +1,127 @@
+"""Directories that a release has left in each phase open, and embedded nodes upgrade in turn.
+
+`make upgrade` runs this, as `python -m tests.compatibility.lifecycle [COMMIT]`.
+"""
+
+import os
+import secrets
+import shutil
+import subprocess
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from kvstore.client import Client
+from kvstore.testing import KVSTORED, Cluster
+from kvstore.testing.waiting import wait_until
+from tests.compatibility.released import Release, released
+from tests.support.clusters.process import MemberProcess, Place
+from tests.support.ports import free_ports
+
+_STEP_S = 120.0
+_APPLICATION = """
+import sys
+from kvstore.client import prefix
+from kvstore.embed import Node
+
+directory, address, secret, *peers = sys.argv[1:]
+with Node(directory, address=address, peers=peers, secret=secret, timeout=120) as node:
+    for key in sys.stdin:
+        node.client.put("key/" + key, "")
+        print(node.client.range(prefix("key/")).count, flush=True)
+"""
+
+
+def check_recovering(release: Release) -> None:
+    cluster = Cluster(3, program=release.program, flags=())
+    with ExitStack() as stack:
+        stack.callback(cluster.close)
+        first = cluster.members[0]
+        first.start()
+        wait_until((first.data_dir / "member/wal/recovering").exists, timeout_s=_STEP_S)
+        first.kill()
+        first.program = KVSTORED
+        cluster.start()
+        stack.enter_context(first.client()).put("k", "v")
+
+
+def check_under_repair(release: Release) -> None:
+    with Cluster(3, program=release.program, flags=()) as cluster:
+        emptied, absent, _ = cluster.members
+        with cluster.client() as client:
+            client.put("k", "v")
+        absent.kill()
+        emptied.kill()
+        shutil.rmtree(emptied.data_dir)
+        emptied.start()
+        wait_until((emptied.data_dir / "member/repair.json").exists, timeout_s=_STEP_S)
+        emptied.kill()
+        emptied.program = KVSTORED
+        cluster.start()
+        with emptied.client() as client:
+            assert client.get("k").value == b"v"
+
+
+def check_waiting_for_peers(release: Release) -> None:
+    ports = free_ports(6)
+    flags = ["--peers=" + ",".join(f"http://127.0.0.1:{port}" for port in ports[3:])]
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+
+        def start(program, number: int) -> MemberProcess:
+            name, client, peer = f"m{number}", ports[number], ports[3 + number]
+            place = Place(
+                name=name, directory=Path(directory, name), client_port=client, peer_port=peer
+            )
+            node = MemberProcess(program, place, flags)
+            stack.callback(node.kill)
+            node.start()
+            return node
+
+        waiting = start(release.program, 0)
+        waiting.wait_for_log("waiting for peers")
+        waiting.kill()
+        for node in [start(KVSTORED, 0), start(release.program, 1), start(release.program, 2)]:
+            node.wait_for(node.has_served, "ready", _STEP_S)
+        stack.enter_context(Client(waiting.endpoint)).put("k", "v")
+
+
+def check_embedded(release: Release) -> None:
+    """Upgrade three voters and a read replica, with TLS, and take them back."""
+    addresses, secret = [f"127.0.0.1:{port}" for port in free_ports(4)], secrets.token_hex(32)
+    old, new = (release.python, release.environment), (sys.executable, {})
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+
+        def start(address: str, python, environment) -> subprocess.Popen:
+            data = Path(directory, address.rpartition(":")[2])
+            application = subprocess.Popen(
+                [python, "-c", _APPLICATION, data, address, secret, *addresses[:3]],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                env=os.environ | environment,
+                text=True,
+            )
+            return stack.enter_context(application)
+
+        running, written = {address: start(address, *old) for address in addresses}, []
+
+        def write_through_all() -> None:
+            for application in running.values():
+                written.append(len(written))
+                print(written[-1], file=application.stdin, flush=True)
+                assert application.stdout.readline() == f"{len(written)}\n"
+
+        write_through_all()
+        for version in (new, old):
+            for address in addresses:
+                running[address].stdin.close()
+                assert running[address].wait(_STEP_S) == 0
+                running[address] = start(address, *version)
+                write_through_all()
+
+
+if __name__ == "__main__":
+    chosen = released(*sys.argv[1:])
+    for check in (check_recovering, check_under_repair, check_waiting_for_peers, check_embedded):
+        check(chosen)
+        print(f"{check.__name__} passes with {chosen.commit}")
