@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, Protocol
 
 from kvstore.apply import StateMachine
 from kvstore.apply.alarms import Alarms
+from kvstore.apply.term_marks import TermMarks
 from kvstore.auth import AuthStore
 from kvstore.backend.backend import ReadTxn
 from kvstore.base.errors import TooManyRequests
@@ -81,6 +82,11 @@ class Keyspace:
         if self._view is None:
             self._view = self.machine.store.peek()
         return self._view
+
+    @property
+    def term_marks(self) -> TermMarks | None:
+        """The marks without those of deferred entries, so that Raft's callbacks may ask too."""
+        return self.machine.term_marks
 
     def applied_view(self) -> ReadView:
         """Return the shared view without applying deferred entries.

@@ -36,7 +36,7 @@ class History:
     def of(cls, member: Member, birth: int) -> "History":
         """Return the history of a running member."""
         raft, journal = member.consensus, member.consensus.journal
-        marks = member.machine.term_marks or TermMarks(journal.first_index)
+        marks = member.keyspace.term_marks or TermMarks(journal.first_index)
         for entry in journal.term_starts:
             if entry.index > (marks.marks[-1].log_index if marks.marks else marks.since):
                 marks = marks.with_mark(Mark(entry.index, entry.term, entry.data))

@@ -46,7 +46,7 @@ class WorkCollector(Collector):
             ("member", "state"),
             [((f"{peer:x}", state), 1) for peer, state in sorted(node.repairs.states().items())],
         )
-        marks = node.member.machine.term_marks
+        marks = node.member.keyspace.term_marks
         yield gauges(
             "kvstore_member_history",
             "The last term that this member has applied, by the token with which it began.",
