@@ -88,9 +88,16 @@ class _Callers:
         self._dialed_as = dialed_as
         self._serve_repair = serve_repair
         self._open: list[asyncio.StreamWriter] = []
+        self._tasks: set[asyncio.Task[None]] = set()
 
     def protocol(self) -> asyncio.Protocol:
-        return asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._serve)
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(), self._accepted)
+
+    def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        # Not left to the protocol: on Python 3.11.7, that raises if its task is canceled.
+        task = asyncio.get_running_loop().create_task(self._serve(reader, writer))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     def close(self) -> None:
         self._is_closed = True
