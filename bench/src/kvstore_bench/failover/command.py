@@ -1,5 +1,4 @@
 """The `kvstore bench failover` command. Imports are deferred, as in `cli`."""
-# ruff: noqa: PLC0415
 
 import itertools
 import json
