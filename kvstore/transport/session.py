@@ -506,7 +506,7 @@ class PeerSession:
         if cluster_id != mine.cluster_id:
             text = f"peer {peer:x} belongs to cluster {cluster_id:x}, not {mine.cluster_id:x}"
             self._refuse(Refusal.WRONG_CLUSTER, text)
-        tells_history = version >= HISTORIES and self._dialed is None and wanted == mine.member_id
+        tells_history = version >= HISTORIES and self._dialed is None
         if peer in self._removed:
             if tells_history:
                 self._send_history()

@@ -137,7 +137,11 @@ class RepairDirectory:
 
     def abandon(self, verdict: MemberSuperseded | HistoryAbandoned) -> None:
         """Store a verdict durably: at the next start, the other history may be unreachable."""
-        self._store(self.abandoned, f"{type(verdict).__name__}: {verdict}".encode())
+        try:
+            self._store(self.abandoned, f"{type(verdict).__name__}: {verdict}".encode())
+        except OSError as problem:  # the member must stop all the same, and not wait for space
+            fields = {"file": str(self.abandoned), "why": str(problem)}
+            logger.warning("cannot record the verdict: do not start this member", extra=fields)
 
     def stored_verdict(self) -> MemberSuperseded | HistoryAbandoned | None:
         """Return what `abandon` has stored."""

@@ -11,6 +11,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from kvstore.apply.meta import too_old
+from kvstore.base.cluster_version import HISTORIES
 from kvstore.base.errors import (
     DataLost,
     ForeignDataDirectory,
@@ -48,7 +49,7 @@ class Standing(Enum):
     FOREIGN = auto()
     """It has another cluster ID or other birth IDs, as after a restore."""
     SUPERSEDES = auto()
-    """It is of this history, and has removed most of the voters: --force-new-cluster."""
+    """It is of this history, and serves without most of its voters: --force-new-cluster."""
     REMOVED = auto()
     """It is of this history, and has removed this member."""
     DISOWNS = auto()
@@ -210,11 +211,12 @@ class Standings:
             has_unapplied = member.consensus.last_index > member.keyspace.applied_index
             is_starting = has_unapplied and not member.leader_changes
             return Standing.REMOVED if is_starting else Standing.DISOWNS
-        if theirs is None:
-            return Standing.REMOVED
+        if theirs is None:  # before cluster version 5
+            is_believed = known.version_max >= HISTORIES or not member.leader_changes
+            return Standing.REMOVED if is_believed else Standing.DISOWNS
         if known.birth != theirs.birth:
             return Standing.DISOWNS
-        if membership.has_majority(theirs.membership.removed):
+        if theirs.has_leader and membership.has_majority(theirs.membership.removed):
             return Standing.SUPERSEDES
         return Standing.FORKED if fork_of(self.history(), theirs) else Standing.REMOVED
 
@@ -267,7 +269,8 @@ class Standings:
         forks = [met.history for met in meetings if met.standing is Standing.FORKED and met.history]
         return (
             membership.has_majority(peers)
-            or 2 * len(urls_of(membership, peers) & listed) > len(listed)
+            # An only listed node founds a new cluster by itself if it loses its disk.
+            or 2 * len(urls_of(membership, peers) & listed) > len(listed) > 1
             or any(_prevails(theirs, self.history()) for theirs in forks)
         )
 

@@ -257,6 +257,8 @@ def test_only_a_forced_peer_with_the_known_birth_id_supersedes_a_member() -> Non
     alone = Membership(voters=frozenset({2}), removed=frozenset({1, 3}))
     forced = replace(theirs, membership=alone)
     assert insisted(lab, standings, [peer], Refusal.REMOVED, replace(forced, birth=99)) is None
+    stale = replace(forked(theirs), membership=alone)  # it has seen both repaired before a revert
+    assert insisted(lab, standings, [peer], Refusal.REMOVED, stale) is None
     assert isinstance(standings.decide(peer, Refusal.REMOVED, forced), MemberSuperseded)
 
 
@@ -284,8 +286,10 @@ def test_voters_yield_to_another_cluster_on_most_of_their_listed_peers() -> None
     lab = RepairLab(5)
     machine, (first, second, *_) = cut_off(lab)
     member, listed = machine.node.member, (*first.urls, *second.urls, "http://third:2380")
-    member.config = replace(member.config, peers=PeersConfig(url=machine.urls[0], listed=listed))
-    assert refused(lab, machine, [first], Refusal.WRONG_CLUSTER) is None
+    for count in (1, 3):
+        peers = PeersConfig(url=machine.urls[0], listed=listed[:count])
+        member.config = replace(member.config, peers=peers)
+        assert refused(lab, machine, [first], Refusal.WRONG_CLUSTER) is None
     failure = refused(lab, machine, [first, second], Refusal.WRONG_CLUSTER)
     assert isinstance(failure, HistoryAbandoned)
     assert not member.consensus.reaches_floor(1000, 1000)

@@ -18,6 +18,7 @@ from kvstore.base.errors import (
     DiskEmptied,
     LogRolledBack,
     MemberFailed,
+    MemberSuperseded,
     StorageFull,
 )
 from kvstore.base.ids import ClusterId, MemberId
@@ -29,6 +30,7 @@ from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import decode_membership
 from kvstore.server.config.settings import ServerConfig, load
 from kvstore.server.lifecycle import fetching
+from kvstore.server.lifecycle.asking import request_after
 from kvstore.server.lifecycle.checks import check_files, check_first_start
 from kvstore.server.lifecycle.directory import COPIES_MAX, RepairDirectory
 from kvstore.server.lifecycle.repair import repair
@@ -272,3 +274,14 @@ async def test_a_fetch_from_a_lost_or_newer_donor_keeps_the_files(tmp_path, monk
         with pytest.raises(MemberFailed, match="has a newer cluster version"):
             await fetch.run(url, lambda _: None, REQUEST, replace(offer, cluster_version=999))
     assert (files.keyspace(3) / "data.mdb").read_text() == "evidence"
+
+
+def test_a_superseded_member_stays_down_and_its_files_are_never_pruned(tmp_path):
+    config, files = damaged(tmp_path)
+    files.abandon(MemberSuperseded("forced"))
+    with pytest.raises(MemberSuperseded, match="abandoned records that forced") as verdict:
+        check_files(config)
+    files.store_request(request_after(verdict.value, config, files))
+    aside = files.start_over(NEW, MEMBERS, LIMITS, SystemEntropy())
+    check_files(config)
+    assert files.copies() == [aside]

@@ -401,9 +401,10 @@ def test_a_peer_that_may_be_older_gets_no_history() -> None:
     assert (pump(accepting, dialing), dialing.peer_history) == ([HelloReceived(TWO, 102)], b"")
 
 
-def test_a_removed_peer_gets_the_history_with_its_refusal() -> None:
-    dialing, accepting = with_history(1), with_history(2, removed=frozenset({ONE}))
+@pytest.mark.parametrize("at_url", [2, 3])
+def test_a_removed_peer_gets_the_history_with_its_refusal(at_url: int) -> None:
+    dialing, accepting = with_history(1), with_history(at_url, removed=frozenset({ONE}))
     with pytest.raises(PeerRefused):
         pump(dialing, accepting)
     assert pump(accepting, dialing) == [RefusalReceived(Refusal.REMOVED)]
-    assert dialing.peer_history == b"of 2"
+    assert dialing.peer_history == b"of %d" % at_url
