@@ -37,7 +37,7 @@ GENERATED = ROOT / "kvstore" / "wire" / "pb"
 ENVIRONMENT = ROOT / ".venv-proto"
 REQUIREMENTS = ("grpcio-tools==1.81.1", "mypy-protobuf==5.1.0")
 LINE_WIDTH = 100
-SERVER_ONLY = ("reflection.proto", "reflection_v1alpha.proto")
+SERVER_ONLY = ("reflection.proto", "reflection_v1alpha.proto", "request_ids.proto")
 """The files that need no client stubs."""
 
 

@@ -18,6 +18,8 @@ nondeterministic value, such as a lease ID.
 From cluster version 4 on, a batch may name the addresses of clients that have no user name. It has
 one index for each operation, or none if there is only one address. The empty address means none.
 
+From cluster version 5 on, a payload of `IDENTIFIED_KINDS` may begin with a `wire.request_id`.
+
 The format is 1, except for an entry that raises the cluster version (`version_entry`).
 """
 
@@ -79,6 +81,8 @@ class OperationKind(IntEnum):
     """Wraps another operation with the user who requested it: see `as_user`."""
     LEASE_CHECKPOINT = 18
     """See `lease.checkpoints`. From cluster version 5 on."""
+    REQUEST_EPOCH = 19
+    """The random bytes of a new epoch: see `receipts`. From cluster version 5 on."""
     AUTH_ENABLE = 20
     AUTH_DISABLE = 21
     AUTH_ASSIGN_TOKEN = 22
@@ -98,6 +102,18 @@ class OperationKind(IntEnum):
     """The version (u32) to which the cluster version rises. Only in a `version_entry`."""
     REVISION_TIMES = 41
     """kvstorepb.NotedTimes, preceded by the part's ID (u64). From cluster version 2 on."""
+
+
+IDENTIFIED_KINDS: Final = frozenset(
+    {
+        int(OperationKind.PUT),
+        int(OperationKind.DELETE_RANGE),
+        int(OperationKind.TXN),
+        int(OperationKind.LEASE_GRANT),
+        int(OperationKind.LEASE_REVOKE),
+    }
+)
+"""The requests that can have an ID."""
 
 
 class BatchId(NamedTuple):

@@ -11,6 +11,7 @@ from typing import Final
 from kvstore.apply.command import OperationKind, decode_as_user
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.mapped_txn import without_map
+from kvstore.apply.receipts import RECORDS_PER_RECEIPT
 from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
 from kvstore.base.ids import LeaseId
@@ -22,6 +23,7 @@ from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, scan_heads
 from kvstore.mvcc.long_values import whole_head
 from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.request_id import id_of
 
 SMALL_REQUEST_BYTES: Final = 16 * KIB
 """Pending requests up to this size are not tracked, so any value is assumed to be this long."""
@@ -100,6 +102,8 @@ class Demand:
     def _add(self, kind: int, payload: bytes) -> None:
         if kind == OperationKind.AS_USER:
             _, kind, payload = decode_as_user(payload)
+        if id_of(payload):
+            self.changes += RECORDS_PER_RECEIPT
         if kind in (OperationKind.PUT, OperationKind.SIMPLE_PUT):
             self._add_put(rpc_pb2.PutRequest.FromString(payload))
         elif kind == OperationKind.DELETE_RANGE:

@@ -35,7 +35,7 @@ class Operations:
     deferred (see `deferred`), so they do not delay the transaction.
     """
 
-    __slots__ = ("is_awaited", "lessor", "meter", "spare_read_bytes", "txn", "writer")
+    __slots__ = ("is_awaited", "lessor", "meter", "spare_read_bytes", "trace", "txn", "writer")
 
     def __init__(self, txn: WriteTxn, writer: KeyspaceWriter, lessor: Lessor) -> None:
         self.txn = txn
@@ -48,6 +48,8 @@ class Operations:
         If not, nothing is read for the response; effects and errors are the same.
         """
         self.spare_read_bytes = READ_BYTES_MAX
+        self.trace: list[int] = []
+        """The branches and the counts of deleted keys so far, for `receipts`."""
 
     # --- whole requests: check, then write
 
@@ -124,6 +126,7 @@ class Operations:
             deleted += count
             if self.meter.is_full(1 if keys.is_single else SLICE):
                 yield
+        self.trace.append(deleted)
         return varint_field(2, deleted), previous if deleted else b""
 
     def delete(self, keys: KeyRange) -> Iterator[int]:

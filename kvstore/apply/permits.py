@@ -47,6 +47,7 @@ _CHECKED_BEFORE = frozenset(
         OperationKind.CLUSTER_VERSION,
         OperationKind.REVISION_TIMES,
         OperationKind.LEASE_EXPIRE,
+        OperationKind.REQUEST_EPOCH,
         OperationKind.LEASE_CHECKPOINT,
         OperationKind.AUTH_ASSIGN_TOKEN,
     }

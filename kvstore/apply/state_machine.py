@@ -16,6 +16,7 @@ from kvstore.apply.alarms import CORRUPT, NOSPACE, Alarms
 from kvstore.apply.attribution import Attribution
 from kvstore.apply.auth_operations import AuthOperations
 from kvstore.apply.command import (
+    IDENTIFIED_KINDS,
     VERSION,
     Batch,
     BatchId,
@@ -24,6 +25,7 @@ from kvstore.apply.command import (
     decode_entry,
 )
 from kvstore.apply.deep_txn import decode_txn
+from kvstore.apply.duplicates import first_outcome
 from kvstore.apply.fast.operations import FastOperations
 from kvstore.apply.fast.runs import RUN_LENGTH_MAX, Run, split_runs
 from kvstore.apply.fast.short import ShortEntry
@@ -31,6 +33,7 @@ from kvstore.apply.mapped_txn import without_map
 from kvstore.apply.notices import NOTICED_KINDS, Notice, notice_of
 from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
+from kvstore.apply.receipts import CHANGED, UNCHANGED, Receipts
 from kvstore.apply.reply import Outcome, Reply
 from kvstore.apply.term_marks import Mark, TermMarks, load_marks, store_marks
 from kvstore.apply.txn import apply_txn
@@ -38,7 +41,13 @@ from kvstore.auth import ANONYMOUS, AuthStore, Identity
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import VERSIONED_FORMAT, Tree
 from kvstore.base import fast_paths
-from kvstore.base.cluster_version import AUTHORS, HISTORIES, LEASE_CHECKPOINTS, VALUES_ONCE
+from kvstore.base.cluster_version import (
+    AUTHORS,
+    HISTORIES,
+    LEASE_CHECKPOINTS,
+    REQUEST_IDS,
+    VALUES_ONCE,
+)
 from kvstore.base.errors import Corrupt, LeaseNotFound, RequestRefused, SpaceExceeded
 from kvstore.base.ids import LeaseId, LogIndex, MemberId, Term
 from kvstore.lease import Lessor
@@ -47,6 +56,7 @@ from kvstore.mvcc import Changes, Counts, Store
 from kvstore.mvcc.authors import AuthorLog
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import varint_field
+from kvstore.wire.request_id import ID_BYTES, id_of
 
 _MEMBER_ID: Final = Struct("<Q")
 _AS_USER: Final = int(OperationKind.AS_USER)
@@ -79,6 +89,7 @@ class StateMachine:
             """As of the last committed transaction."""
             self.lessor = Lessor.load(stored)
             self.alarms = Alarms(stored)
+            self.receipts = Receipts(stored)
             self.auth = AuthStore.load(stored)
             self.applied = meta.applied(stored)
             self.term_marks = load_marks(stored)
@@ -132,7 +143,7 @@ class ApplyTxn:
         self._writer = machine.store.begin(self._txn)
         self._operations = Operations(self._txn, self._writer, machine.lessor)
         self._fast = (
-            FastOperations(self._operations, machine.alarms, machine.auth)
+            FastOperations(self._operations, machine.alarms, machine.auth, machine.receipts)
             if machine.has_fast_paths
             else None
         )
@@ -192,6 +203,7 @@ class ApplyTxn:
         meta.set_membership(self._txn, encoded)
         if members == 1:  # the only trace of --force-new-cluster, which may lose committed entries
             self._machine.lessor.void_marks(self._txn, self._applied.index)
+            self._machine.receipts.end_epoch(self._txn)
         for member in removed:
             if self._machine.attributes.pop(member, None) is not None:
                 self._txn.delete(Tree.MEMBERS, _MEMBER_ID.pack(member))
@@ -259,6 +271,38 @@ class ApplyTxn:
     def _apply_operation(
         self, user: Identity, kind: int, payload: bytes
     ) -> Generator[None, None, Outcome]:
+        if kind in IDENTIFIED_KINDS and self._cluster_version >= REQUEST_IDS and id_of(payload):
+            return self._apply_once(user, kind, payload)
+        return self._execute(user, kind, payload)
+
+    def _apply_once(
+        self, user: Identity, kind: int, payload: bytes
+    ) -> Generator[None, None, Outcome]:
+        """Apply a request with an ID, or return the outcome that it has had before."""
+        machine, on, request = self._machine, self._operations, payload[ID_BYTES:]
+        try:
+            receipt = machine.receipts.find(self._txn, user.name, payload)
+            if receipt is not None and machine.auth.is_enabled:  # the response is read anew
+                yield from self._check_permissions(user, kind, request)
+        except RequestRefused as refusal:
+            return refusal
+        if receipt is not None:
+            return (yield from first_outcome(receipt, kind, request, on))
+        before, on.trace = self.revision, []
+        outcome = yield from self._execute(user, kind, request)
+        if isinstance(outcome, RequestRefused):
+            machine.receipts.add_refusal(self._txn, payload, outcome)
+        else:
+            status = UNCHANGED if self.revision == before else CHANGED
+            machine.receipts.add(self._txn, payload, status, self.revision, on.trace)
+        return outcome
+
+    def _check_permissions(self, user: Identity, kind: int, payload: bytes) -> Iterator[None]:
+        for _ in check_operation(user, kind, payload, self._machine, self._txn):
+            if self._operations.meter.is_full():
+                yield
+
+    def _execute(self, user: Identity, kind: int, payload: bytes) -> Generator[None, None, Outcome]:
         alarms, meter = self._machine.alarms, self._operations.meter
         if meter.is_full():
             yield
@@ -267,9 +311,7 @@ class ApplyTxn:
             if alarms.any_raised:
                 _check_alarms(kind, payload, alarms)
             if self._machine.auth.is_enabled:
-                for _ in check_operation(user, kind, payload, self._machine, self._txn):
-                    if meter.is_full():
-                        yield
+                yield from self._check_permissions(user, kind, payload)
             if self._short is None:
                 self._short = self._short_methods()
             apply = self._short.get(kind)
@@ -294,6 +336,7 @@ class ApplyTxn:
             OperationKind.PUT: self._operations.put,
             OperationKind.COMPACT: self._operations.compact,
             OperationKind.LEASE_GRANT: self._grant,
+            OperationKind.REQUEST_EPOCH: self._begin_epoch,
             OperationKind.LEASE_CHECKPOINT: self._checkpoint_leases,
             OperationKind.ALARM: self._apply_alarm,
             OperationKind.MEMBER_ATTRIBUTES: self._publish,
@@ -339,6 +382,10 @@ class ApplyTxn:
     def _checkpoint_leases(self, payload: bytes) -> Reply:
         checkpoint = decode_checkpoint(payload)
         self._machine.lessor.apply_checkpoint(self._txn, checkpoint, self._applied.index + 1)
+        return Reply(self._writer.revision, b"")
+
+    def _begin_epoch(self, payload: bytes) -> Reply:
+        self._machine.receipts.begin_epoch(self._txn, payload)
         return Reply(self._writer.revision, b"")
 
     def _revoke(self, payload: bytes) -> Generator[None, None, Reply]:

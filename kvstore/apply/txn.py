@@ -269,6 +269,7 @@ def _check_revision(revision: int, keyspace: _Keyspace) -> None:
 
 def _execute(branch: _Branch, on: Operations, response: _Response) -> Sliced[None]:
     """Run the operations in order."""
+    on.trace.append(int(branch.succeeded))
     nested = iter(branch.nested)
     response.add(varint_field(2, int(branch.succeeded)))
     for operation in branch.operations:

@@ -430,6 +430,13 @@ class MemberNotVoter(RequestRefused):
     message = "kvstore: can only demote a voting member"
 
 
+class UnknownRequestId(RequestRefused):
+    """This copy of a write was not applied. An earlier one may have been."""
+
+    code = Code.FAILED_PRECONDITION
+    message = "kvstore: the request ID is too old, from before a restore, or not this user's"
+
+
 class ClusterVersionTooLow(RequestRefused):
     code = Code.FAILED_PRECONDITION
     message = (
@@ -520,6 +527,11 @@ class ApplyTooSlow(Unavailable):
 
 
 # --- OutcomeUnknown -------------------------------------------------------------------------------
+
+
+class ResultUnavailable(OutcomeUnknown):
+    code = Code.ABORTED
+    message = "kvstore: the write was applied, but its result is no longer available"
 
 
 class ProposalTimedOut(OutcomeUnknown):

@@ -3,15 +3,22 @@
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock
-from kvstore.base.errors import Code
-from kvstore.client import calls
+from kvstore.base.errors import (
+    AuthenticationFailed,
+    Code,
+    RequestRefused,
+    RpcError,
+    UnknownRequestId,
+)
+from kvstore.client import calls, request_ids
 from kvstore.client.async_runtime import AsyncMutex
-from kvstore.client.calls import Call
+from kvstore.client.calls import Call, Effect
 from kvstore.client.compatibility import log_warning
 from kvstore.client.endpoints import (
     Attempts,
@@ -29,9 +36,15 @@ from kvstore.client.errors import (
     authentication_is_off,
     could_not_connect,
 )
+from kvstore.wire.request_id import ALIASES
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
+
+_TICKETS_PER_WRITE = 2
+_TICKET_WAIT_S = 0.5
+"""How long a write waits for another one's request for a ticket, before it sends its own."""
+_OUTAGES = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 
 
 class AsyncBaseConnection(ConnectionState, ABC):
@@ -48,6 +61,8 @@ class AsyncBaseConnection(ConnectionState, ABC):
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
         self._login_lock = AsyncMutex()
+        self._ticket_lock = AsyncMutex()
+        self._request_ids = request_ids.RequestIds()
 
     @abstractmethod
     async def send(
@@ -75,8 +90,44 @@ class AsyncBaseConnection(ConnectionState, ABC):
         """
         if timeout_s <= 0:
             raise Failed(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
+        began = self.clock.monotonic()
+        takes_id = call.effect is Effect.ONCE and call.method in ALIASES and not call.endpoint
+        for _ in range(_TICKETS_PER_WRITE if takes_id and request_ids.are_used() else 0):
+            ids = self._request_ids
+            if ids.renew_at <= began:
+                await self._renew_ticket(began, timeout_s)
+            if not (ticket := ids.ticket):
+                break
+            request_id = ids.take(ticket)
+            try:
+                return await self._retry(calls.with_id(call, request_id), began, timeout_s)
+            except RequestRefused as refusal:
+                # No copy has been applied, or this would be an unknown outcome.
+                if not isinstance(refusal, UnknownRequestId) and refusal.code != Code.UNIMPLEMENTED:
+                    raise
+                ids.refused(ticket)
+            finally:
+                ids.release(request_id)
+        return await self._retry(call, began, timeout_s)
+
+    async def _renew_ticket(self, began: float, timeout_s: float) -> None:
+        ids, lock, now = self._request_ids, self._ticket_lock, self.clock.monotonic
+        has_lock = await lock.acquire(min(_TICKET_WAIT_S, timeout_s / 2))
+        try:
+            if ids.renew_at <= began:
+                call, ids.issuer = calls.ticket(), None
+                ids.renewed(call.decode(await self._retry(call, began, timeout_s)), now())
+        except RpcError as error:
+            if error.code in _OUTAGES or isinstance(error, AuthenticationFailed):
+                raise
+            # From etcd, a proxy or a full disk. The write gets its own error, if there is one.
+            ids.renewed(b"", now(), is_supported=error.code != Code.UNIMPLEMENTED)
+        finally:
+            if has_lock:
+                lock.release()
+
+    async def _retry(self, call: Call[Reply, Result], began: float, timeout_s: float) -> Reply:
         now = self.clock.monotonic
-        began = now()
         attempts = Attempts(
             call.effect,
             self.rotation_for(call.endpoint),
@@ -96,6 +147,8 @@ class AsyncBaseConnection(ConnectionState, ABC):
             else:
                 self.has_connected = True
                 return reply
+            if call.request_id and attempts.may_be_applied:
+                call = replace(call, is_copy=True)
             await self.pause(pause_s)
 
     def warn_if_unreached(self, failure: str, *, waited_s: float, timeout_s: float) -> None:

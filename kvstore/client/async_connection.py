@@ -19,7 +19,9 @@ from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD, Call, Effect
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tls
 from kvstore.client.errors import DEADLINE_EXCEEDED, AttemptFailed, ClientClosed, error_of
 from kvstore.client.liveness import PROBE_METHOD, Health, health_of, probe_after_s
+from kvstore.client.request_ids import RequestIds
 from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.request_id import TICKET_METHOD
 
 SNAPSHOT_METHOD = "/etcdserverpb.Maintenance/Snapshot"
 CHECK_INTERVAL_S = 0.1
@@ -90,8 +92,12 @@ class AsyncConnection(AsyncBaseConnection):
             if len(self.rotation.endpoints) > 1 and not call.endpoint:
                 wait_s = min(wait_s, probe_after_s(self.timing))
             if await stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
-                return call.reply_type.FromString(stream.call.reply())
-            reply = await self._overdue(call, {endpoint: stream}, deadline, metadata)
+                reply = stream.call.reply()
+                if call.method == TICKET_METHOD:
+                    self._request_ids.issuer = endpoint
+            else:
+                call = replace(call, is_copy=True)
+                reply = await self._overdue(call, {endpoint: stream}, deadline, metadata)
             return call.reply_type.FromString(reply)
         finally:
             stream.cancel()
@@ -100,10 +106,13 @@ class AsyncConnection(AsyncBaseConnection):
         self, call: Call[Reply, Result], endpoint: Endpoint, timeout_s: float, metadata: Metadata
     ) -> AsyncStream:
         channel = self.channel(endpoint)
-        stream = await channel.stream(call.method, timeout_s=timeout_s, metadata=metadata)
+        path = call.method
+        if call.request_id:
+            path = self._request_ids.path(path, endpoint, is_copy=call.is_copy)
+        stream = await channel.stream(path, timeout_s=timeout_s, metadata=metadata)
         stream.call.is_unary = not (call.is_stream or call.is_in_parts)
         stream.call.is_in_parts = call.is_in_parts
-        stream.send(call.request.SerializeToString(), is_last=not call.is_stream)
+        stream.send(call.request_id + call.request.SerializeToString(), is_last=not call.is_stream)
         return stream
 
     async def _overdue(
@@ -267,14 +276,17 @@ class AsyncConnection(AsyncBaseConnection):
         """Allow calls again after `close`."""
         if self.is_closed:
             self._closed, self._login_lock = AsyncSignal(), AsyncMutex()
+            self._ticket_lock = AsyncMutex()
 
     def restart_in_child(self) -> None:
         """After a fork, leave the sockets and locks to the parent, and connect anew when needed."""
         for channel in self._channels.values():
             channel.abandon()
         self._channels, self._probes, self._follower = {}, {}, {}
+        self._request_ids = RequestIds()
         if not self.is_closed:
             self._closed, self._login_lock = AsyncSignal(), AsyncMutex()
+            self._ticket_lock = AsyncMutex()
 
 
 _CONNECTIONS: weakref.WeakSet[AsyncConnection] = weakref.WeakSet()

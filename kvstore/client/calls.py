@@ -17,7 +17,8 @@ from google.protobuf.message import Message
 from kvstore.client import decoding, operations, values
 from kvstore.client.keys import Keys, Text
 from kvstore.client.namespacing import add_prefix
-from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.pb import request_ids_pb2, rpc_pb2
+from kvstore.wire.request_id import TICKET_METHOD
 
 Reply = TypeVar("Reply", bound=Message)
 Result_co = TypeVar("Result_co", covariant=True)
@@ -33,6 +34,7 @@ _NEED_LEADER = (
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/etcdserverpb.Lease/LeaseTimeToLive",
     "/etcdserverpb.Cluster/",
+    TICKET_METHOD,
 )
 
 
@@ -45,6 +47,8 @@ class Effect(Enum):
     """A non-idempotent write: never retried once sent, because it may have been applied."""
     IDEMPOTENT = 3
     """A write that is retried like a read. If it never gets a response, its outcome is unknown."""
+    DEDUPLICATED = 4
+    """A write with a request ID. It is retried like a read, and the cluster applies it once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,10 @@ class Call(Generic[Reply, Result_co]):
     """Send the call to this endpoint only, instead of failing over between the client's."""
     metadata: tuple[tuple[str, str], ...] = ()
     """Additional gRPC metadata."""
+    request_id: bytes = b""
+    """Set by the connection, with `Effect.DEDUPLICATED`."""
+    is_copy: bool = False
+    """Whether the write with this ID may have been sent before."""
 
     @property
     def needs_leader(self) -> bool:
@@ -95,6 +103,24 @@ def prefixed(call: Call[Reply, Result_co], prefix: bytes) -> Call[Reply, Result_
 def idempotent(call: Call[Reply, Result_co]) -> Call[Reply, Result_co]:
     """Return `call` marked as safe to send again, even if it has been applied."""
     return replace(call, effect=Effect.IDEMPOTENT) if call.effect is Effect.ONCE else call
+
+
+def with_id(call: Call[Reply, Result_co], request_id: bytes) -> Call[Reply, Result_co]:
+    """Return a unary write with a request ID. `replace` would take twice as long."""
+    return Call(
+        call.method,
+        call.request,
+        call.reply_type,
+        call.decode,
+        Effect.DEDUPLICATED,
+        metadata=call.metadata,
+        request_id=request_id,
+    )
+
+
+def ticket() -> Call[request_ids_pb2.TicketResponse, bytes]:
+    request = request_ids_pb2.TicketRequest()
+    return Call(TICKET_METHOD, request, request_ids_pb2.TicketResponse, lambda reply: reply.ticket)
 
 
 def get(

@@ -3,7 +3,7 @@
 All calls of a client share a `Rotation`, which sticks to one endpoint until it fails. `Attempts`
 holds the retry state of one call. The retry policy is a stricter version of that of etcd's Go
 client: a write is retried only if it was never sent, was rejected before execution (a stale token,
-no leader), or is declared idempotent.
+no leader), has a request ID, or is declared idempotent.
 """
 
 import contextlib
@@ -46,6 +46,14 @@ _ABSTRACT = "unix-abstract:"
 _WILDCARD_HOSTS = frozenset(("0.0.0.0", "::"))  # noqa: S104  # never dialed
 _INTERRUPTIONS = frozenset(("raft proposal dropped", "context deadline exceeded"))
 """What etcd reports with the code UNKNOWN if its leader changes or does not respond."""
+_STORED_REFUSALS = (
+    errors.LeaseNotFound,
+    errors.LeaseExists,
+    errors.KeyNotFound,
+    errors.Compacted,
+    errors.FutureRevision,
+)
+"""The refusals that hold for every copy of a write with a request ID."""
 PAUSE_S_MIN = 0.025
 _ELECTION_PAUSE_S_MAX = 0.1
 """Members without a leader are retried this often, so that a call ends soon after an election."""
@@ -355,6 +363,8 @@ class Attempts:
         self.endpoint = self._rotation.current
         self._failures += 1
         self._failure = text
+        if self._effect is Effect.DEDUPLICATED:  # the next member may have lost the new token too
+            self._token_was_renewed = False
         rounds = self._failures // len(self._rotation.endpoints)
         pause_s = min(_pause_s(rounds), _ELECTION_PAUSE_S_MAX if is_leaderless else PAUSE_S_MAX)
         deadline = self._began + timeout_s if rounds and timeout_s is not None else self._deadline
@@ -378,7 +388,13 @@ class Attempts:
         error = error_of(code, text, is_write=is_unknown)
         if is_unknown and isinstance(error, errors.Unavailable | errors.TooManyRequests):
             error = WriteOutcomeUnknown(code, text)
+        elif self._has_copy and not isinstance(error, _STORED_REFUSALS):
+            error = WriteOutcomeUnknown(code, text)  # a refusal concerns only the last copy
         return self._results.explained(error)
+
+    @property
+    def _has_copy(self) -> bool:
+        return self._effect is Effect.DEDUPLICATED and self.may_be_applied
 
     def _may_retry(self, error: errors.RpcError, code: Code, text: str) -> bool:
         if was_never_sent(code, text):
@@ -388,7 +404,7 @@ class Attempts:
             return len(self._rotation.endpoints) > 1
         if isinstance(error, errors.TooManyRequests):
             # Such writes release locks and settle outcomes, which must not fail in a burst.
-            return self._effect is Effect.IDEMPOTENT
+            return self._effect is Effect.IDEMPOTENT or self._has_copy
         is_transient = code is Code.UNAVAILABLE or text in _INTERRUPTIONS
         is_repeatable = self._effect is not Effect.ONCE or self.is_logging_in
         return is_repeatable and is_transient and isinstance(error, errors.Unavailable)

@@ -12,7 +12,14 @@ from typing import Final
 from kvstore.apply.command import OperationKind, as_user
 from kvstore.apply.permits import Permits
 from kvstore.auth import ANONYMOUS, Access, AuthStore, Identity
-from kvstore.base.errors import InvalidAuthToken, RequestTooLarge, RpcError, UserNameEmpty
+from kvstore.base.cluster_version import REQUEST_IDS
+from kvstore.base.errors import (
+    InvalidAuthToken,
+    RequestTooLarge,
+    RpcError,
+    UnknownRequestId,
+    UserNameEmpty,
+)
 from kvstore.base.fair_queue import Requester
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
@@ -23,6 +30,7 @@ from kvstore.rpc.clients import Caller, Clients, token_of
 from kvstore.rpc.refusal_log import RefusalLog
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.request_id import id_of
 
 PROPOSAL_OVERHEAD_BYTES: Final = 18
 """The bytes that etcd's log entry adds to a request: its id, a tag and a length."""
@@ -143,9 +151,15 @@ class AccessControl:
 
     # --- proposals
 
+    @property
+    def takes_request_ids(self) -> bool:
+        """Whether apply will honor a request ID. At a lower cluster version it would ignore it."""
+        return self._keyspace.machine.cluster_version >= REQUEST_IDS
+
     def check_size(self, caller: Caller, payload: bytes) -> None:
         """Reject an oversized proposal; an invalid token takes precedence over that error."""
-        if len(payload) + PROPOSAL_OVERHEAD_BYTES > self._member.config.limits.request_bytes_max:
+        size = len(payload) - len(id_of(payload))
+        if size + PROPOSAL_OVERHEAD_BYTES > self._member.config.limits.request_bytes_max:
             if self.is_on:
                 self.identity(caller)
             raise RequestTooLarge
@@ -155,8 +169,12 @@ class AccessControl:
 
         Raises:
             InvalidAuthToken: the token is invalid or expired.
+            UnknownRequestId: the request has an ID, which the cluster version does not allow.
         """
-        if self.is_on:
+        is_on = self.is_on  # first, because it applies deferred entries
+        if id_of(payload) and not self.takes_request_ids:
+            raise UnknownRequestId
+        if is_on:
             identity = self.identity(caller)
             if identity is not ANONYMOUS:
                 self._member.propose(OperationKind.AS_USER, as_user(identity, kind, payload), done)

@@ -36,6 +36,7 @@ from kvstore.rpc.services.range_stream import RangeStreamService
 from kvstore.rpc.services.rate_limits import RateLimitsService
 from kvstore.rpc.services.recipes import Recipes
 from kvstore.rpc.services.reflection import ReflectionService
+from kvstore.rpc.services.request_ids import RequestIdsService
 from kvstore.rpc.services.revisions import RevisionsService
 from kvstore.rpc.services.snapshot import SnapshotService
 from kvstore.rpc.services.usage import UsageService
@@ -112,6 +113,7 @@ class Services:
             ).methods(),
             **RangeStreamService(member, headers, pipeline, access, kv.queue).methods(),
             **RateLimitsService(member, node.versions, headers, pipeline, access).methods(),
+            **RequestIdsService(member, pipeline, access, entropy).methods(),
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
             **AuthorsService(member, headers, pipeline, access, kv.queue).methods(),
             **SnapshotService(member, pipeline).methods(),

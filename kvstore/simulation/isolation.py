@@ -23,7 +23,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
-from kvstore.client import sync_connection
+from kvstore.client import request_ids, sync_connection
 from kvstore.client.sync_channel import open_channel
 from kvstore.simulation.fakes import (
     aiohttp_client,
@@ -114,6 +114,8 @@ def _patches() -> list[Patch]:
         (BaseProcess, "start", refusing(BaseProcess.start, _REFUSED_EVENTS["os.fork"])),
         (random.Random, "seed", _seed),
         (sync_connection, "open_channel", _open_channel),
+        # The code under test may be deployed on etcd, where a lost response is an unknown outcome.
+        (request_ids, "are_used", lambda: here.loop is None),
     ]
 
 

@@ -1,11 +1,14 @@
 """A connection of the asyncio client that shows every stream to a tap."""
 
+from dataclasses import replace
 from typing import cast
 
 from kvstore.client.async_channel import AsyncChannel, AsyncStream
-from kvstore.client.async_connection import AsyncConnection
+from kvstore.client.async_connection import AsyncConnection, Reply, Result
+from kvstore.client.calls import Call
 from kvstore.client.endpoints import Endpoint, Metadata
 from kvstore.testing.taps import RequestTap, Taps, WatchTap
+from kvstore.wire.request_id import id_of
 
 
 class AsyncTappedConnection(AsyncConnection):
@@ -28,6 +31,20 @@ class AsyncTappedConnection(AsyncConnection):
     def replacement(self) -> AsyncConnection:
         """Return a view of the original's replacement."""
         return AsyncTappedConnection(super().replacement(), self._taps)
+
+    async def _retry(self, call: Call[Reply, Result], began: float, timeout_s: float) -> Reply:
+        """Record all copies of a write with a request ID as one operation, which they must be."""
+        tap = self._taps.tap(call.method, (), "") if call.request_id else None
+        if not isinstance(tap, RequestTap):
+            return await super()._retry(call, began, timeout_s)
+        request = call.request.FromString(tap.sending(call.request.SerializeToString()))
+        try:
+            reply = await super()._retry(replace(call, request=request), began, timeout_s)
+        except BaseException as error:
+            tap.raised(error)
+            raise
+        tap.returned(reply)
+        return reply
 
 
 class _Channel:
@@ -56,7 +73,9 @@ class _Stream:
         return getattr(self._stream, name)
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
-        self._stream.send(self._tap.sending(message), is_last=is_last)
+        if not id_of(message):  # otherwise the connection records it
+            message = self._tap.sending(message)
+        self._stream.send(message, is_last=is_last)
 
     async def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
         is_ready = await self._stream.wait(for_end=for_end, timeout_s=timeout_s)

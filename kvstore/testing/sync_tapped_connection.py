@@ -1,12 +1,15 @@
 # Generated from async_tapped_connection.py by tools/generate_sync_client.py; do not edit.
 """A connection of the blocking client that shows every stream to a tap."""
 
+from dataclasses import replace
 from typing import cast
 
+from kvstore.client.calls import Call
 from kvstore.client.endpoints import Endpoint, Metadata
 from kvstore.client.sync_channel import Channel, Stream
-from kvstore.client.sync_connection import Connection
+from kvstore.client.sync_connection import Connection, Reply, Result
 from kvstore.testing.taps import RequestTap, Taps, WatchTap
+from kvstore.wire.request_id import id_of
 
 
 class TappedConnection(Connection):
@@ -29,6 +32,20 @@ class TappedConnection(Connection):
     def replacement(self) -> Connection:
         """Return a view of the original's replacement."""
         return TappedConnection(super().replacement(), self._taps)
+
+    def _retry(self, call: Call[Reply, Result], began: float, timeout_s: float) -> Reply:
+        """Record all copies of a write with a request ID as one operation, which they must be."""
+        tap = self._taps.tap(call.method, (), "") if call.request_id else None
+        if not isinstance(tap, RequestTap):
+            return super()._retry(call, began, timeout_s)
+        request = call.request.FromString(tap.sending(call.request.SerializeToString()))
+        try:
+            reply = super()._retry(replace(call, request=request), began, timeout_s)
+        except BaseException as error:
+            tap.raised(error)
+            raise
+        tap.returned(reply)
+        return reply
 
 
 class _Channel:
@@ -57,7 +74,9 @@ class _Stream:
         return getattr(self._stream, name)
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
-        self._stream.send(self._tap.sending(message), is_last=is_last)
+        if not id_of(message):  # otherwise the connection records it
+            message = self._tap.sending(message)
+        self._stream.send(message, is_last=is_last)
 
     def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
         is_ready = self._stream.wait(for_end=for_end, timeout_s=timeout_s)

@@ -2,6 +2,7 @@
 
 Every retry and every hedged copy of a request has its own stream, and thus is its own operation. So
 an idempotent write that was applied twice is explained, and so is a recipe's background traffic.
+Only the copies of a write with a request ID are one operation, which the connection records.
 """
 
 import itertools

@@ -29,6 +29,7 @@ SERVICES = {path.split("/")[1] for path in METHODS} | {
     "kvstorepb.ClusterVersion",
     "kvstorepb.RateLimits",
     "kvstorepb.ReadReplicas",
+    "kvstorepb.RequestIds",
     "kvstorepb.Revisions",
     "kvstorepb.Usage",
 }

@@ -12,17 +12,19 @@ from kvstore.apply.command import OperationKind
 from kvstore.apply.fast.replies import PlanReplies
 from kvstore.apply.fast.runs import Run
 from kvstore.apply.operations import Operations
+from kvstore.apply.receipts import CHANGED, UNCHANGED, Receipts
 from kvstore.apply.reply import Outcome, PutReplies
 from kvstore.apply.requests import split_simple_puts
 from kvstore.auth import AuthStore, Identity
 from kvstore.auth.permissions import UserPermissions
 from kvstore.backend.backend import SLICE, Reader
-from kvstore.base.errors import RequestRefused
+from kvstore.base.errors import LeaseNotFound, RequestRefused
 from kvstore.base.ids import LeaseId
 from kvstore.lease.lease_keys import sampled_keys
 from kvstore.mvcc.fast.batch import WriteBatch
-from kvstore.mvcc.fast.plan import READ, Plan, PlanResult, execute
+from kvstore.mvcc.fast.plan import DELETE, READ, Plan, PlanResult, execute
 from kvstore.mvcc.layout import SLICE_BYTES
+from kvstore.wire.request_id import id_of
 
 _LEASE_SAMPLES_MAX: Final = 8
 """A lease whose check takes more lookups is left to the slow path, which can yield."""
@@ -34,9 +36,10 @@ SlowPath = Callable[[Identity, int, bytes], Generator[None, None, Outcome]]
 class FastOperations:
     """The batch write path of one apply transaction."""
 
-    __slots__ = ("_alarms", "_auth", "_on")
+    __slots__ = ("_alarms", "_auth", "_on", "_receipts")
 
-    def __init__(self, on: Operations, alarms: Alarms, auth: AuthStore) -> None:
+    def __init__(self, on: Operations, alarms: Alarms, auth: AuthStore, receipts: Receipts) -> None:
+        self._receipts = receipts
         self._on = on
         self._alarms = alarms
         self._auth = auth
@@ -49,18 +52,22 @@ class FastOperations:
             can_batch = not self._alarms.any_raised
         except RequestRefused:
             granted, can_batch = None, False
+        if run.has_ids and not self._receipts.are_new(run.user.name, run.payloads):
+            can_batch = False
         if can_batch and run.are_simple_puts:
             puts = split_simple_puts(run.requests)
             if granted is None or all(granted.writable.holds(key) for key, _ in puts):
-                return self._put_each(puts)
+                return self._put_each(run, puts)
         outcomes: list[Outcome] = []
         while len(outcomes) < len(run.requests):
             start = len(outcomes)
             results = self._execute(run.plans[start:], granted) if can_batch else []
             if not results:
-                outcome = yield from slow_path(run.user, run.kind, run.requests[start])
+                outcome = yield from slow_path(run.user, run.kind, run.payloads[start])
                 outcomes.append(outcome)
                 continue
+            if run.has_ids:
+                self._add_receipts(run, start, results)
             replies = PlanReplies(results, are_txns=run.kind == OperationKind.TXN)
             if len(results) == len(run.requests):
                 return replies
@@ -69,14 +76,33 @@ class FastOperations:
                 yield
         return outcomes
 
-    def _put_each(self, puts: list[tuple[bytes, bytes]]) -> PutReplies:
+    def _put_each(self, run: Run, puts: list[tuple[bytes, bytes]]) -> PutReplies:
         batch = self._on.writer.begin_batch()
         first = batch.revision + 1
         for key, value in puts:
             batch.put(key, value, 0)
             batch.end_request()
         self._store(batch)
+        if run.has_ids:
+            for index, payload in enumerate(run.payloads):
+                if id_of(payload):
+                    self._receipts.add(self._on.txn, payload, CHANGED, first + index, ())
         return PutReplies(range(first, batch.revision + 1))
+
+    def _add_receipts(self, run: Run, start: int, results: list[PlanResult]) -> None:
+        for index, result in enumerate(results):
+            payload = run.payloads[start + index]
+            if not id_of(payload):
+                continue
+            if result.is_refused:
+                self._receipts.add_refusal(self._on.txn, payload, LeaseNotFound())
+                continue
+            trace = [int(result.succeeded)] if run.kind == OperationKind.TXN else []
+            for number, step in enumerate(result.steps):
+                if step.action == DELETE:
+                    trace.append(int(result.found[number] is not None))
+            status = CHANGED if result.writes else UNCHANGED
+            self._receipts.add(self._on.txn, payload, status, result.revision, trace)
 
     def _execute(
         self, plans: list[Plan | None], granted: UserPermissions | None

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from typing import Final
 
-from kvstore.apply.command import Batch, OperationKind, decode_as_user
+from kvstore.apply.command import IDENTIFIED_KINDS, Batch, OperationKind, decode_as_user
 from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.requests import are_simple_puts
 from kvstore.auth import ANONYMOUS, Identity
 from kvstore.mvcc.fast.plan import Plan
+from kvstore.wire.request_id import without_ids
 
 RUN_LENGTH_MAX: Final = 64
 """Apply may yield between runs; a run of this length takes well under a millisecond."""
@@ -16,12 +17,14 @@ RUN_LENGTH_MAX: Final = 64
 class Run:
     """Consecutive requests of one kind from one user, decoded for the batch write path."""
 
-    __slots__ = ("are_simple_puts", "kind", "plans", "requests", "user")
+    __slots__ = ("are_simple_puts", "has_ids", "kind", "payloads", "plans", "requests", "user")
 
-    def __init__(self, user: Identity, kind: int, requests: list[bytes]) -> None:
+    def __init__(self, user: Identity, kind: int, payloads: list[bytes]) -> None:
         self.user = user
         self.kind = kind
-        self.requests = requests
+        self.payloads = payloads
+        self.requests = requests = without_ids(payloads) if kind in IDENTIFIED_KINDS else payloads
+        self.has_ids = requests is not payloads
         self.are_simple_puts = kind == OperationKind.SIMPLE_PUT or (
             kind == OperationKind.PUT and are_simple_puts(requests)
         )

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from kvstore.apply.command import Batch, OperationKind, decode_entry
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.runs import Run, split_runs
+from kvstore.apply.receipts import RECORDS_PER_RECEIPT
 from kvstore.backend.backend import SLICE, Backend
 from kvstore.base.ids import LeaseId
 from kvstore.lease.checkpoints import records_written
@@ -56,6 +57,8 @@ def read_short(entry: bytes) -> ShortEntry | None:
         runs = list(split_runs(batch))
         batches.append((batch, runs))
         for run in runs:
+            if run.has_ids:
+                changes += RECORDS_PER_RECEIPT * len(run.requests)
             if run.are_simple_puts:
                 changes += len(run.requests)
                 continue

@@ -31,6 +31,7 @@ from kvstore.rpc.quota import Quota
 from kvstore.rpc.services.kv import KvService
 from kvstore.rpc.steps import run_step
 from kvstore.wire.protobuf import encode_varint
+from kvstore.wire.request_id import without_ids
 
 logger = logging.getLogger(__name__)
 
@@ -178,7 +179,12 @@ class FastKvService(KvService):
                 self._quota.check(PUT_COST_BYTES + len(raw))
                 self._gather(call, OperationKind.SIMPLE_PUT, raw, 1, adds_data=True)
                 return
-            plan = requests.checked_put_plan(raw)
+            bare = self._without_ids([raw])
+            if len(bare[0]) < len(raw) and are_simple_puts(bare):
+                self._quota.check(PUT_COST_BYTES + len(raw))
+                self._gather(call, OperationKind.PUT, raw, 1, adds_data=True)
+                return
+            plan = requests.checked_put_plan(bare[0])
             if plan is not None:
                 self._quota.check(requests.cost_of_plan(plan))
                 self._gather(call, OperationKind.PUT, raw, 1, adds_data=True)
@@ -187,14 +193,22 @@ class FastKvService(KvService):
 
     def _put_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle puts that arrived together; simple puts need no further validation."""
-        if not self._fits(max(map(len, raw))) or not are_simple_puts(raw):
+        kind, are_simple = OperationKind.SIMPLE_PUT, are_simple_puts(raw)
+        if not are_simple:
+            kind, are_simple = OperationKind.PUT, are_simple_puts(self._without_ids(raw))
+        if not self._fits(max(map(len, raw))) or not are_simple:
             _one_by_one(calls, raw, self._put)
             return
         self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)))
-        self._propose_now(calls, OperationKind.SIMPLE_PUT, raw, len(raw))
+        self._propose_now(calls, kind, raw, len(raw))
+
+    def _without_ids(self, raw: list[bytes]) -> list[bytes]:
+        """IDs that the cluster cannot honor stay, which leaves their refusal to the slow path."""
+        stripped = without_ids(raw)
+        return stripped if stripped is raw or self._access.takes_request_ids else raw
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
-        self._planned_txn(call, raw, self._plan_of(raw))
+        self._planned_txn(call, raw, self._plan_of(self._without_ids([raw])[0]))
 
     def _plan_of(self, raw: bytes) -> Plan | None:
         ops_max = self._limits.txn_ops_max
@@ -225,7 +239,7 @@ class FastKvService(KvService):
 
     def _txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle transactions that arrived together; a plan needs no further validation."""
-        plans = [self._plan_of(request) for request in raw]
+        plans = [self._plan_of(request) for request in self._without_ids(raw)]
         checked = requests.cost_of_txns(plans)
         if checked is None:
             for index, plan in enumerate(plans):

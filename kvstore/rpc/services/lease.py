@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from hashlib import sha256
 from typing import Final, NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
@@ -22,6 +23,7 @@ from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field, varint_field
+from kvstore.wire.request_id import id_of
 
 _ID_BITS = 63
 _RENEWALS_PENDING_MAX = 4096
@@ -54,12 +56,18 @@ class LeaseOperations(Protocol):
         ...
 
     def propose_grant(
-        self, lease_id: LeaseId, ttl_s: int, done: Callable[[int | RpcError], None]
+        self,
+        lease_id: LeaseId,
+        ttl_s: int,
+        request_id: bytes,
+        done: Callable[[int | RpcError], None],
     ) -> None:
         """Propose a grant with its final id and TTL. `done` receives the store revision."""
         ...
 
-    def propose_revoke(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
+    def propose_revoke(
+        self, lease_id: LeaseId, request_id: bytes, done: Callable[[int | RpcError], None]
+    ) -> None:
         """Propose a revocation. `done` receives the store revision or, e.g., LeaseNotFound."""
         ...
 
@@ -130,7 +138,8 @@ class LeaseService:
         operations.check_grant()
         if request.TTL > TTL_MAX_S:
             raise LeaseTtlTooLarge
-        lease_id = LeaseId(request.ID or self._entropy.bits(_ID_BITS) or 1)
+        request_id = id_of(raw)
+        lease_id = LeaseId(request.ID or self._new_lease_id(request_id) or 1)
         ttl_s = max(request.TTL, self._ttl_min_s)
 
         def done(outcome: int | RpcError) -> None:
@@ -139,7 +148,12 @@ class LeaseService:
             else:
                 call.reply(self._header(outcome) + _id_and_ttl(lease_id, ttl_s))
 
-        operations.propose_grant(lease_id, ttl_s, done)
+        operations.propose_grant(lease_id, ttl_s, request_id, done)
+
+    def _new_lease_id(self, request_id: bytes) -> int:
+        if request_id:  # every member must choose the same one for copies of the request
+            return int.from_bytes(sha256(request_id).digest()) % (1 << _ID_BITS)
+        return self._entropy.bits(_ID_BITS)
 
     def _revoke(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.LeaseRevokeRequest, raw)
@@ -150,7 +164,7 @@ class LeaseService:
             else:
                 call.reply(self._header(outcome))
 
-        self._operations_for(call).propose_revoke(LeaseId(request.ID), done)
+        self._operations_for(call).propose_revoke(LeaseId(request.ID), id_of(raw), done)
 
     def _keep_alive(self, call: StreamCall) -> StreamHandler:
         return _KeepAliveHandler(call, self._operations_for(call), self._header, self._register)

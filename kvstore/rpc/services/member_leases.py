@@ -51,13 +51,19 @@ class MemberLeases:
         self._access.require(self._caller, Need.IDENTITY)
 
     def propose_grant(
-        self, lease_id: LeaseId, ttl_s: int, done: Callable[[int | RpcError], None]
+        self,
+        lease_id: LeaseId,
+        ttl_s: int,
+        request_id: bytes,
+        done: Callable[[int | RpcError], None],
     ) -> None:
         """Propose a grant."""
         request = rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=ttl_s)
-        self._propose(OperationKind.LEASE_GRANT, request.SerializeToString(), done)
+        self._propose(OperationKind.LEASE_GRANT, request_id + request.SerializeToString(), done)
 
-    def propose_revoke(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
+    def propose_revoke(
+        self, lease_id: LeaseId, request_id: bytes, done: Callable[[int | RpcError], None]
+    ) -> None:
         """Propose a revocation; permissions on the keys are checked when it is applied."""
         try:
             self._access.require(self._caller, Need.IDENTITY)
@@ -65,7 +71,7 @@ class MemberLeases:
             done(refusal)
             return
         request = rpc_pb2.LeaseRevokeRequest(ID=lease_id)
-        self._propose(OperationKind.LEASE_REVOKE, request.SerializeToString(), done)
+        self._propose(OperationKind.LEASE_REVOKE, request_id + request.SerializeToString(), done)
 
     def renew(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
         """Renew a lease on the leader."""

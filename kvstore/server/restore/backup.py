@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from kvstore.apply import meta
 from kvstore.apply.backup_file import Progress, check_digest, chunks_of, digest_of
+from kvstore.apply.receipts import end_epoch
 from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHeader
 from kvstore.apply.stored_times import holds_times
 from kvstore.backend.backend import Backend, WriteTxn
@@ -389,6 +390,7 @@ def _adopt(txn: WriteTxn, plan: Plan) -> int:
             txn.delete(Tree.MEMBERS, key)
     set_standby(txn, is_standby=plan.is_standby)
     void_marks(txn, meta.applied(txn).index)
+    end_epoch(txn)
     revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
     if plan.revision_bump:
         revision += plan.revision_bump

@@ -22,6 +22,7 @@ from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
 from kvstore.wire.meters import Meter, Meters, start_of
+from kvstore.wire.request_id import ALIASED
 
 HELD_BYTES_MAX: Final = 64 << 20
 """Default limit on the bytes of incomplete messages that one connection may buffer."""
@@ -96,6 +97,8 @@ class Dispatcher:
         if not head.headers.get("content-type", "").startswith("application/grpc"):
             head.route = _NOT_GRPC
             return
+        # So every check, limit and metric of a method also covers its requests with an ID.
+        head.path = ALIASED.get(head.path, head.path)
         try:
             route = self._routes.find(head)
             path = UNKNOWN if isinstance(route, Refusal) else head.path

@@ -38,6 +38,7 @@ _FOR_ANY_USER = (
     "/etcdserverpb.Maintenance/Status",
     "/etcdserverpb.Lease/LeaseGrant",
     "/kvstorepb.ClusterVersion/Status",
+    "/kvstorepb.RequestIds/Ticket",
     "/kvstorepb.Revisions/Times",
 )
 _VALUES = {

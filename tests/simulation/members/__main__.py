@@ -12,6 +12,7 @@ PROBES = (
     "converged",
     "election",
     "operation ok",
+    "write resent",
     "lease renewed",
     "lease ended",
     "lease revoked",

@@ -10,8 +10,10 @@ from kvstore.base.ids import MemberId
 from kvstore.base.key_range import prefix_end
 from kvstore.simulation.machine import Machine
 from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.request_id import ALIASES
 from tests.simulation.members.calls import CallResult, Status, UnaryRequest, Wire
 from tests.simulation.members.records import Fate, Operation, Records, Request, Response
+from tests.simulation.members.resending import Resender
 from tests.simulation.outcome import is_ahead
 
 if TYPE_CHECKING:
@@ -44,6 +46,8 @@ class Recorder:
         self.sim = wire.sim
         self.records = records
         self.cluster = cluster
+        self._resenders = {name: Resender(name, self) for name in ("c0", "c2")}
+        """The clients whose writes have request IDs."""
 
     def send(  # noqa: PLR0913
         self,
@@ -59,6 +63,10 @@ class Recorder:
         machine = self.cluster.machines[member or self.cluster.any_member()]
         self.sim.log(client, "calls", machine.id, type(request).__name__)
         message = request.SerializeToString()
+        resender = self._resenders.get(client)
+        if resender is not None and path in ALIASES and resender.has_ticket(machine):
+            resender.send(machine, path, message, on_result)
+            return machine
         UnaryRequest(
             self.wire, machine, path, message, on_result, timeout_s=_TIMEOUT_S, token=token
         )

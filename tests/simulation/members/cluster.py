@@ -4,11 +4,13 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 
-from kvstore.apply import meta, stored_times
+from kvstore.apply import meta, receipts, stored_times
 from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex, MemberId
+from kvstore.base.key_range import prefix_end
+from kvstore.lease.checkpoints import load_clock
 from kvstore.mvcc import HashResult, ReadView, authors
 from kvstore.mvcc.revision import mains_of
 from kvstore.raft.consensus import Membership
@@ -506,7 +508,8 @@ class Cluster:
             hashed = _hash(view)
             txn = member.machine.backend.begin_read()
             trees: list[object] = [list(txn.scan(tree)) for tree in _EQUAL_TREES]
-            trees += (meta.cluster_version(txn), _times_and_authors(txn))
+            trees += (meta.cluster_version(txn), _times_and_authors(txn), load_clock(txn))
+            trees += txn.scan(Tree.META, receipts.PREFIX, prefix_end(receipts.PREFIX))
             txn.close()
             members = member.cluster.applied
             contents[machine.id] = (store.revision, store.compact_revision, hashed, trees, members)

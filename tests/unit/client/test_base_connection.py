@@ -139,4 +139,4 @@ def test_a_write_whose_login_times_out_has_had_no_effect() -> None:
 def test_a_write_is_sent_after_its_interrupted_login_is_retried() -> None:
     server = FailingLogins(Code.UNAVAILABLE)
     server.exchange(PUT, 60.0)
-    assert server.methods == ["Authenticate", "Authenticate", "Put"]
+    assert server.methods == ["Authenticate", "Authenticate", "Ticket", "Put"]

@@ -75,11 +75,11 @@ def test_a_server_that_falls_silent_fails_the_keepalive(use_grpcio: bool) -> Non
         with Client(
             f"127.0.0.1:{server.getsockname()[1]}", timing=timing, use_grpcio=use_grpcio
         ) as client:
-            put = pool.submit(client.put, "k", "v")
+            write = pool.submit(client.compact, 1)  # one that is never sent again
             with server.accept()[0] as accepted:
                 accepted.sendall(frames.settings_frame({}))
                 with pytest.raises(OutcomeUnknown, match=r"keepalive|ping timeout"):
-                    put.result()
+                    write.result()
         with pytest.raises(ClientClosed):
             client.until_closed().get("k")
 

@@ -46,11 +46,17 @@ class Member:
             raise self.refusal
 
     def propose_grant(
-        self, lease_id: LeaseId, ttl_s: int, done: Callable[[int | RpcError], None]
+        self,
+        lease_id: LeaseId,
+        ttl_s: int,
+        request_id: bytes,
+        done: Callable[[int | RpcError], None],
     ) -> None:
         self.grants.append((lease_id, ttl_s, done))
 
-    def propose_revoke(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
+    def propose_revoke(
+        self, lease_id: LeaseId, request_id: bytes, done: Callable[[int | RpcError], None]
+    ) -> None:
         self.revokes.append((lease_id, done))
 
     def renew(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
