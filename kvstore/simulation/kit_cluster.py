@@ -69,7 +69,7 @@ class _Member(Member):
         self.program = KVSTORED
         self._plan = MemberPlan(name=self.name, directory=Path(), client_port=0, peer_port=0)
         self._client = self._disk = self._clock = self._slow = None
-        self._process = ServerProcess(self.name, Path())  # never started
+        self._process = ServerProcess(self.name, Path(self.name))  # never started
         self._sim = world.loop.sim
         self._cluster = world.injector.cluster
         self._network = network
