@@ -1,5 +1,6 @@
 """Elections that begin when the leader's links close, and the ranking of candidates."""
 
+import copy
 import itertools
 from random import Random
 
@@ -93,3 +94,19 @@ def test_nobody_yields_to_the_lost_leader() -> None:
     lab.put(1, "x")
     lab.say(1, 3, wire.PreVoteRequest(engine.term, engine.last_index, engine.term))
     assert leaders_at_once(lab, 2, 3) == [3]
+
+
+def test_a_leader_that_is_back_from_an_old_image_elects_no_lagging_member() -> None:
+    lab = led()
+    old_image = copy.deepcopy(lab[1].image)
+    lab.put(1, "x")
+    lab.flow(1, 2)
+    lab.flow(2, 1)
+    assert lab[1].commands == [b"x"]
+    cut(lab, 1, 2, 3)
+    lab.start(MemberId(1), old_image)
+    lab.link(MemberId(1))
+
+    lab.settle([1, 3], periods=30)
+
+    assert leaders_at_once(lab, 1, 3) == []
