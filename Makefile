@@ -87,18 +87,19 @@ verify: $(TEST_EXTRA) ### Test the guarantees of the running cluster, in half a 
 
 QUICK := KVSTORE_TIER=quick PYTHONHASHSEED=0
 QUICK_PYTEST := python -m pytest -q -n $(JOBS) --dist loadfile
-test: $(TESTS) ### Run the quick tests, which need no other program (3 minutes)
-	@$(QUICK) $(BIN)/$(QUICK_PYTEST)
+test: $(TESTS) ### Run the quick tests, which need no other program (3 minutes; LIKE=macos,large-pages)
+	@$(QUICK) $(if $(LIKE),$(BIN)/python -m tests.support.machines $(LIKE)) $(BIN)/$(QUICK_PYTEST)
 
 # Three workers that wait for servers leave two cores half idle, so the CPU-bound tests run beside
 # them. The slowest tests are adjacent, so idle workers steal work.
 PYTEST := $(BIN)/python -m pytest --dist worksteal
+NOT_AGAIN := $(if $(WITHOUT_QUICK),--without-quick)
 test-all: $(READY) ### Run all tests, compiled and beside etcd; needs the programs in tests/README.md
 	@$(BIN)/python -m tests.support.programs
 	@$(COMPILE)
 	@etcd=$$(tools/build_etcd.sh); KVSTORE_ETCD="$$etcd" KVSTORE_TIER=all $(WITH_COMPILED) tools/side_by_side.sh \
-	  '$(PYTEST) -n 3 --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
-	  '$(PYTEST) -n 2 --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
+	  '$(PYTEST) -n 3 $(NOT_AGAIN) --durations 15 $(addprefix --ignore=,$(CPU_BOUND_TESTS))' \
+	  '$(PYTEST) -n 2 $(NOT_AGAIN) --durations 5 $(CPU_BOUND_TESTS) && KVSTORE_FAST_PATHS=off $(PYTEST) -n 2 $(SLOW_PATH_TESTS)'
 
 extras: $(EXTRAS) ### Add the package's extras to .venv: kube, s3, shell, tracing, and test (pytest, Hypothesis)
 
@@ -120,10 +121,14 @@ docs: $(DOCS) ### Build the manual as a site in build/site; a broken link fails 
 	@$(BIN)/mkdocs build
 	@echo "To read it at http://127.0.0.1:8000, run: python3 -m http.server -b 127.0.0.1 -d build/site"
 
+ON_WINDOWS := $(addprefix -p kvstore.,check client ctl simulation) -m kvstore_kube.testing.plugin \
+  $(addprefix -m kvstore.,base.certificate_files base.system_calls cli.check cli.control cli.umbrella testing.plugin)
 check: $(READY) ### Check formatting, lint, types, layers, generated code and mypyc
 	@$(BIN)/ruff format --check
 	@$(BIN)/ruff check
 	@$(BIN)/mypy
+	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
+	@$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(ON_WINDOWS)
 	@$(BIN)/mypy examples/*.py $(filter-out %.conf.py,$(wildcard examples/webapp/*.py))
 	@$(BIN)/python tools/check_example_types.py
 	@$(BIN)/lint-imports

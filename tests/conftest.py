@@ -3,24 +3,32 @@
 import gc
 import os
 import signal
-from collections.abc import Iterator
-from contextlib import ExitStack, chdir
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, chdir, nullcontext
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
 from tests.support.clusters.etcd import etcd_program, needed_etcd
 from tests.support.clusters.process import KVSTORED, Program
-from tests.support.isolation import isolate_environment
+from tests.support.isolation import UMASK, Seal, isolate_environment, shorten_temporary_directory
 from tests.support.programs import TIER, need
 from tests.support.readme import ROOT
 
+pytest.register_assert_rewrite("tests.support.machines.windows_uses")
+
 # Timing is meaningless on a shared machine. `make test` tries the same examples in every run.
-settings.register_profile("any machine", deadline=None, derandomize=TIER == "quick")
+settings.register_profile(
+    "any machine",
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize=TIER == "quick",
+)
 settings.load_profile("any machine")
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
@@ -41,14 +49,21 @@ NEED_DEV_PACKAGES = {
     "unit/kubelet/test_runc_runtime.py",
 }
 """These import Playwright or Kubernetes' client, which are too large for `make test`."""
+_SEAL = pytest.StashKey[Seal]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--without-quick", action="store_true", help="omit what `make test` has run")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Isolate the environment before collection: modules may read it when they are imported."""
     cleanup = ExitStack()
     config.add_cleanup(cleanup.close)
-    home = cleanup.enter_context(TemporaryDirectory(prefix="kvstore-home-"))
+    cleanup.callback(os.umask, os.umask(UMASK))
     patch = cleanup.enter_context(pytest.MonkeyPatch.context())
+    shorten_temporary_directory(patch)
+    home = cleanup.enter_context(TemporaryDirectory(prefix="kvstore-home-"))
     isolate_environment(patch, Path(home))
     if TIER == "quick":
         # Hypothesis draws constants from the modules that happen to be loaded, and has no setting
@@ -60,28 +75,59 @@ def pytest_configure(config: pytest.Config) -> None:
     # Make `kvstore.testing.etcd()` and the commands that tests start use the reference etcd, too.
     if (program := etcd_program()) is not None:
         patch.setenv("KVSTORE_ETCD", str(Path(program.command[0]).parent))
+    machine = cleanup.enter_context(TemporaryDirectory(prefix="kvstore-machine-"))
+    config.stash[_SEAL] = Seal(Path(machine))
+    if TIER == "quick":
+        cleanup.enter_context(config.stash[_SEAL].applied())
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Seal a quick test off from the machine also when it runs among the others."""
+    is_due = TIER != "quick" and _is_quick(item)
+    with item.config.stash[_SEAL].applied() if is_due else nullcontext():
+        return (yield)
 
 
 def pytest_ignore_collect(collection_path: Path) -> bool | None:
     """Spare `make test` the import of tests that it never runs, whose packages it may lack."""
-    if TIER != "quick" or not collection_path.is_relative_to(ROOT / "tests"):
-        return None
+    return (TIER == "quick" and _is_left_out(collection_path)) or None
+
+
+@cache
+def _is_left_out(collection_path: Path) -> bool:
+    if not collection_path.is_relative_to(ROOT / "tests"):
+        return False
     path = collection_path.relative_to(ROOT / "tests")
     is_left_out = path.is_relative_to("interop") or path.as_posix() in NEED_DEV_PACKAGES
     is_left_out |= path.parent.is_relative_to("e2e") and path.name not in QUICK_E2E
-    return is_left_out or None
+    return is_left_out
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(
+    config: pytest.Config, items: list[pytest.Item]
+) -> Generator[None, None, None]:
     """Leave out of `make test` what is slow, or needs root or a program."""
+    yield  # other hooks may add marks
+    config.hook.pytest_deselected(items=[item for item in items if not _is_wanted(item)])
+    items[:] = filter(_is_wanted, items)
+
+
+def _is_wanted(item: pytest.Item) -> bool:
     if TIER == "quick":
-        config.hook.pytest_deselected(items=[item for item in items if not _is_quick(item)])
-        items[:] = filter(_is_quick, items)
+        return _is_quick(item)
+    if item.config.getoption("--without-quick"):
+        # These differ from `make test`: servers are compiled, and Hypothesis tries new examples.
+        is_different = item.path.name in QUICK_E2E or item.get_closest_marker("hypothesis")
+        return bool(is_different) or not _is_quick(item)
+    return True
 
 
 def _is_quick(item: pytest.Item) -> bool:
     is_marked = any(mark.name in {"slow", "etcd", "needs"} for mark in item.iter_markers())
-    return not is_marked and "reference_etcd" not in getattr(item, "fixturenames", ())
+    uses_etcd = "reference_etcd" in getattr(item, "fixturenames", ())
+    return not (is_marked or uses_etcd or _is_left_out(item.path))
 
 
 def pytest_collection_finish() -> None:

@@ -6,7 +6,6 @@
 3.11. It uses uv if that is installed, otherwise venv and pip.
 """
 
-import os
 import shutil
 import subprocess
 import sys
@@ -111,8 +110,12 @@ def _usable_uv() -> str | None:
         return None
     named = subprocess.run([uv, "cache", "dir"], capture_output=True, text=True, check=False)
     cache = Path(named.stdout.strip()).absolute()
-    existing = next(path for path in (cache, *cache.parents) if os.access(path, os.F_OK))
-    return uv if os.access(existing, os.W_OK) else None
+    try:
+        cache.mkdir(parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=cache).close()
+    except OSError:
+        return None
+    return uv
 
 
 def _forget_partial_installs(directory: Path) -> None:

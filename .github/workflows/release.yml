@@ -96,3 +96,44 @@ jobs:
           name: wheels-${{ matrix.arch }}
           path: wheelhouse/*.whl
           if-no-files-found: error
+
+  # These two jobs have never run. docs/guides/install.md claims nothing from them until they have.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make test
+      - run: .venv/bin/python -m pytest tests/e2e/test_any_python.py
+
+  windows:
+    needs: pure-wheel
+    runs-on: windows-2025
+    timeout-minutes: 15
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - uses: actions/download-artifact@v7
+        with:
+          name: wheel-pure
+          path: dist
+      - run: python -m pip install "$(echo dist/*.whl)[test]"
+      - name: Test what needs no member
+        working-directory: examples
+        run: |
+          kvstorectl version
+          kvstore check --help
+          python -m pytest test_counter_fixed.py
+          { kvstored 2>&1 || true; } | grep "WSL 2"

@@ -33,8 +33,10 @@ def main() -> None:
     """Run the command line and exit with etcdctl's code."""
     gc.set_threshold(_GC_THRESHOLD)
     lazy_imports.defer(RARELY_USED)
+    from kvstore.base.platforms import use_utf8_streams
     from kvstore.ctl.commands import run
 
+    use_utf8_streams()
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         # grpc can hang if an exception interrupts its shutdown, so let SIGINT terminate the process
         # immediately, as it does etcdctl.

@@ -1,48 +1,19 @@
-"""Everything runs on a Python that was built without the optional parts of its system modules.
+"""Everything for development runs without what only Linux, or only some builds of Python, have.
 
-Each command runs in a subprocess that deletes those names before any other import, which also
-affects compiled modules and the members that the command starts.
+Each command runs "like macOS", which also affects compiled modules and the members that it starts.
 """
 
 import json
-import os
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.support.machines import like
 from tests.support.ports import free_base_port
 
 pytestmark = pytest.mark.slow
-
-OPTIONAL = {
-    "os": """
-        copy_file_range eventfd fdatasync getrandom getxattr listxattr memfd_create pidfd_open pipe2
-        posix_fadvise posix_fallocate preadv pwritev sched_getaffinity sched_setaffinity sched_yield
-        setns setxattr splice sync timerfd_create unshare waitid MFD_CLOEXEC O_DIRECT O_NOATIME
-        O_PATH O_TMPFILE POSIX_FADV_DONTNEED POSIX_FADV_WILLNEED RWF_DSYNC RWF_NOWAIT
-    """,
-    "fcntl": "FICLONE F_ADD_SEALS F_OFD_SETLK F_SETPIPE_SZ",
-    "mmap": "MADV_HUGEPAGE MAP_POPULATE",
-    "resource": "prlimit RUSAGE_THREAD",
-    "signal": "pidfd_send_signal sigtimedwait sigwaitinfo",
-    "socket": """
-        MSG_MORE SO_PEERCRED TCP_CORK TCP_INFO TCP_KEEPCNT TCP_KEEPIDLE TCP_KEEPINTVL
-        TCP_NOTSENT_LOWAT TCP_QUICKACK TCP_USER_TIMEOUT
-    """,
-}
-"""The names that are missing in conda-forge's builds, on macOS, or with an old C library."""
-
-SITE = f"""
-import importlib, os
-
-for module, names in {OPTIONAL!r}.items():
-    for name in names.split():
-        vars(importlib.import_module(module)).pop(name, None)
-if hasattr(os, "process_cpu_count"):  # as `os` defines it without sched_getaffinity
-    os.process_cpu_count = os.cpu_count
-"""
 
 CLUSTER = """
 import asyncio, os, subprocess, sys, urllib.request
@@ -60,6 +31,9 @@ async def read(cluster):
 with Cluster(3, flags=()) as cluster:
     with cluster.client() as client:
         client.put("key", "value")
+    leader = cluster.leader()
+    cluster.partition(leader)
+    cluster.leader(other_than=leader)
     cluster.kill(*cluster.members)
     cluster.heal()
     first = cluster.members[0]
@@ -73,16 +47,36 @@ with Cluster(3, flags=()) as cluster:
     assert first.stop() == 0
 """
 
+NODE = """
+import os, subprocess
+from kvstore.embed import Node
+from kvstore.testing import wait_until
+
+with Node("Library/Application Support/" + "long" * 25) as node:
+    node.client.put("key", "value")
+    first = node.pid
+    os.kill(int(subprocess.check_output(["/bin/ps", "-o", "ppid=", "-p", str(first)])), 9)
+    wait_until(lambda: node.pid not in (None, first), timeout_s=90, what="a new member")
+    with Node("Library/Application Support/" + "long" * 25) as again:
+        print(again.client.get("key").value)
+"""
+
+KUBE = """
+import os
+os.mkdir(temporary := os.path.abspath("long" * 25))
+os.environ["TMPDIR"] = temporary
+from kvstore_kube.testing import KubeCluster
+
+with KubeCluster(workloads=True) as cluster:
+    print(cluster.create_namespace())
+"""
+
 
 class BarePython:
     """Runs this interpreter in `directory`, without the optional names."""
 
     def __init__(self, directory: Path) -> None:
-        site = directory / "site"
-        site.mkdir()
-        (site / "sitecustomize.py").write_text(SITE)
-        paths = filter(None, [str(site), os.environ.get("PYTHONPATH")])
-        self._environment = {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
+        self._environment = like("macos", scratch=directory)
         self._directory = directory
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -107,17 +101,30 @@ def python(tmp_path: Path) -> BarePython:
     return BarePython(tmp_path)
 
 
-def test_a_test_cluster_keeps_a_write_through_kills_and_makes_a_backup(python: BarePython) -> None:
+def test_a_test_cluster_keeps_a_write_through_faults_and_makes_a_backup(python: BarePython) -> None:
     assert python.output("-c", CLUSTER).endswith("b'value'\n")
 
 
-def test_a_local_cluster_starts_with_tls(python: BarePython) -> None:
-    local = ("-m", "kvstore.cli.umbrella", "local")
+def test_a_node_in_an_awkward_path_outlasts_a_killed_supervisor(python: BarePython) -> None:
+    assert python.output("-c", NODE) == "b'value'\n"
+
+
+def test_a_kubernetes_cluster_starts_in_a_long_temporary_directory(python: BarePython) -> None:
+    assert python.output("-c", KUBE).strip()
+
+
+def test_a_local_cluster_with_tls_is_known_to_run_until_it_stops(python: BarePython) -> None:
+    local, place = ("-m", "kvstore.cli.umbrella", "local"), "--dir=My Projects"
     port = str(free_base_port(1))
     try:
-        printed = python.output(*local, "up", "-n", "1", "--tls", "--base-port", port, "--detach")
+        printed = python.output(
+            *local, "up", "-n1", "--tls", "--base-port", port, "--detach", place
+        )
+        assert "still running: m1" in python.run(*local, "rm", "--yes", place).stderr
     finally:
-        python.run(*local, "stop")
+        stopped = python.run(*local, "stop", place)
+    assert stopped.stdout == "stopped: m1\n"
+    assert "removed" in python.output(*local, "rm", "--yes", place)
     assert f"ready: https://127.0.0.1:{port}" in printed
 
 

@@ -66,7 +66,12 @@ def file_system_of(directory: Path) -> str:
     """Return the file system's type and device, such as `ext4 /dev/vda`."""
     resolved = str(directory.resolve())
     best = ("", "unknown unknown")
-    for line in Path("/proc/mounts").read_text().splitlines():
+    try:
+        mounts = Path("/proc/mounts").read_text()
+    except FileNotFoundError as error:
+        why = "not found. The benchmarks measure through /proc: run them on Linux"
+        raise FileNotFoundError(error.errno, why, error.filename) from None
+    for line in mounts.splitlines():
         device, mount_point, kind = line.split()[:3]
         prefix = mount_point.rstrip("/") + "/"
         if (resolved + "/").startswith(prefix) and len(prefix) > len(best[0]):

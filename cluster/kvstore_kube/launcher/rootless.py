@@ -39,7 +39,9 @@ def why_no_users() -> str:
 
 def why_no_network() -> str:
     """Return why this user cannot connect a network namespace; empty if it can."""
-    if not os.access("/dev/net/tun", os.R_OK | os.W_OK):
+    try:
+        os.close(os.open("/dev/net/tun", os.O_RDWR))
+    except OSError:
         return "no access to /dev/net/tun"
     return _missing("slirp4netns", "ip", "nft")
 

@@ -2,10 +2,12 @@
 
 import json
 import os
+import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
+from kvstore.base.full_disk import is_full
 from kvstore.base.limits import MIB
 
 LOG_LEVELS = ("debug", "info", "warn", "error", "dpanic", "panic", "fatal")
@@ -98,6 +100,11 @@ def _write_error(file: Path, *, creates_dir: bool) -> str:
         folder = next(parent for parent in file.parents if parent.exists())
     if not folder.is_dir():
         return f"there is no directory {folder}"
-    if not os.access(file if file.exists() else folder, os.W_OK):
-        return "permission denied"
+    try:
+        if not file.exists():
+            tempfile.TemporaryFile(dir=folder).close()
+        elif not file.is_fifo():  # whose reader would see the end of its input
+            os.close(os.open(file, os.O_WRONLY | os.O_APPEND))
+    except OSError as error:
+        return "" if is_full(error) else str(error.strerror).lower()  # a member waits for space
     return ""

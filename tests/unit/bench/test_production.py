@@ -21,6 +21,7 @@ from kvstore_bench.production.cluster import KVSTORE, Sample, measurement_of
 from kvstore_bench.production.profiler import Profiler
 from kvstore_bench.production.rows import ROWS, missed_goals, table
 from kvstore_bench.results import OURS, REFERENCE, Cell, Results, load_results
+from tests.support.features import needs_proc
 from tests.support.tools.bench_reports import report_in
 
 
@@ -169,6 +170,7 @@ def test_a_profiler_gets_its_placeholders_replaced_and_keeps_other_braces() -> N
         ("soak --profiler perf", 2, "no such program: 'perf'"),
     ],
 )
+@needs_proc
 def test_what_is_wrong_or_missing_is_reported_before_anything_starts(
     words: str, status: int, message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

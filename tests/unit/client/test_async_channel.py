@@ -19,7 +19,7 @@ from kvstore.wire.http2.header_encoder import HeaderEncoder
 
 PATH = "/a.B/C"
 REPLY = b"\0\0\0\0\5reply"
-TIMING = Timing(connect_timeout_s=5, keepalive_time_s=0.05, keepalive_timeout_s=0.05)
+TIMING = Timing(connect_timeout_s=5, keepalive_time_s=60)
 
 
 def headers(number: int, *fields: tuple[bytes, bytes], is_end: bool = False) -> bytes:
@@ -118,7 +118,8 @@ async def test_canceling_a_stream_wakes_its_reader() -> None:
 
 
 async def test_a_silent_server_fails_the_keepalive() -> None:
-    async with connected() as (channel, server):
+    hasty = Timing(connect_timeout_s=5, keepalive_time_s=0.05, keepalive_timeout_s=0.05)
+    async with connected(hasty) as (channel, server):
         with pytest.raises(AttemptFailed, match="keepalive") as end:
             await call(channel)
         assert end.value.code is Code.UNAVAILABLE

@@ -21,14 +21,15 @@ from kvstore.client import (
 )
 from kvstore.client.sync_connection import Connection
 from kvstore.wire.http2 import frames
+from tests.support.patience import TIMEOUTS_S
 
 
-def connection(port: int) -> Connection:
+def connection(port: int, connect_timeout_s: float = 0.1) -> Connection:
     return Connection(
         [f"127.0.0.1:{port}"],
         tls=None,
         credentials=None,
-        timing=Timing(connect_timeout_s=0.1),
+        timing=Timing(connect_timeout_s=connect_timeout_s),
         clock=SystemClock(),
     )
 
@@ -38,8 +39,12 @@ def test_a_refused_connection_is_reported_with_its_cause(call: calls.Call) -> No
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = unused.getsockname()[1]
-        with pytest.raises(Unavailable, match=f"127.0.0.1:{port}: connect: connection refused"):
-            connection(port).exchange(call, 0.1)
+        for timeout_s in TIMEOUTS_S:
+            with pytest.raises(Unavailable) as failure:
+                connection(port, timeout_s).exchange(call, timeout_s)
+            if "refused" in str(failure.value):  # the dial has ended in time
+                break
+        failure.match(f"127.0.0.1:{port}: connect: connection refused")
 
 
 def test_a_write_is_not_sent_before_the_servers_settings() -> None:
@@ -70,7 +75,9 @@ def test_a_server_that_accepts_but_never_speaks_has_not_been_sent_the_write() ->
 
 @pytest.mark.parametrize("use_grpcio", [True, False])
 def test_a_server_that_falls_silent_fails_the_keepalive(use_grpcio: bool) -> None:
-    timing = Timing(timeout_s=50, keepalive_time_s=0.05, keepalive_timeout_s=0.05)
+    timing = Timing(
+        timeout_s=50, connect_timeout_s=50, keepalive_time_s=0.05, keepalive_timeout_s=0.05
+    )
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
         with Client(
             f"127.0.0.1:{server.getsockname()[1]}", timing=timing, use_grpcio=use_grpcio

@@ -20,6 +20,7 @@ from kvstore_kube.kubelet.sandbox.volumes import (
     prepare,
     write_all,
 )
+from tests.support.features import needs_o_path
 
 BYTES = b"\x00\xff\xfe"
 
@@ -111,6 +112,7 @@ def test_an_untyped_host_path_is_created_and_a_typed_one_is_checked(tmp_path: Pa
         prepared({"hostPath": {"path": str(path), "type": "Socket"}}, tmp_path / "1")
 
 
+@needs_o_path
 def test_a_sub_path_inherits_the_mode_of_its_volume(tmp_path: Path) -> None:
     volume = prepared({"emptyDir": {}}, tmp_path)
     make_sub_path(f"{volume}/logs/web-0", [str(volume)])

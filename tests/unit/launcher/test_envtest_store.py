@@ -1,6 +1,8 @@
 """`kvstore kube assets` writes the layout of setup-envtest, and leaves real binaries alone."""
 
+import os
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -15,13 +17,16 @@ from kvstore_kube.launcher.envtest_programs import folder_in_store
 
 
 def test_every_release_gets_a_directory_in_the_default_store(tmp_path: Path) -> None:
+    home = dict.fromkeys(("HOME", "XDG_DATA_HOME"), str(tmp_path))
+    on_macos = "Library/Application Support/io.kubebuilder.envtest"
+    store = tmp_path / (on_macos if sys.platform == "darwin" else "kubebuilder-envtest")
     for _ in range(2):
-        result = CliRunner().invoke(assets, "--setup-envtest", env={"XDG_DATA_HOME": str(tmp_path)})
+        result = CliRunner().invoke(assets, "--setup-envtest", env=home)
         assert result.exit_code == 0, result.output
-    folders = sorted((tmp_path / "kubebuilder-envtest" / "k8s").iterdir())
+    folders = sorted((store / "k8s").iterdir())
     assert result.output.splitlines() == [str(folder) for folder in folders]
     for minor, folder in enumerate(folders, start=33):
-        assert re.fullmatch(rf"1\.{minor}\.0-linux-[a-z0-9]+", folder.name)
+        assert re.fullmatch(rf"1\.{minor}\.0-{os.uname().sysname.lower()}-[a-z0-9]+", folder.name)
         assert f"--emulated-version=1.{minor} " in (folder / "kube-apiserver").read_text()
 
 

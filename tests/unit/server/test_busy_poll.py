@@ -1,6 +1,7 @@
 """The loop busy-polls only while ReadIndex rounds follow each other closely."""
 
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -120,5 +121,5 @@ def test_polling_needs_two_cpus_also_in_a_container(
     if limit is not None:
         file.write_text(limit)
     monkeypatch.setattr("kvstore.server.busy_poll._CONTAINER_LIMIT", file)
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(processors)))
-    assert has_processor_to_spare() is has_one
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(processors)), raising=False)
+    assert has_processor_to_spare() is (has_one and sys.platform == "linux")

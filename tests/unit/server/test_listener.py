@@ -25,6 +25,7 @@ from kvstore.wire.http2.frames import (
     settings_frame,
 )
 from kvstore.wire.http2.stream import Stream as OpenStream
+from tests.support.patience import TIMEOUTS_S
 from tests.support.ports import free_base_port
 from tests.unit.server.echo_listener import STREAM_HEAD, RawClient, World, until
 
@@ -88,12 +89,15 @@ async def test_errors_have_grpc_gos_messages(
 async def test_a_deadline_ends_the_call_on_both_sides(
     world: World, channel: grpc.aio.Channel
 ) -> None:
-    with pytest.raises(grpc.aio.AioRpcError) as failure:
-        await channel.unary_unary("/t.Echo/Keep")(b"", timeout=0.1)
-    assert failure.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+    for timeout_s in TIMEOUTS_S:
+        with pytest.raises(grpc.aio.AioRpcError) as failure:
+            await channel.unary_unary("/t.Echo/Keep")(b"", timeout=timeout_s)
+        assert failure.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        if world.kept:  # the call has arrived in time
+            break
     call = world.kept[0]
     assert call.timeout_s is not None
-    assert 0 < call.timeout_s <= 0.11  # gRPC rounds the remaining time up
+    assert 0 < call.timeout_s <= 1.1 * timeout_s  # gRPC rounds the remaining time up
     await until(lambda: not call.is_open)
     call.reply(b"late")
 

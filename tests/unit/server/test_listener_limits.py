@@ -166,6 +166,7 @@ async def test_silent_clients_are_pinged_unless_the_interval_is_0(interval_s: fl
     await world.listener.close(grace_s=0)
 
 
+@pytest.mark.skipif(not hasattr(socket, "TCP_KEEPIDLE"), reason="this system lacks TCP_KEEPIDLE")
 async def test_tcp_keepalive_is_enabled(world: World) -> None:
     client = await RawClient.connect(world)
     await until(lambda: world.listener.connections_count == 1)

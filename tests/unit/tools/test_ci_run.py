@@ -11,6 +11,7 @@ from tests.support.readme import ROOT
 
 _FAKES = {
     ".ci/bare": 'echo "bare: $2 $3"',
+    ".ci/opposite": 'echo "opposite: $1 $2"',
     "bin/id": "echo 0",
     "bin/make": "",
     "bin/apt-get": 'echo "$@" >&2',
@@ -42,10 +43,11 @@ def test_the_tests_get_a_registry_without_its_service_being_installed(ci) -> Non
     assert ci.stdout.endswith("/usr/bin/docker-registry\n")
 
 
-def test_the_quick_tests_run_first_and_on_a_bare_machine(ci) -> None:
-    first, second, _ = ci.stdout.splitlines()
+def test_the_quick_tests_run_first_on_two_machines_and_not_again(ci) -> None:
+    first, second, third, _ = ci.stdout.splitlines()
     assert first == "bare: make test"
-    assert second.startswith("make test-all make check")
+    assert second == "opposite: make test"
+    assert third.startswith("make test-all WITHOUT_QUICK=1 make check")
 
 
 @pytest.mark.needs("git")
