@@ -1,4 +1,4 @@
-"""What differs on Windows: no member runs there, and pipes have a code page."""
+"""Refuses in one line what this operating system cannot run, and evens out its streams."""
 
 import io
 import sys
@@ -15,6 +15,12 @@ def require_unix(what: str, error: Callable[[str], BaseException] = UnsupportedP
     """Raise `error` on Windows, with one line about `what`."""
     if sys.platform == "win32":
         raise error(f"{what} needs Linux or macOS. On Windows, run it in WSL 2 (`wsl --install`)")
+
+
+def require_linux(what: str, error: Callable[[str], BaseException]) -> None:
+    """Raise `error` on any other system."""
+    if sys.platform != "linux":
+        raise error(f"{what} needs Linux: run it in a virtual machine or a container")
 
 
 def use_utf8_streams() -> None:

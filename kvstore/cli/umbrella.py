@@ -9,7 +9,7 @@ from importlib.metadata import entry_points
 
 import click
 
-from kvstore.base.platforms import require_unix
+from kvstore.base.platforms import require_unix, use_utf8_streams
 from kvstore.base.version import form
 
 GROUP = "kvstore.commands"
@@ -85,6 +85,7 @@ class LazyGroup(click.Group):
 )
 def main() -> None:
     """A Raft-replicated key-value store with etcd's gRPC v3 API."""
+    use_utf8_streams()
 
 
 def _command(loaded: object, name: str) -> click.Command:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from kvstore.base.platforms import require_linux
 from kvstore_kube.cli.component import connection, kubeconfig_option, run_component, with_informers
 from kvstore_kube.cli.node_network import enter_node, node_network_option
 from kvstore_kube.cli.path_types import DIRECTORY, FILE
@@ -161,6 +162,7 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
         raise click.UsageError("--anonymous-auth cannot be used with --tls-cert-file")
     if shared and host_root is None:
         raise click.UsageError("--share requires --host-root")
+    require_linux("running pods", click.ClickException)
     why_no_runc = why_unavailable()
     if no_process_pods and why_no_runc:
         raise click.ClickException(f"--no-process-pods: cannot run OCI images ({why_no_runc})")
