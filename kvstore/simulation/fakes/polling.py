@@ -81,7 +81,7 @@ _any_select = either(select.select, _select)
 REPLACEMENTS: list[tuple[object, object]] = [(select.select, _any_select)]
 """What takes the place of these functions, under whatever name a module has imported them."""
 
-PATCHES: list[Patch] = [(selectors.SelectSelector, "_select", staticmethod(_any_select))]
+PATCHES: list[Patch] = []
 
 if sys.platform == "win32":
     # The default loop waits on a completion port, which takes only real sockets.
@@ -101,6 +101,7 @@ else:
     _initialize_selector = either(selectors.DefaultSelector.__init__, _become_poll_selector)
     REPLACEMENTS.append((select.poll, _poll))
     PATCHES += [
+        (selectors.SelectSelector, "_select", staticmethod(_any_select)),
         (selectors.PollSelector, "_selector_cls", staticmethod(_poll)),
         (selectors.DefaultSelector, "__init__", _initialize_selector),
     ]

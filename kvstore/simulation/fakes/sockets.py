@@ -20,8 +20,8 @@ Address = tuple[str, int] | str
 Acceptor = Callable[[Process], tuple[Callable[[], asyncio.BaseProtocol], Process] | None]
 """Takes the connecting process. Returns the server's protocol factory and process, if it is up."""
 
-AF_UNIX: int = getattr(socket, "AF_UNIX", 1)
-"""Simulated on Windows too."""
+AF_UNIX: int = getattr(socket, "AF_UNIX", socket.AF_UNSPEC)
+"""Windows has no such family, but socket pairs are simulated there too."""
 _LOCAL_HOSTS = frozenset({None, "", "localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104
 _FIRST_EPHEMERAL_PORT = 49152
 
