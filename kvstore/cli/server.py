@@ -27,13 +27,13 @@ from kvstore.base.errors import (
 )
 from kvstore.base.phase import DESCRIPTOR_VARIABLE, Phase, PhaseReport
 from kvstore.base.platforms import require_unix
-from kvstore.base.system_calls import raise_open_files_limit
 from kvstore.base.version import ETCD_VERSION
 from kvstore.server.config import parser
 from kvstore.server.config.log import LogConfig
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 from kvstore.server.data_directory import unusable_because
 from kvstore.server.logs import logging_to
+from kvstore.server.net.open_files import raise_limit
 from kvstore.server.net.sockets import reserved
 
 EXIT_FAILED = 1
@@ -112,8 +112,8 @@ def _serve(config: ServerConfig, report: _Report) -> int:
     logger.info("starting a member", extra={"config": config.shown()})
     for note in config.notes:
         logger.warning("setting without effect", extra={"note": note})
-    raise_open_files_limit()
     try:
+        raise_limit()
         if why := unusable_because(config.data_dir, config.wal_directory):
             return _stopped(ForeignDataDirectory(why), report)
         sockets = reserved(config.listen.client_urls)

@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
+from kvstore.base.platforms import require_linux
 from kvstore.client.contexts import Contexts
 from kvstore.local import companion
 from kvstore.local.launch import STOP_TIMEOUT_S
@@ -195,6 +196,7 @@ def up(  # noqa: PLR0913  # one per option
         suffix = "" if network == "loopback" else f":{network}"
         companions = (f"kube{suffix}", *([f"kube-nodes:{nodes}{suffix}"] if nodes else []))
     if "kube-nodes" in map(companion.short, companions):
+        require_linux("--nodes", click.ClickException)
         options["kube-nodes"] = "yes"
     if process_pods is not None:
         if "kube-nodes" not in options:

@@ -128,6 +128,12 @@ def test_a_local_cluster_with_tls_is_known_to_run_until_it_stops(python: BarePyt
     assert f"ready: https://127.0.0.1:{port}" in printed
 
 
+def test_kubernetes_nodes_are_refused_in_one_line(python: BarePython) -> None:
+    up = ("local", "up", "--kube", "--nodes=1", f"--base-port={free_base_port()}")
+    (line,) = python.run("-m", "kvstore.cli.umbrella", *up).stderr.splitlines()
+    assert "--nodes needs Linux" in line
+
+
 def test_the_doctor_measures_the_disk(python: BarePython) -> None:
     # The exit status depends on this machine.
     done = python.run("-m", "kvstore.cli.umbrella", "doctor", "--no-members", "--json")

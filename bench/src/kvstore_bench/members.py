@@ -147,7 +147,7 @@ class Members:
     def token(self, endpoint: str, user: str = USER) -> str:
         """Return a fresh auth token of a non-root user, whose permissions the server must check."""
         request = rpc_pb2.AuthenticateRequest(name=user, password=self.password)
-        with grpc.insecure_channel(endpoint) as channel:
+        with grpc.insecure_channel(endpoint, [("grpc.enable_http_proxy", 0)]) as channel:
             auth = rpc_pb2_grpc.AuthStub(channel)
             return auth.Authenticate(request, timeout=START_TIMEOUT_S).token
 
@@ -201,7 +201,7 @@ class Members:
 
     def _enable_auth(self) -> None:
         timeout = START_TIMEOUT_S
-        with grpc.insecure_channel(self.endpoints[0]) as channel:
+        with grpc.insecure_channel(self.endpoints[0], [("grpc.enable_http_proxy", 0)]) as channel:
             auth = rpc_pb2_grpc.AuthStub(channel)
             for name in ("root", USER):
                 user = rpc_pb2.AuthUserAddRequest(name=name, password=self.password)

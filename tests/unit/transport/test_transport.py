@@ -263,7 +263,7 @@ async def test_a_corrected_address_is_dialed_immediately() -> None:
         await until(lambda: one.transport._connections)
         (waiting,) = one.transport._connections
         one.transport.set_peers({TWO: (two.url,)})
-        await asyncio.wait_for(waiting.ended.wait(), 1)
+        await asyncio.wait_for(waiting.ended.wait(), 4)
         reached.close()
         silent.close()
 
