@@ -7,7 +7,8 @@ import pytest
 
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.schema import REVISIONS
-from kvstore.base.limits import GIB, KIB
+from kvstore.base.limits import GIB
+from tests.support.features import PAGE_BYTES
 
 SIZES = [[100], [1000], [4096], [0, 2000, 2040, 4080, 4081, 70_000]]
 
@@ -36,7 +37,7 @@ def test_the_size_without_slack_follows_the_records_however_they_are_packed(tmp_
                 backend.commit_shared()
 
                 overhead = backend.live_bytes - backend.slack_bytes - sum(stored.values())
-                assert 26 * len(stored) < overhead < 128 * len(stored) + 32 * KIB
+                assert 26 * len(stored) < overhead < 128 * len(stored) + 8 * PAGE_BYTES
             backend.save()
             followed = backend.slack_bytes
         with opened(tmp_path) as backend:
