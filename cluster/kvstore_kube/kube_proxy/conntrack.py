@@ -27,6 +27,7 @@ _IP_SOURCE, _IP_DESTINATION = 1, 2
 _PROTOCOL_NUMBER, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _NEST = 0x8000
 _RECEIVED_MAX = 1 << 17
+_AF_NETLINK = 16  # `socket` has it only on Linux
 
 
 class Entry(NamedTuple):
@@ -48,7 +49,7 @@ def forget_stale(wanted: Mapping[Frontend, frozenset[Backend]]) -> None:
     by_address = {
         (frontend.address, frontend.port): backends for frontend, backends in wanted.items()
     }
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as link:
+    with socket.socket(_AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as link:
         link.bind((0, 0))
         stale = [
             entry

@@ -1,6 +1,7 @@
 """Handles directories whose contents a container or an image controls. Standard library only."""
 
 import os
+import sys
 
 
 def remove_tree(path: str | os.PathLike[str]) -> None:
@@ -26,6 +27,8 @@ def open_inside(path: str | os.PathLike[str], root: str | os.PathLike[str]) -> i
     Raises:
         PermissionError: the path leads out of `root`.
     """
+    if sys.platform != "linux":
+        raise OSError(f"opening {path} with O_PATH needs Linux")
     descriptor = os.open(path, os.O_PATH)
     real = os.path.realpath(root)
     if os.path.commonpath([os.path.abspath(os.readlink(path_of(descriptor))), real]) != real:

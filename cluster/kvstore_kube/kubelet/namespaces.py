@@ -28,7 +28,8 @@ _MS_PRIVATE = 1 << 18
 _MS_BIND_READ_ONLY = _MS_BIND | 32 | 1
 _SYS_MOUNT_SETATTR, _AT_RECURSIVE, _MOUNT_ATTR_RDONLY = 442, 0x8000, 1
 _MOUNT_OPTIONS = {b"nosuid": 2, b"nodev": 4, b"noexec": 8, b"noatime": 1024, b"relatime": 1 << 21}
-LOCKED_OPTIONS = {"nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
+_ST_NODEV, _ST_NOEXEC = 4, 8  # `os` has them only on Linux
+LOCKED_OPTIONS = {"nosuid": os.ST_NOSUID, "nodev": _ST_NODEV, "noexec": _ST_NOEXEC}
 """A remount in a user namespace must repeat these flags; mount(2) uses the same values."""
 _KERNEL = ("/dev", "/proc", "/sys")
 ROOTLESS = "KVSTORE_ROOTLESS"

@@ -19,6 +19,8 @@ from kvstore_kube.kubelet.sandbox.images import image_of
 from kvstore_kube.kubelet.sandbox.volumes import make_mount_points
 
 _PROJECTED = frozenset({"configMap", "secret", "downwardAPI", "projected"})
+_SIGRTMIN, _SIGRTMAX = 34, 64
+"""As in glibc on Linux. Other systems lack the names."""
 
 
 def isolated_config(
@@ -111,8 +113,8 @@ def _read_only_volumes(spec: JsonObject) -> list[str]:
 def signal_number(text: str) -> int:
     """Return the number of a stop signal; that of SIGTERM if it is unknown."""
     known = {name: number.value for name, number in signal.Signals.__members__.items()}
-    for step in range(signal.SIGRTMAX - signal.SIGRTMIN):
-        known[f"SIGRTMIN+{step}"] = signal.SIGRTMIN + step
-        known[f"SIGRTMAX-{step}"] = signal.SIGRTMAX - step
+    for step in range(_SIGRTMAX - _SIGRTMIN):
+        known[f"SIGRTMIN+{step}"] = _SIGRTMIN + step
+        known[f"SIGRTMAX-{step}"] = _SIGRTMAX - step
     known |= {f"SIG{number}": number for number in known.values()}
     return known.get(f"SIG{text.upper().removeprefix('SIG')}", signal.SIGTERM.value)

@@ -14,14 +14,15 @@ _NAMES = {
         posix_fadvise posix_fallocate preadv pwritev sched_getaffinity sched_setaffinity sched_yield
         setns setxattr splice sync timerfd_create unshare waitid MFD_CLOEXEC O_DIRECT O_NOATIME
         O_PATH O_TMPFILE POSIX_FADV_DONTNEED POSIX_FADV_WILLNEED RWF_DSYNC RWF_NOWAIT
+        ST_NODEV ST_NOEXEC
     """,
     "fcntl": "FICLONE F_ADD_SEALS F_OFD_SETLK F_SETPIPE_SZ F_SETSIG",
     "mmap": "MADV_HUGEPAGE MAP_POPULATE",
     "resource": "prlimit RUSAGE_THREAD",
-    "signal": "pidfd_send_signal sigtimedwait sigwaitinfo",
+    "signal": "pidfd_send_signal sigtimedwait sigwaitinfo SIGRTMAX SIGRTMIN",
     "socket": """
         MSG_MORE SO_PEERCRED TCP_CORK TCP_INFO TCP_KEEPCNT TCP_KEEPIDLE TCP_KEEPINTVL
-        TCP_NOTSENT_LOWAT TCP_QUICKACK TCP_USER_TIMEOUT
+        TCP_NOTSENT_LOWAT TCP_QUICKACK TCP_USER_TIMEOUT AF_NETLINK
     """,
 }
 _C_FUNCTIONS = {
