@@ -121,15 +121,6 @@ def defragment() -> Call[rpc_pb2.DefragmentResponse, None]:
     return _write("Maintenance/Defragment", request, rpc_pb2.DefragmentResponse, lambda _: None)
 
 
-def cluster_version() -> Call[versions_pb2.ClusterVersionResponse, int]:
-    return Call(
-        "/kvstorepb.ClusterVersion/Status",
-        versions_pb2.ClusterVersionStatusRequest(),
-        versions_pb2.ClusterVersionResponse,
-        lambda reply: reply.version,
-    )
-
-
 def raise_cluster_version(version: int) -> Call[versions_pb2.ClusterVersionResponse, int]:
     return Call(
         "/kvstorepb.ClusterVersion/Raise",

@@ -17,7 +17,7 @@ from google.protobuf.message import Message
 from kvstore.client import decoding, operations, values
 from kvstore.client.keys import Keys, Text
 from kvstore.client.namespacing import add_prefix
-from kvstore.wire.pb import request_ids_pb2, rpc_pb2
+from kvstore.wire.pb import request_ids_pb2, rpc_pb2, versions_pb2
 from kvstore.wire.request_id import TICKET_METHOD
 
 Reply = TypeVar("Reply", bound=Message)
@@ -288,6 +288,15 @@ def member_list(
         rpc_pb2.MemberListRequest(linearizable=linearizable),
         rpc_pb2.MemberListResponse,
         decoding.members,
+    )
+
+
+def cluster_version() -> Call[versions_pb2.ClusterVersionResponse, int]:
+    return Call(
+        "/kvstorepb.ClusterVersion/Status",
+        versions_pb2.ClusterVersionStatusRequest(),
+        versions_pb2.ClusterVersionResponse,
+        lambda reply: reply.version,
     )
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from kvstore.base.cluster_version import STANDBY
 from kvstore.base.errors import Code, Compacted, FutureRevision, RpcError
-from kvstore.client import EVERYTHING, AsyncClient, admin_calls, calls
+from kvstore.client import EVERYTHING, AsyncClient, calls
 from kvstore.migration.destination import (
     ANY_KEY,
     START_OVER,
@@ -54,7 +54,7 @@ async def check_clusters(source: AsyncClient, destination: Destination) -> None:
 async def _require_version(destination: Destination) -> None:
     """Keep out members of older releases, which would treat the standby as an ordinary cluster."""
     for _ in range(_VERSION_ATTEMPTS):  # it rises just after the last member has started
-        if (await destination.exchange(admin_calls.cluster_version())).version >= STANDBY:
+        if (await destination.exchange(calls.cluster_version())).version >= STANDBY:
             return
         await asyncio.sleep(_RETRY_S)
     raise MigrationFailed(

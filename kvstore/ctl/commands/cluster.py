@@ -65,10 +65,10 @@ def list_members(context: click.Context, words: tuple[str, ...], consistency: st
 
 
 def _joining(session: Session, connection: "Connection") -> list[int]:
-    from kvstore.client import admin_calls
+    from kvstore.client import calls
 
     try:
-        versions = session.exchange_over(connection, admin_calls.cluster_version())
+        versions = session.exchange_over(connection, calls.cluster_version())
     except Stop:  # etcd has neither this RPC nor such members
         return []
     return [member.ID for member in versions.members if member.is_joining]

@@ -49,10 +49,10 @@ def read_versions(session: Session, *endpoints: str) -> versions_pb2.ClusterVers
     Raises:
         Stop: the member does not respond, or knows of no cluster version.
     """
-    from kvstore.client import admin_calls
+    from kvstore.client import calls
 
     with needing_extension("has no cluster version"):
-        return session.exchange(admin_calls.cluster_version(), *endpoints)
+        return session.exchange(calls.cluster_version(), *endpoints)
 
 
 def _leader_endpoints(session: Session) -> list[str]:
