@@ -211,8 +211,7 @@ class Cluster:
             AppendClient(number, self._recorder, self._lists)
         for number in range(profile.lock_clients):
             LockClient(f"q{number}", self._recorder, self._locks)
-        if profile.has_operator:
-            Operator("operator", self._recorder)
+        self._operator = Operator("operator", self._recorder) if profile.has_operator else None
         if profile.has_backups:
             BackupClient("backup", self._recorder, self._backups)
         if profile.has_authentication:
@@ -395,6 +394,10 @@ class Cluster:
         for machine in list(self.machines.values()):
             machine.heal()
         self.sim.run(self.sim.now + _CALMING_S)
+        if self._operator:
+            for leader in self._leaders:  # the operator's last change may have added a voter
+                voters = leader.node.member.cluster.applied.voters
+                self._operator.start_those_added(sorted(voters), leader)
         end = self.sim.now + _CONVERGENCE_S
         if self.counts["fault: address"]:
             self._addresses.correct()

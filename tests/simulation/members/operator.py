@@ -1,6 +1,6 @@
 """An operator who continuously adds, starts, promotes and removes members."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from google.protobuf.message import Message
 
@@ -52,24 +52,22 @@ class Operator:
             present = {
                 MemberId(member.ID): member for member in members if not member.isReadReplica
             }
-            self._start_those_added(present, queried)
+            self.start_those_added(present, queried)
             self._change(self._wanted(present))
 
         path = "/etcdserverpb.Cluster/MemberList"
         queried = self._recorder.send(self._name, path, request, listed)
 
-    def _start_those_added(
-        self, present: Mapping[MemberId, rpc_pb2.Member], queried: Machine
-    ) -> None:
+    def start_those_added(self, present: Iterable[MemberId], queried: Machine) -> None:
         """Start the added members that are not running yet, with the queried member's view."""
         if not queried.is_alive:
             return
         membership = queried.node.member.cluster.applied
         for member in present:
-            urls = present[member].peerURLs
-            if self._cluster.repairs.looks_after(urls) or was_added_as_replica(urls):
+            if member not in membership.members or member in self._cluster.machines:
                 continue
-            if member in membership.members and member not in self._cluster.machines:
+            urls = membership.peer_urls[member]
+            if not (self._cluster.repairs.looks_after(urls) or was_added_as_replica(urls)):
                 self._cluster.join(member, membership)
 
     def _wanted(self, present: Mapping[MemberId, rpc_pb2.Member]) -> Message:
