@@ -12,7 +12,8 @@ from kvstore.client import Client, Put, Version, request_ids
 from tests.e2e.test_exactly_once import ticket_of
 from tests.support.clusters.process import KVSTORED, ClusterProcess
 
-PAIRS = 9
+PAIRS = 21
+"""Many short ones, so that both halves of a pair meet the same load from other processes."""
 VALUE = bytes(256)
 
 
@@ -26,14 +27,16 @@ def txn(client: Client, key: str) -> None:
 
 def cost_us(cluster, client, write, threads: int, *, with_ids: bool) -> tuple[float, float, float]:
     """Return the CPU time of one write in the client, in all members, and in both."""
-    count = 500 if threads == 1 else 125
+    count = 50 if threads == 1 else 12
+    # Linux's CPU clock of another process, which is finer than the ticks in /proc.
+    clocks = [~member.pid << 3 | 2 for member in cluster.members]
 
     def run(thread: int) -> None:
         for number in range(count):
             write(client, f"key/{thread}/{number}")
 
     def spent_s() -> tuple[float, float]:
-        return time.process_time(), sum(member.cpu_s() for member in cluster.members)
+        return time.process_time(), sum(map(time.clock_gettime, clocks))
 
     before = spent_s()
     with (
