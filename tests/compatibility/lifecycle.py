@@ -39,7 +39,11 @@ def check_recovering(release: Release) -> None:
         stack.callback(cluster.close)
         first = cluster.members[0]
         first.start()
-        wait_until((first.data_dir / "member/wal/recovering").exists, timeout_s=_STEP_S)
+        wait_until(
+            (first.data_dir / "member/wal/recovering").exists,
+            timeout_s=_STEP_S,
+            what="the marker of a recovery",
+        )
         first.kill()
         first.program = KVSTORED
         cluster.start()
@@ -55,7 +59,11 @@ def check_under_repair(release: Release) -> None:
         emptied.kill()
         shutil.rmtree(emptied.data_dir)
         emptied.start()
-        wait_until((emptied.data_dir / "member/repair.json").exists, timeout_s=_STEP_S)
+        wait_until(
+            (emptied.data_dir / "member/repair.json").exists,
+            timeout_s=_STEP_S,
+            what="the record of a repair",
+        )
         emptied.kill()
         emptied.program = KVSTORED
         cluster.start()
