@@ -39,6 +39,9 @@ Target = Cluster | SimulatedTarget | str | Sequence[str]
 _WRITES = frozenset({"put", "delete", "txn", "revoke", "grant"})
 _SEARCH_S = 60.0
 _SECOND_SEARCH_S = 5.0
+_CONTROL_WRITES = 60
+"""Enough to meet a fault of one write in twenty with a probability of 95%."""
+_CONTROL_TTL_S = 600
 _CONNECT_TIMEOUTS = 3
 """The initial connection to endpoints may take this multiple of a worker's timeout."""
 
@@ -65,7 +68,7 @@ class Session:
         *,
         credentials: Mapping[str, Any] | None = None,
         model: Model[Any] | None = None,
-        has_outside_writer: bool = False,
+        has_outside_writer: bool | None = None,
     ) -> None:
         """`credentials` are arguments of `Client`; by default, those of the cluster's user."""
         self.is_simulated = isinstance(target, SimulatedTarget)
@@ -263,6 +266,10 @@ class Session:
         strict = self._check(unexcused, models, model, _SECOND_SEARCH_S)
         if strict.verdict is not Verdict.VIOLATED:
             return report
+        if self._has_outside_writer is None and self.cluster is None:
+            self._has_outside_writer = not self._store_changes_a_secret_key()
+            if self._has_outside_writer:
+                return report
         why = (
             "the store changed without a worker's request. Either it is faulty, or the test wrote "
             "through another client: use `self.do`, or set `has_outside_writer = True`"
@@ -274,6 +281,20 @@ class Session:
             for finding in strict.findings
         )
         return replace(strict, findings=tuple(findings))
+
+    def _store_changes_a_secret_key(self) -> bool:
+        """Tell a faulty store from another writer, with a key that the test's code cannot know."""
+        key = f"{self.name}/control/{uuid.uuid4().hex}"
+        for number in range(_CONTROL_WRITES):
+            value = str(number).encode()
+            lease = self._client.grant(_CONTROL_TTL_S).lease_id
+            revision = self._client.put(key, value, lease=lease).header.revision
+            stored = self._client.get(key)
+            found = stored and (stored.value, stored.version, stored.mod_revision)
+            if found != (value, 1, revision):
+                return True
+            self._client.revoke(lease)
+        return False
 
     def _check(
         self,

@@ -88,8 +88,11 @@ class ConsistencyTest(RuleBasedStateMachine):
     """What faults and other workers may cause. These end an action without failing the test."""
     models: ClassVar[Sequence[str]] = ()
     """The names of the checks to run, from `kvstore.check.CHECKS`; by default, all that apply."""
-    has_outside_writer: ClassVar[bool] = False
-    """Whether other clients than the workers' write under `prefix`. Then any change is excused."""
+    has_outside_writer: ClassVar[bool | None] = None
+    """Whether other clients than the workers' write under `prefix`. Then any change is excused.
+
+    With None, a cluster has none. Endpoints may have one, unless they also change a secret key.
+    """
 
     def __init__(self, session: Session) -> None:
         """Begin an example; `run_consistency_test` provides the session."""

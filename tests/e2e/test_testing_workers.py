@@ -27,6 +27,7 @@ from kvstore.testing.stateful import (
 )
 from tests.support.clients.busy_workers import ACTIONS, BusyWorkers
 from tests.support.clients.faulty_store import faulty_store
+from tests.support.clients.wrong_stores import DEFECTS, wrong_store
 
 pytestmark = [pytest.mark.slow]
 
@@ -145,9 +146,22 @@ def test_on_endpoints_earlier_data_and_other_writers_do_no_harm(store: Cluster) 
         lease = other.grant(600).lease_id
         first = other.put("earlier", "0", lease=lease).header.revision
         other.put("earliest", "0")
-        test = doing(act)
-        test.has_outside_writer = True
-        run_consistency_test(test, store.endpoints, settings=ONE)
+        run_consistency_test(doing(act), store.endpoints, settings=ONE)
+
+
+@pytest.mark.parametrize("defect", ["undoes_a_write", "applies_a_write_twice"])
+def test_on_endpoints_a_faulty_store_is_not_taken_for_another_writer(
+    store: Cluster, defect: str
+) -> None:
+    def act(client: Client, key: str) -> None:
+        client.put(key, "1")
+        client.get(key)
+
+    with (
+        wrong_store(store.endpoints[0], DEFECTS[defect], chance=1) as proxy,
+        pytest.raises(NotDecided, match="the store changed without a worker's request"),
+    ):
+        run_consistency_test(doing(act), proxy.endpoint, settings=ONE)
 
 
 @pytest.mark.parametrize(
@@ -172,9 +186,11 @@ def test_on_endpoints_only_changes_outside_the_prefix_are_excused(
 
     with store.client() as other:
         outside = doing(lambda client, own: act(client, "outside/" + own))
+        inside = doing(act)
+        outside.has_outside_writer = inside.has_outside_writer = False
         run_consistency_test(outside, store.endpoints, settings=ONE)
         with pytest.raises(NotDecided, match="the store changed without a worker's request"):
-            run_consistency_test(doing(act), store.endpoints, settings=ONE)
+            run_consistency_test(inside, store.endpoints, settings=ONE)
 
 
 def test_on_a_cluster_another_writer_is_reported_without_blaming_the_store(store: Cluster) -> None:
