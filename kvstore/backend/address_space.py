@@ -30,7 +30,6 @@ _MAPS: Final = 4
 _HEAP_BYTES: Final = 2 * GIB
 """The addresses that are left for the heap and for threads."""
 _MARGIN_BYTES: Final = 64 * MIB
-_WAY_OUT: Final = "Raise `ulimit -v`, or lower --quota-backend-bytes"
 
 
 def wanted_map_bytes(quota_bytes: int, file_bytes: int = 0) -> int:
@@ -55,7 +54,8 @@ def largest_map_bytes(file: Path, descriptor: int, quota_bytes: int) -> int:
             raise OSError(
                 errno.ENOMEM,
                 f"mmap: {file} ({_gib(file_bytes)}) needs {_gib(_MAPS * least + _HEAP_BYTES)} of "
-                f"free addresses for a quota of {_gib(quota_bytes)}, and {has}. {_WAY_OUT}",
+                f"addresses beyond those in use, for a quota of {_gib(quota_bytes)}, and {has}. "
+                "Raise `ulimit -v`; kvstored also needs less with a lower --quota-backend-bytes",
             )
         size = max(least, size * 3 // 4 // MIB * MIB)
     return size
@@ -74,7 +74,8 @@ def mapping(file: Path, size: int) -> Iterator[None]:
     except (lmdb.Error, OSError) as error:  # only LMDB's message shows its error number
         if os.strerror(errno.ENOMEM) in str(error):
             raise StorageFull(
-                f"mmap: no {_gib(size)} of addresses for {file}. {_WAY_OUT}"
+                f"mmap: no {_gib(size)} of addresses for {file}. Raise `ulimit -v`, or retry a "
+                "minute after the last defragmentation or snapshot, when the old file is unmapped"
             ) from error
         for number in (errno.ENODEV, errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP):
             if isinstance(error, lmdb.Error) and (why := os.strerror(number)) in str(error):

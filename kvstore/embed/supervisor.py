@@ -292,6 +292,9 @@ def _prepare(launch: Launch) -> Supervisor | None:
         return None
     with suppress(FileNotFoundError):  # a deployment may have replaced it since
         os.chdir(launch["working_directory"])
+    # An application that still runs 0.3.0, after an upgrade in place, names sockets by descriptor.
+    sockets = f"unix://{directory.member_socket_path('')}/"
+    launch["flags"] = [flag.replace("unix:///proc/self/fd/3/", sockets) for flag in launch["flags"]]
     return Supervisor(launch, directory, lock)
 
 

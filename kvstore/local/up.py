@@ -278,6 +278,8 @@ def _check_ports(topology: Topology, *, is_new: bool) -> None:
 
 def _log_end(member: MemberStatus) -> str:
     lines = member.plan.log_file.read_text(errors="replace").splitlines()
+    if lines and lines[-1].startswith('{"level":"fatal"'):
+        lines = lines[-1:]  # it says everything
     return "\n".join(f"  {line}" for line in lines[-_LOG_LINES_SHOWN:]) or "  (empty)"
 
 

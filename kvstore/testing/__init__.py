@@ -32,6 +32,7 @@ a machine share a port or a directory.
 """
 
 from importlib import import_module
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ _LAZY_IMPORTS = {
 
 def __getattr__(name: str) -> object:
     """Import a name when it is first used."""
-    if name in _LAZY_IMPORTS.values():
+    if name.isidentifier() and name.islower() and find_spec(f"{__name__}.{name}"):
         return import_module(f"{__name__}.{name}")
     if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -128,8 +128,30 @@ def check_embedded(release: Release) -> None:
                 write_through_all()
 
 
+def check_upgraded_in_place(release: Release) -> None:
+    """An application that has imported the release opens a node after `pip install --upgrade`."""
+    application = """
+import os, sys
+from kvstore.embed import Node
+
+sys.executable = sys.argv[1]
+os.environ.pop("PYTHONPATH", None)
+with Node(sys.argv[2], timeout=120) as node:
+    node.client.put("k", "v")
+"""
+    with tempfile.TemporaryDirectory(suffix=" with spaces") as directory:
+        command = [release.python, "-P", "-c", application, sys.executable, directory]
+        subprocess.run(command, env=os.environ | release.environment, check=True)
+
+
 if __name__ == "__main__":
     chosen = released(*sys.argv[1:])
-    for check in (check_recovering, check_under_repair, check_waiting_for_peers, check_embedded):
+    for check in (
+        check_recovering,
+        check_under_repair,
+        check_waiting_for_peers,
+        check_embedded,
+        check_upgraded_in_place,
+    ):
         check(chosen)
         print(f"{check.__name__} passes with {chosen.commit}")

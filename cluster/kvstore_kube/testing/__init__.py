@@ -23,6 +23,8 @@ __all__ = ["ControlFailed", "Faults", "KubeCluster", "Report"]
 
 def __getattr__(name: str) -> object:
     """Import a name when it is first used, since every pytest run loads this package."""
+    if name == "kube_cluster":
+        return import_module(f"{__name__}.{name}")
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = "testing.kube_cluster" if name == "KubeCluster" else "launcher.controls"

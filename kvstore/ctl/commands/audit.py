@@ -125,10 +125,9 @@ def _scratch_keyspace(stretch: "Stretch") -> Iterator["Backend"]:
     """Yield an empty keyspace. It will hold decrypted data, so SIGTERM removes it too."""
     from kvstore.backend.lmdb_backend import LmdbBackend
     from kvstore.base.errors import StorageFull
-    from kvstore.base.limits import Limits
 
     require_unix("replaying a backup", lambda line: Stop(Exit.ERROR, line))
-    quota_bytes = max(Limits().quota_bytes, sum(stretch.base.sizes.values()))
+    quota_bytes = sum(stretch.base.sizes.values())
     handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         with TemporaryDirectory(prefix="kvstore-audit-") as directory:

@@ -306,8 +306,7 @@ def _build(load: Load, plan: Plan, directory: Path, size_bytes: int) -> Restored
     entropy = SystemEntropy()
     (directory / "member").mkdir(mode=_PRIVATE)
     keyspace = directory / "member" / f"keyspace.{GENERATION}"
-    quota_bytes = max(Limits().quota_bytes, size_bytes)
-    backend = LmdbBackend(keyspace, quota_bytes=quota_bytes, has_checksums=True)
+    backend = LmdbBackend(keyspace, quota_bytes=size_bytes, has_checksums=True)
     try:
         head, fingerprint, revision_bump, source = load(backend)
         if revision_bump is not None:

@@ -18,7 +18,7 @@ from kvstore.auth.store import AuthStore
 from kvstore.backend.backend import SLICE, Backend, Reader, ReadTxn
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.key_range import KeyRange
-from kvstore.base.limits import MIB, Limits
+from kvstore.base.limits import MIB
 from kvstore.lease.standby import client_leases
 from kvstore.mvcc import Store
 from kvstore.mvcc.changes import changes
@@ -49,8 +49,7 @@ def etcd_snapshot(backup: Path, scratch: Path, progress: Progress) -> Iterator[b
         yield from _pieces(backup)
         return
     keyspace, converted = scratch / "keyspace", scratch / "converted"
-    quota_bytes = max(Limits().quota_bytes, backup.stat().st_size)
-    with closing(LmdbBackend(keyspace, quota_bytes=quota_bytes)) as backend:
+    with closing(LmdbBackend(keyspace, quota_bytes=backup.stat().st_size)) as backend:
         builder = SnapshotBuilder(backend, None)
         for chunk in chunks_of(backup):
             builder.add(chunk)

@@ -3,9 +3,7 @@
 import errno
 import gc
 import os
-import resource
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import lmdb
@@ -16,18 +14,8 @@ from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.errors import StorageFull
 from kvstore.base.limits import GIB, MIB, Limits
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
+from tests.support.address_space import addresses_left
 from tests.support.features import needs_proc
-
-
-@contextmanager
-def addresses_left(size: int) -> Iterator[None]:
-    used = int(Path("/proc/self/status").read_text().partition("VmSize:")[2].split()[0]) * 1024
-    before = resource.getrlimit(resource.RLIMIT_AS)
-    resource.setrlimit(resource.RLIMIT_AS, (used + size, before[1]))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_AS, before)
 
 
 @pytest.fixture

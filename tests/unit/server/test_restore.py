@@ -9,11 +9,14 @@ import pytest
 from kvstore.apply.snapshot import CorruptSnapshot
 from kvstore.base.etcd_ids import cluster_id, may_be_restored_as
 from kvstore.base.ids import ClusterId
+from kvstore.base.limits import GIB
 from kvstore.base.version import STORAGE_VERSION
 from kvstore.client import Client
 from kvstore.server.data_directory import unusable_because
 from kvstore.server.restore.backup import Plan, RestoreRefused, restore, summary
+from tests.support.address_space import addresses_left
 from tests.support.clusters.process import KVSTORED, ClusterProcess
+from tests.support.features import needs_proc
 
 pytestmark = pytest.mark.slow
 
@@ -54,6 +57,13 @@ def names(directory: Path) -> list[str]:
 def test_the_status_counts_the_keys_that_exist(backup: Path) -> None:
     found = summary(backup, lambda _: None)
     assert (found.keys, found.version) == (3, STORAGE_VERSION)
+
+
+@needs_proc
+def test_a_small_backup_is_restored_with_few_addresses(backup: Path, tmp_path: Path) -> None:
+    with addresses_left(4 * GIB):
+        restore(backup, plan(tmp_path), lambda _: None)
+    assert names(tmp_path) == ["member"]
 
 
 def test_a_restore_neither_replaces_nor_writes_beside_directories_that_may_be_mount_points(
