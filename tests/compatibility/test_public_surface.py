@@ -10,6 +10,7 @@ import pytest
 
 from tests.compatibility.losses import losses
 from tests.compatibility.surface import surface
+from tests.support.features import needs_proc
 from tests.support.readme import RELEASES
 
 CORRECTED: Mapping[str, str] = {
@@ -44,6 +45,7 @@ def today() -> Mapping[str, Any]:
 
 
 @pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda release: release.name)
+@needs_proc  # for the process_* metrics
 def test_the_surface_of_a_release_is_still_there(release: Path, today: Mapping[str, Any]) -> None:
     before = json.loads(lzma.decompress((release / "surface.json.xz").read_bytes()))
 

@@ -17,6 +17,7 @@ from kvstore_kube.kube_proxy.proxy import DataPlane
 from kvstore_kube.kube_proxy.relay import Relay
 from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule
 from tests.support.containers.pod_networks import need_nftables
+from tests.support.features import needs_loopback_range
 
 _numbers = count(1)
 TIMEOUT_S = 10.0
@@ -117,6 +118,7 @@ def addresses(backends: tuple[Backend, ...]) -> set[str]:
 
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
+@needs_loopback_range
 async def test_clients_are_spread_over_the_endpoints(plane: DataPlane, protocol: str) -> None:
     frontend = Frontend(address(), PORT, protocol)
     async with servers(protocol, 3) as backends:
@@ -127,6 +129,7 @@ async def test_clients_are_spread_over_the_endpoints(plane: DataPlane, protocol:
 
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
+@needs_loopback_range
 async def test_without_endpoints_clients_are_refused(plane: DataPlane, protocol: str) -> None:
     frontend = Frontend(address(), PORT, protocol)
     async with servers(protocol, 1) as backends:
@@ -138,6 +141,7 @@ async def test_without_endpoints_clients_are_refused(plane: DataPlane, protocol:
                 await query_once(frontend)
 
 
+@needs_loopback_range
 async def test_session_affinity_lasts_while_the_endpoint_exists(
     plane: DataPlane,
 ) -> None:
@@ -161,6 +165,7 @@ async def test_session_affinity_lasts_while_the_endpoint_exists(
         assert {await query_once(frontend) for _ in range(20)} == {second}
 
 
+@needs_loopback_range
 async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) -> None:
     frontend = Frontend(address(), PORT, "TCP")
     async with servers("TCP", 2) as (old, new):
@@ -173,6 +178,7 @@ async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) 
         client.close()
 
 
+@needs_loopback_range
 async def test_an_ongoing_udp_flow_is_moved_to_a_live_endpoint(
     plane: DataPlane,
 ) -> None:
@@ -186,6 +192,7 @@ async def test_an_ongoing_udp_flow_is_moved_to_a_live_endpoint(
         client.close()
 
 
+@needs_loopback_range
 async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -> None:
     frontends = [Frontend(address(), port, "TCP") for port in (PORT, 30080)]
     async with servers("TCP", 1) as backends:
@@ -194,6 +201,7 @@ async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -
 
 
 @pytest.mark.needs("root")
+@needs_loopback_range
 async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> None:
     await need_nftables()
     frontend, name = Frontend(address(), PORT, "TCP"), f"kvstore-test-{os.getpid()}-again"
@@ -208,6 +216,7 @@ async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> 
         await successor.close()
 
 
+@needs_loopback_range
 async def test_the_relay_does_not_take_sctp_for_tcp() -> None:
     relay, frontend = Relay(SystemClock(), SystemEntropy()), Frontend(address(), PORT, "SCTP")
     async with servers("TCP", 1) as backends:

@@ -21,6 +21,7 @@ import pytest
 from kvstore.wire.http2 import connection, fast
 from kvstore.wire.http2.stream import Stream
 from kvstore.wire.pb import rpc_pb2
+from tests.support.features import needs_fallocate
 from tests.support.rpc.hot_path import HotPath
 
 BATCH = 64
@@ -244,6 +245,7 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
     [PUT, ALONE, RANGE, RANGE_ALONE, TXN, TXN_PUTS, TXN_THREE],
     ids=["put", "put-alone", "range", "range-alone", "txn", "txn-puts", "txn-three"],
 )
+@needs_fallocate  # without it, each batch asks twice for the free space
 def test_an_operation_stays_within_its_cost_limits(shape: Shape, measure: Measure) -> None:
     check(measure(shape), shape)
 
@@ -293,6 +295,7 @@ def inject(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
         (one_more_future, "^futures"),
     ],
 )
+@needs_fallocate
 def test_extra_work_per_put_is_detected(
     work: Callable[[], None], limit: str, measure: Measure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -302,6 +305,7 @@ def test_extra_work_per_put_is_detected(
         check(measure(PUT), PUT)
 
 
+@needs_fallocate
 def test_an_extra_kilobyte_per_put_is_detected(
     measure: Measure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
