@@ -17,7 +17,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB
-from kvstore.lease.checkpoints import records_written
+from kvstore.lease.checkpoints import records_written, removes_marks
 from kvstore.lease.lease_keys import held_key_slices
 from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, scan_heads
@@ -114,7 +114,7 @@ class Demand:
             self._add_txn(decode_txn(without_map(payload)))
         elif kind == OperationKind.LEASE_CHECKPOINT:
             self.changes += records_written(payload)
-            self.adds_data = True  # it must not use up the space that is kept for deletes
+            self.adds_data |= not removes_marks(payload)  # only renewals may use the reserve
         else:
             self.changes += 1
             self.adds_data |= kind == OperationKind.LEASE_GRANT

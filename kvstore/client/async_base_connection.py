@@ -30,13 +30,17 @@ from kvstore.client.endpoints import (
     Tls,
 )
 from kvstore.client.errors import (
+    CLOSED,
     DEADLINE_EXCEEDED,
     AttemptFailed,
+    ClientClosed,
+    ConnectionFailed,
     Failed,
+    WriteOutcomeUnknown,
     authentication_is_off,
     could_not_connect,
 )
-from kvstore.wire.request_id import ALIASES
+from kvstore.wire.request_id import ALIASES, TICKET_METHOD
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -44,7 +48,8 @@ Result = TypeVar("Result")
 _TICKETS_PER_WRITE = 2
 _TICKET_WAIT_S = 0.5
 """How long a write waits for another one's request for a ticket, before it sends its own."""
-_OUTAGES = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
+_TICKET_TIMEOUT_S = 2.0
+"""A proxy may fail this one method as if the cluster were down, so the write must have its turn."""
 
 
 class AsyncBaseConnection(ConnectionState, ABC):
@@ -112,16 +117,21 @@ class AsyncBaseConnection(ConnectionState, ABC):
 
     async def _renew_ticket(self, began: float, timeout_s: float) -> None:
         ids, lock, now = self._request_ids, self._ticket_lock, self.clock.monotonic
+        timeout_s = min(timeout_s / 2, _TICKET_TIMEOUT_S)
+        if not self.has_connected and self.timing.first_connect_timeout_s is not None:
+            timeout_s = min(timeout_s, self.timing.first_connect_timeout_s)
         has_lock = await lock.acquire(min(_TICKET_WAIT_S, timeout_s / 2))
         try:
             if ids.renew_at <= began:
                 call, ids.issuer = calls.ticket(), None
                 ids.renewed(call.decode(await self._retry(call, began, timeout_s)), now())
         except RpcError as error:
-            if error.code in _OUTAGES or isinstance(error, AuthenticationFailed):
+            if error.code is Code.CANCELLED or isinstance(error, AuthenticationFailed):
                 raise
             # From etcd, a proxy or a full disk. The write gets its own error, if there is one.
-            ids.renewed(b"", now(), is_supported=error.code != Code.UNIMPLEMENTED)
+            is_supported = error.code != Code.UNIMPLEMENTED
+            waited_s = 0.0 if isinstance(error, ConnectionFailed) else now() - began
+            ids.renewed(b"", now(), is_supported=is_supported, waited_s=waited_s)
         finally:
             if has_lock:
                 lock.release()
@@ -143,7 +153,13 @@ class AsyncBaseConnection(ConnectionState, ABC):
                 attempts.may_be_applied |= failure.was_sent_elsewhere and not attempts.is_logging_in
                 limit_s = self.timeout_after(failure.text, timeout_s)
                 pause_s = attempts.failed(failure.code, failure.text, now=now(), timeout_s=limit_s)
-                self.warn_if_unreached(failure.text, waited_s=now() - began, timeout_s=timeout_s)
+                if call.method != TICKET_METHOD:  # its timeout is not the caller's
+                    waited_s = now() - began
+                    self.warn_if_unreached(failure.text, waited_s=waited_s, timeout_s=timeout_s)
+            except ClientClosed as closed:
+                if call.request_id and attempts.may_be_applied:
+                    raise WriteOutcomeUnknown(Code.CANCELLED, CLOSED) from closed
+                raise
             else:
                 self.has_connected = True
                 return reply

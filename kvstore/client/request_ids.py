@@ -37,14 +37,16 @@ class RequestIds:
         self._sequences = itertools.count()
         self._free: list[bytes] = []
 
-    def renewed(self, ticket: bytes, now: float, *, is_supported: bool = True) -> None:
+    def renewed(
+        self, ticket: bytes, now: float, *, is_supported: bool = True, waited_s: float = 0.0
+    ) -> None:
         """Record the response to a request for a ticket. Without one, the old ticket stays."""
         if len(ticket) == TICKET_BYTES:
             self._client = self._client or os.urandom(8)
             self.ticket, self.renew_at, self._retry_s = ticket, now + _TICKET_S, _RETRY_S_MIN
-        else:
+        elif self.renew_at <= now:  # concurrent failures count once
             self.renew_at = now + (self._retry_s if is_supported else _TICKET_S)
-            self._retry_s = min(1.5 * self._retry_s, _TICKET_S)
+            self._retry_s = min(max(1.5 * self._retry_s, 10 * waited_s), _TICKET_S)
 
     def refused(self, ticket: bytes) -> None:
         """Drop the slots, and the ticket unless another call has already replaced it."""

@@ -137,7 +137,7 @@ class Connection(BaseConnection):
                     try:
                         copies[other] = self._start(call, other, left_s, metadata)
                         was_copied = True
-                    except AttemptFailed:
+                    except (AttemptFailed, ClientClosed):  # the first copy decides the error
                         self.rotation.leave(other)
                 wait_s = min(deadline - monotonic(), CHECK_INTERVAL_S)
                 for endpoint, stream in reversed([*copies.items()]):

@@ -46,17 +46,20 @@ class Checkpointer:
     """
 
     def __init__(
-        self, now: float, time_ms: int, marks: Mapping[LeaseId, int], *, marks_at_once: bool
+        self, now: float, time_ms: int, marks: Mapping[LeaseId, int], *, is_lone: bool
     ) -> None:
         """`time_ms` is the lease time at `now`, and `marks` are the stored ones."""
         self._began = self._marked_at = self._time_due = self._not_before = now
         self._began_ms = self._proposed_ms = time_ms
-        self._marks_at_once = marks_at_once
+        self._is_lone = is_lone
         self._marks = dict(marks)
         self._renewed_at: dict[LeaseId, float] = {}
         self._unmarked = ExpiryQueue()
         self._removals: dict[LeaseId, _Removal] = {}
         self._is_failing = False
+        self._former_ms = time_ms
+        self._new_marks: list[LeaseId] = []
+        """With `_former_ms`, what undoes the last checkpoint."""
 
     def add(self, lease_id: LeaseId, now: float) -> None:
         """Track a lease without a stored mark, whose TTL began at `now` at the latest."""
@@ -88,6 +91,9 @@ class Checkpointer:
         if lease_id not in self._removals:
             left_s = ttl_s + min(mark - self._proposed_ms, 0) // 1000
             self._removals[lease_id] = _Removal(ttl_s, left_s)
+        if self._is_lone:  # once it is closed, all time since the last checkpoint counts
+            idle_s = (self._began_ms - mark) / 1000 + now - self._began
+            self._removals[lease_id].left_s = ttl_s - ceil(idle_s)
         self._removals[lease_id].waiting.append(done)
 
     def is_due(self, now: float) -> bool:
@@ -99,15 +105,18 @@ class Checkpointer:
 
     def take(self, now: float, applied_index: int, unix_ms: int) -> Checkpoint:
         """Return the next checkpoint. `now` is from before leadership was confirmed."""
+        self._former_ms, self._new_marks = self._proposed_ms, []
         marks = [(lease_id, NO_MARK) for lease_id in islice(self._removals, MARKS_MAX)]
         if len(marks) < len(self._removals):
             return Checkpoint(applied_index, 0, 0, marks)
         for lease_id in self._unmarked.due(now, MARKS_MAX - len(marks), retry_after_s=_PAUSE_S):
             mark = self._began_ms + ceil(1000 * (self._renewed_at[lease_id] - self._began))
+            if lease_id not in self._marks:
+                self._new_marks.append(lease_id)
             self._marks[lease_id] = mark
             marks.append((lease_id, mark))
             self._marked_at = now
-        if len(marks) < MARKS_MAX and not self._marks_at_once:
+        if len(marks) < MARKS_MAX and not self._is_lone:
             self._not_before = now + _PAUSE_S
         interval_s = _INTERVAL_SHARE * (now - self._marked_at)
         self._time_due = now + min(max(interval_s, _INTERVAL_S_MIN), _INTERVAL_S_MAX)
@@ -129,6 +138,13 @@ class Checkpointer:
                 for done in removal.waiting:
                     done(removal.ttl_s)
 
+    def refused(self) -> None:
+        """Undo the last checkpoint, which is in no log. Call `failed` next."""
+        self._proposed_ms = self._former_ms
+        for lease_id in self._new_marks:
+            if lease_id not in self._removals:
+                self._marks.pop(lease_id, None)
+
     def failed(self, now: float) -> None:
         """Handle a checkpoint that was refused, or may still be applied.
 
@@ -142,5 +158,5 @@ class Checkpointer:
                 done(removal.left_s if removal.left_s > 0 else NotPrimaryLessor())
 
     def _mark_after(self, lease_id: LeaseId, idle_s: float) -> None:
-        idle_s = 0.0 if self._marks_at_once else min(idle_s, _INTERVAL_S_MAX)
+        idle_s = 0.0 if self._is_lone else min(idle_s, _INTERVAL_S_MAX)
         self._unmarked.set(lease_id, self._renewed_at[lease_id] + idle_s)

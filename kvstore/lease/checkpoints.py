@@ -60,6 +60,11 @@ def records_written(payload: bytes) -> int:
     return 1 + len(payload) // _MARK.size
 
 
+def removes_marks(payload: bytes) -> bool:
+    """Whether renewals wait for the operation."""
+    return any(mark == NO_MARK for _, mark in decode_checkpoint(payload).marks)
+
+
 def load_clock(txn: Reader) -> LeaseClock:
     """Return the stored clock, which starts at 0."""
     stored = txn.get(Tree.META, _CLOCK_KEY)

@@ -188,7 +188,7 @@ class Lessor:
         self._forget_deadlines()
         self._needs_restart = False
         time_ms = self.clock.time_ms + closed_ms
-        checkpointer = Checkpointer(now, time_ms, self._marks, marks_at_once=is_lone)
+        checkpointer = Checkpointer(now, time_ms, self._marks, is_lone=is_lone)
         deadlines: dict[LeaseId, float] = {}
         for lease_id, ttl_s in self._granted.items():
             if lease_id not in self._marks:

@@ -22,6 +22,7 @@ from kvstore.base.errors import (
     ProtocolError,
     ReadLeaderChanged,
     ReadTimedOut,
+    RequestRefused,
     RpcError,
     SpaceExceeded,
     Stopped,
@@ -225,6 +226,8 @@ class LeaseKeeper:
         if checkpointer is not member.machine.lessor.checkpointer or not member.is_leader:
             return
         now = member.clock.monotonic()
+        if isinstance(outcome, RequestRefused):
+            checkpointer.refused()
         if isinstance(outcome, RpcError):
             checkpointer.failed(now)
         else:

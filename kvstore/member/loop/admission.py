@@ -109,6 +109,8 @@ class Admission:
                 )  # tracks the value's length
         demand = Demand(kind, payloads)
         if not self._is_admitted(backend, demand):
+            if kind == OperationKind.LEASE_CHECKPOINT:  # periodic, so leadership would circle
+                raise SpaceExceeded
             raise self._refusal(backend)
         return self._holding(demand, done)
 

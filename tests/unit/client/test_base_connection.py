@@ -130,10 +130,10 @@ def test_a_write_whose_time_is_already_up_is_not_sent(timeout_s: float) -> None:
 
 
 def test_a_write_whose_login_times_out_has_had_no_effect() -> None:
-    server = FailingLogins(Code.DEADLINE_EXCEEDED)
+    server = FailingLogins(Code.DEADLINE_EXCEEDED, Code.DEADLINE_EXCEEDED)
     with pytest.raises(Unavailable):
         server.exchange(PUT, 60.0)
-    assert server.methods == ["Authenticate"]
+    assert server.methods == ["Authenticate", "Authenticate"]  # for the ticket, and for the write
 
 
 def test_a_write_is_sent_after_its_interrupted_login_is_retried() -> None:

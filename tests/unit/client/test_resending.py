@@ -142,6 +142,34 @@ def test_a_copy_is_rejected_by_a_server_that_would_ignore_its_id() -> None:
     run(scenario)
 
 
+def test_writes_pass_a_proxy_that_fails_requests_for_tickets() -> None:
+    def bad_gateway(method: str, request: bytes) -> Fate:
+        if method == "Ticket":
+            raise Refused(Code.UNAVAILABLE, "502 Bad Gateway")
+        return Fate.SERVED
+
+    async def scenario(store, _) -> None:
+        store.fate_of, client, began = bad_gateway, store.client(), store.clock.monotonic()
+        for _ in range(10):
+            await client.put("k", "v")
+            await asyncio.sleep(0.1)
+        assert store.clock.monotonic() - began < 6
+
+    run(scenario)
+
+
+def test_closing_the_client_between_two_copies_leaves_the_outcome_unknown() -> None:
+    async def scenario(store, client) -> None:
+        refuse(store, Fate.RESPONSE_LOST)
+        with (
+            patch.object(client._connection, "pause", lambda _: client.close()),
+            pytest.raises(OutcomeUnknown),
+        ):
+            await client.put("k", "v")
+
+    run(scenario)
+
+
 def test_ids_wait_for_their_cluster_version() -> None:
     async def scenario(store, client) -> None:
         put = calls.put("k", "v", lease=0, previous=False)

@@ -45,7 +45,7 @@ def test_voiding_affects_only_earlier_marks() -> None:
 
 def test_time_stands_still_until_all_renewed_leases_lose_their_marks() -> None:
     marks = {LeaseId(number + 1): 0 for number in range(MARKS_MAX + 1)}
-    checkpointer = Checkpointer(0.0, 0, marks, marks_at_once=False)
+    checkpointer = Checkpointer(0.0, 0, marks, is_lone=False)
     ttls_s: list[object] = []
     for lease in marks:
         checkpointer.renew(lease, 10, 1.0, ttls_s.append)
@@ -57,6 +57,6 @@ def test_time_stands_still_until_all_renewed_leases_lose_their_marks() -> None:
 
 
 def test_an_idle_cluster_logs_the_time_once_a_minute() -> None:
-    checkpointer = Checkpointer(0.0, 0, {LEASE: 0}, marks_at_once=False)
+    checkpointer = Checkpointer(0.0, 0, {LEASE: 0}, is_lone=False)
     logged = [checkpointer.take(now, 1, 0) for now in range(7200) if checkpointer.is_due(now)]
     assert sum(checkpoint.time_ms >= 3_600_000 for checkpoint in logged) == 60

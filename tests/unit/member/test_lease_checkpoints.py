@@ -162,6 +162,39 @@ def test_a_lone_node_counts_its_downtime_only_if_it_was_closed(was_closed, expec
     assert left_s(lab) == expected_s
 
 
+def test_a_full_lone_node_promises_only_what_it_keeps_when_it_is_closed() -> None:
+    lab = lab_with_lease(20, members=1)
+    (alone,) = lab.machines
+    restart_all(lab)
+    embed(alone)
+    lab.elapse(1)
+    alone.fill_disk()
+    for _ in range(3):
+        lab.elapse(4)
+        promised_s = lab.renew(alone, LEASE)
+    renewed_at = lab.sim.now
+    restart_all(lab, down_s=1)
+    embed(alone)
+    assert left_s(lab) + 1 > promised_s - (lab.sim.now - renewed_at) > 0
+
+
+def test_a_mark_that_a_full_disk_has_refused_shortens_no_renewal() -> None:
+    lab = lab_with_lease(2, members=1)
+    lab.leader().fill_disk()
+    lab.elapse(1.2)
+    assert lab.renew(lab.leader(), LEASE) == 2
+
+
+def test_refused_checkpoints_move_no_leadership() -> None:
+    lab = lab_with_lease(3600)
+    lab.elapse(0.5)
+    term = lab.leader().node.member.consensus.term
+    for machine in lab.machines:
+        machine.fill_disk()
+    lab.elapse(3)
+    assert lab.leader().node.member.consensus.term == term
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_frequent_elections_end_an_abandoned_lease_and_no_other(seed: int) -> None:
