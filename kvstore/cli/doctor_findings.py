@@ -290,7 +290,10 @@ def _leader(report: MemberReport) -> Finding:
         role = ", a read replica," if report.is_read_replica else ""
         return Finding("members", Grade.OK, f"{report.endpoint}{role} responds and has a leader")
     text = f"{report.endpoint} has no leader"
-    fix = "A quorum of members must be running and able to reach each other: check the peer ports"
+    fix = (
+        "A quorum of members must be running and able to reach each other: check the peer ports. "
+        "Its log says if they refuse it, or have another history"
+    )
     return Finding("members", Grade.BAD, text, fix)
 
 

@@ -12,6 +12,8 @@ _NAMES = {
     "livez": ("serializable_read",),
     "readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),
 }
+_ELECTIONS_MAX = 3
+"""A probe waits for an election, but fails at once after this many timeouts without a leader."""
 
 
 class Done(Protocol):
@@ -28,6 +30,7 @@ class HealthChecks:
 
     def __init__(self, member: Member) -> None:
         self._member = member
+        self._leaderless_max_s = _ELECTIONS_MAX * member.config.election_timeout_s
         self.health_counts: Counter[bool] = Counter()
         """Counts of healthy and unhealthy `/health` responses."""
         self.counts: Counter[tuple[str, str, str]] = Counter()
@@ -86,6 +89,8 @@ class HealthChecks:
             report(problem)
         elif self._member.is_recovering:
             report("the member is recovering: it started without data, and has not caught up")
+        elif self._member.seconds_without_leader() > self._leaderless_max_s:
+            report("etcdserver: no leader")
         else:
             self._member.read(confirmed)
 

@@ -282,11 +282,12 @@ class Standings:
             return too_old(cause, member.config.versions.version_max)
         if meeting.standing is Standing.REMEMBERS:
             return on_birth_refusal(member.id, has_entries=has_entries)
-        if meeting.standing is Standing.SUPERSEDES:
+        if meeting.standing is Standing.SUPERSEDES and meeting.history:
             return MemberSuperseded(
                 f"member {peer:x} has removed most of the voters, as --force-new-cluster does. It "
-                f"has {meeting.history}, and this member has {self.history()}. "
+                f"has {self._compared(meeting.history)}. "
                 + self._choices("run `kvstorectl member add`, and start it as that prints")
+                + ". If the flag was left in by mistake, see docs/guides/repair.md for the undo"
             )
         return on_removal(has_entries=has_entries)
 
@@ -295,10 +296,7 @@ class Standings:
         names = ", ".join(f"{peer:x}" for peer in sorted(peers))
         cause = f"the data directory does not belong with the majority: members {names} have "
         if meeting.standing is Standing.FORKED and (theirs := meeting.history):
-            cause += (
-                f"{theirs}, and this member has {self.history()}. The disks of either side were "
-                "reverted without the other's"
-            )
+            cause += f"{self._compared(theirs)}. One side's disks were reverted without the other's"
             # No quorum of theirs has rested on this directory, and a repair sets it aside.
             there = theirs.membership
             if self._repairs_itself and member.id not in there.voters | there.removed:
@@ -307,7 +305,8 @@ class Standings:
             cause += (
                 f"another cluster ID than {member.config.cluster_id:x}. Either side was restored "
                 "without the other, from another file or with other options, or was first started "
-                "with another --initial-cluster or token"
+                "with another --initial-cluster or token. A restore needs the same file and "
+                "options on every member"
             )
         else:
             cause += (
@@ -317,13 +316,20 @@ class Standings:
         kind = HistoryAbandoned if self._has_quorum_without(peers) else ForeignDataDirectory
         return kind(f"{cause}. {self._choices('and start this member again while they run')}")
 
+    def _compared(self, theirs: History) -> str:
+        own = self.history()
+        text = f"{theirs}, and this member has {own}"
+        if fork := fork_of(own, theirs):
+            text += f"; they differ from about entry {fork.log_index} on"
+        return text
+
     def _choices(self, to_join: str) -> str:
         move = shlex.join(["mv", self._data_dir, f"{self._data_dir}.old"])
         return (
-            f"Nothing was deleted. To join them, move the data directory away (`{move}`), "
-            f"{to_join}. To keep this data instead, stop them, and start this member once with "
-            "--force-new-cluster; in a restore, restore every member from the same file with the "
-            "same options"
+            "Nothing was deleted, but the side that you give up loses the writes that only it has. "
+            f"To join them, move the data directory away (`{move}`), {to_join}. "
+            "To keep this data instead, stop them, move their data directories away, start this "
+            "member once with --force-new-cluster, and add them again"
         )
 
 

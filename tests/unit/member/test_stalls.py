@@ -42,6 +42,15 @@ def readiness(lab: MemberLab, machine: Machine) -> list[str]:
     return [line for line in lines if line.startswith("[-]")]
 
 
+def test_without_a_quorum_readiness_fails_at_once() -> None:
+    lab = settled(3)
+    last, *others = lab.machines
+    for machine in others:
+        machine.pause(HANGS_S)
+    lab.elapse(7 * ELECTION_S)
+    assert readiness(lab, last) == ["[-]linearizable_read failed: etcdserver: no leader\n"]
+
+
 @pytest.mark.parametrize("members", [3, 5])
 def test_a_leader_whose_sync_hangs_is_replaced_within_two_election_timeouts(
     members: int, caplog: pytest.LogCaptureFixture
