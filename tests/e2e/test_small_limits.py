@@ -45,7 +45,7 @@ def test_a_defragmentation_or_a_restore_that_cannot_map_fails_alone(tmp_path: Pa
         subprocess.run(save, cwd=tmp_path, check=True)
         assert "ulimit -v" in member.log()
     for words in (("restore", "backup"), ("convert", "backup", "converted")):
-        command = limited(FEW_ADDRESSES, *control, *words)
+        command = limited("-v 2000000", *control, *words)
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
         (line,) = done.stderr.splitlines()
         assert "ulimit -v" in line

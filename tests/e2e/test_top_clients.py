@@ -244,7 +244,7 @@ def test_programs_without_a_user_differ_by_port_and_unix_process(tmp_path):
     keys = {load.prefix for load in hosts["127.0.0.1"].connections.values()}
     assert keys >= {b"/program0", b"/program1", b"/program2"}
     unix = f"unix:{os.getpid()}" if hasattr(socket, "SO_PEERCRED") else "unix"
-    assert hosts[unix].load.total_requests == 2
+    assert hosts[unix].load.total_requests == 4, "each asks for a ticket, and puts"
 
 
 def test_a_restart_repeats_no_change_but_names_the_active_alarm():
