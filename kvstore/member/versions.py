@@ -147,10 +147,13 @@ class ClusterVersions:
                 done(ProposalTimedOut())
             else:
                 self._requests.append((wanted, deadline, done))
-        if version < self._config.version_max:
-            self._raise_if_due(now)
+        self.raise_if_due()
 
-    def _raise_if_due(self, now: float) -> None:
+    def raise_if_due(self) -> None:
+        """Propose the rise of a new cluster, or of one whose timer has run out."""
+        if self.version >= self._config.version_max or self._member.failure is not None:
+            return
+        now = self._member.clock.monotonic()
         common = min(self.supported().values(), default=0)
         if common != self._common:
             self._common, self._common_since = common, now

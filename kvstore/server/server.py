@@ -563,6 +563,8 @@ class Server:
 
         def published(outcome: Outcome) -> None:
             if isinstance(outcome, Reply):
+                # A new lone node may be used and closed before its next tick.
+                self._scheduler.soon(self._node.versions.raise_if_due)
                 self._node.recovery.when_done(self._published)
                 if worthwhile_bytes := self._config.defragments_above_bytes:
                     self._node.defragmentation.start_if_worthwhile(worthwhile_bytes)

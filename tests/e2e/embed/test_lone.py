@@ -256,8 +256,10 @@ def test_a_supervisor_outlives_callers_that_send_nonsense_or_leave(tmp_path):
 def test_ttls_run_while_the_node_is_closed(tmp_path) -> None:
     with Node(tmp_path / "data") as node:
         node.client.put("long", "", ttl=600)
-        node.client.put("short", "", ttl=2)
+        lease = node.client.grant(2).lease_id
+        node.client.put("short", "", lease=lease)
     time.sleep(2)
     with Node(tmp_path / "data") as node:
-        assert node.client.get("short") is None
+        assert node.client.time_to_live(lease).ttl_s <= 0
+        wait_until(lambda: node.client.get("short") is None, what="the expiry to be applied")
         assert node.client.get("long") is not None
