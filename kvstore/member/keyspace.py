@@ -147,6 +147,19 @@ class Keyspace:
         return self._is_auth_enabled
 
     @property
+    def cluster_version(self) -> int:
+        """The cluster version."""
+        if self.is_behind:
+            self._apply()
+        return self.machine.cluster_version
+
+    def ticket(self, user: str) -> bytes:
+        """Return the ticket for a user's request IDs; it is empty until an epoch has begun."""
+        if self.is_behind:
+            self._apply()
+        return self.machine.receipts.ticket(user)
+
+    @property
     def revision(self) -> int:
         """The current revision."""
         if self.is_behind:

@@ -154,7 +154,7 @@ class AccessControl:
     @property
     def takes_request_ids(self) -> bool:
         """Whether apply will honor a request ID. At a lower cluster version it would ignore it."""
-        return self._keyspace.machine.cluster_version >= REQUEST_IDS
+        return self._keyspace.cluster_version >= REQUEST_IDS
 
     def check_size(self, caller: Caller, payload: bytes) -> None:
         """Reject an oversized proposal; an invalid token takes precedence over that error."""

@@ -36,11 +36,7 @@ class RequestIdsService:
         user = access.identity(call).name if access.is_on else ""
         # A standby has no epoch: its only writer, the migration, resolves outcomes by itself.
         may_begin = access.takes_request_ids and not member.keyspace.tables.lessor.is_standby
-        if (
-            may_begin
-            and member.consensus.leader is not None
-            and not member.machine.receipts.ticket(user)
-        ):
+        if may_begin and member.consensus.leader is not None and not member.keyspace.ticket(user):
             epoch = self._entropy.bits(8 * EPOCH_BYTES).to_bytes(EPOCH_BYTES)
             member.propose(OperationKind.REQUEST_EPOCH, epoch, partial(self._reply, call, user))
         else:
@@ -50,5 +46,5 @@ class RequestIdsService:
         if isinstance(outcome, RpcError):
             call.fail(outcome.code, outcome.message)
             return
-        ticket = self._member.machine.receipts.ticket(user)
+        ticket = self._member.keyspace.ticket(user)
         call.reply(request_ids_pb2.TicketResponse(ticket=ticket).SerializeToString())
