@@ -31,4 +31,6 @@ EVERYTHING = (
     426,  # a log was lost while another member's successor had no vote yet
 )
 
+FOUNDING = (214,)  # a replica that was left from an earlier restore stopped the restored member
+
 RECIPES = (54,)  # a marker's lease was revoked, so the counter could not learn an outcome

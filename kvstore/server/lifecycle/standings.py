@@ -20,6 +20,7 @@ from kvstore.base.errors import (
     MemberSuperseded,
     ReplicaDiffers,
 )
+from kvstore.base.etcd_ids import cluster_id
 from kvstore.base.ids import MemberId
 from kvstore.base.log_throttle import LogThrottle
 from kvstore.member import Member
@@ -195,9 +196,7 @@ class Standings:
                 return Standing.UNRELATED
             # An emptied member could form a quorum with those that do not know of the loss. A
             # founder whose flags list only itself is such a quorum, and is never recovering.
-            case Refusal.ALREADY_BOOTSTRAPPED if (
-                member.started_empty or member.consensus.journal.is_alone
-            ):
+            case Refusal.ALREADY_BOOTSTRAPPED if member.started_empty or _is_lone_founder(member):
                 return Standing.REMEMBERS
             case _:
                 return Standing.FOREIGN
@@ -331,6 +330,11 @@ class Standings:
             "To keep this data instead, stop them, move their data directories away, start this "
             "member once with --force-new-cluster, and add them again"
         )
+
+
+def _is_lone_founder(member: Member) -> bool:
+    """Whether it is alone, with the cluster ID of its flags. A restore gives another ID."""
+    return member.consensus.journal.is_alone and member.config.cluster_id == cluster_id([member.id])
 
 
 def _prevails(theirs: History, own: History) -> bool:

@@ -53,6 +53,7 @@ FOUNDING = Simulation(
         "only voters go",
         "member replaced",
     ),
+    failed_before=failed_seeds.FOUNDING,
 )
 
 if __name__ == "__main__":

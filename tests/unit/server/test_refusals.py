@@ -124,6 +124,12 @@ def test_a_peer_that_refuses_for_another_reason_is_not_of_another_history(reason
         lab.elapse(1.0)
 
 
+def test_a_node_left_from_an_earlier_restore_of_the_same_file_stops_no_lone_member() -> None:
+    lab = running(1)
+    standings = Standings(lab.machines[0].node.member, repairs_itself=True)
+    assert insisted(lab, standings, [9], Refusal.ALREADY_BOOTSTRAPPED, None) is None
+
+
 def test_a_stranger_at_the_url_of_a_connected_peer_does_not_count() -> None:
     lab = running()
     machine, *peers = lab.machines
