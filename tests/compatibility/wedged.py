@@ -50,7 +50,7 @@ def many_small_transactions(cluster: Cluster, _: Client, acknowledged: Acknowled
 
     async def send_together() -> None:
         async with cluster.async_client() as client:
-            await client.status()
+            await client.put("probe", "v")  # or the burst would queue up for a ticket
             await asyncio.gather(*(send(client, start) for start in range(0, 200 * 128, 128)))
 
     asyncio.run(send_together())
