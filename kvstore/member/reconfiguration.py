@@ -365,6 +365,11 @@ class Reconfiguration:
                 raise LearnerNotReady
             if member.config.strict_reconfiguration:
                 check_quorum(change, self._health())
+        elif member.config.strict_reconfiguration and wanted.voters < membership.voters:
+            # A voter may have been added since the sender checked this change.
+            health = self._health()
+            if not wanted.has_majority(health.started | health.active):
+                raise NotEnoughStartedMembers
         return wanted
 
     def is_current(self, replica: MemberId) -> bool:

@@ -10,6 +10,7 @@ MEMBERS = (
     4,  # an extended pause reordered link-up and link-down events
     12,  # a spare WAL segment was mistaken for one in use
     42,  # the operator added a voter as its last change, and never started it
+    149,  # a demotion followed the addition of a voter that never started, and cost the quorum
     178,  # a higher term arrived while the WAL waited for space, and the member stopped
     422,  # 117 leases, at one for each entry, took longer to expire than the cluster was given
     1577,  # a healed machine lost messages again after a restart, so no snapshot arrived whole
