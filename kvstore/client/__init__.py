@@ -16,7 +16,7 @@ Guarantees:
 - etcd's error messages map to exception classes. `RequestRefused` and `Unavailable` mean that the
   request had no effect.
 - A watch survives failover without losing, repeating or reordering events. It raises `Compacted` if
-  the revisions that it still needs have been compacted.
+  the revisions that it still needs have been compacted, or if the cluster was replaced.
 - The client never overestimates the time that a lease has left.
 
 The logic does no I/O and is shared by both clients. Read it in this order: `keys`, `operations`,
@@ -82,6 +82,7 @@ from kvstore.client.errors import (
     AuthorsNotRecorded,
     ClientClosed,
     ClientClosedWarning,
+    ClusterReplaced,
     ConnectionFailed,
     TimeNotInHistory,
     TimesNotRecorded,
@@ -203,6 +204,7 @@ __all__ = [
     "ClientClosedWarning",
     "ClientLoad",
     "ClusterMember",
+    "ClusterReplaced",
     "ClusterVersionTooLow",
     "Compacted",
     "Comparison",

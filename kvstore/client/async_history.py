@@ -12,7 +12,7 @@ from kvstore.base.errors import Code, Compacted, RequestRefused
 from kvstore.client import past
 from kvstore.client.async_keyspace import AsyncKeyspace
 from kvstore.client.calls import Call
-from kvstore.client.errors import AuthorsNotRecorded, TimesNotRecorded
+from kvstore.client.errors import AuthorsNotRecorded, ClusterReplaced, TimesNotRecorded
 from kvstore.client.keys import Keys
 from kvstore.client.past import Author, Change
 from kvstore.client.values import Event, KeyValue
@@ -37,7 +37,7 @@ async def history(
                 yield event
     except Compacted as compacted:
         oldest = compacted.compact_revision
-        if not may_skip_compacted or oldest > until:
+        if not may_skip_compacted or oldest > until or isinstance(compacted, ClusterReplaced):
             raise
     else:
         return

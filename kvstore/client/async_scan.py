@@ -2,12 +2,14 @@
 
 from collections import deque
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Self
 
-from kvstore.base.errors import Code, RequestRefused
+from kvstore.base.errors import Code, FutureRevision, RequestRefused
+from kvstore.client.errors import ClusterReplaced
 from kvstore.client.operations import Get
 from kvstore.client.paging import Pager
-from kvstore.client.values import KeyValue, RangeResult
+from kvstore.client.values import Header, KeyValue, RangeResult
 
 
 class AsyncScan:
@@ -26,6 +28,13 @@ class AsyncScan:
         """The revision that is read. Unless one was given, it is 0 until the iteration starts."""
         return self._pager.revision
 
+    @property
+    def header(self) -> Header:
+        """The first page's header with `revision`, for a watch's `after`."""
+        if self._pager.header is None:
+            raise RuntimeError("the scan has read nothing yet: iterate over it first")
+        return self._pager.header
+
     def __aiter__(self) -> Self:
         """Return the scan."""
         return self
@@ -35,12 +44,18 @@ class AsyncScan:
 
         Raises:
             Compacted: `revision` has been compacted, possibly during the scan. Start a new one.
+            ClusterReplaced: a `Compacted` for a cluster that was replaced during the scan.
         """
         while not self._page:
             if self._pager.is_done:
                 raise StopAsyncIteration
             try:
                 page = await self._read(self._pager.request())
+            except FutureRevision as refusal:
+                if self._pager.header is None:
+                    raise
+                now = (await self._read(replace(self._pager.request(), revision=0, limit=1))).header
+                raise ClusterReplaced(now.cluster_id, min(now.revision, self.revision)) from refusal
             except RequestRefused as refusal:
                 if refusal.code is not Code.RESOURCE_EXHAUSTED or not self._pager.shrink():
                     raise

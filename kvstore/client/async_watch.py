@@ -5,6 +5,7 @@ from types import TracebackType
 from typing import Self
 
 from kvstore.base.errors import Code
+from kvstore.client import calls, compatibility
 from kvstore.client.async_channel import AsyncStream
 from kvstore.client.async_connection import CHECK_INTERVAL_S, AsyncConnection
 from kvstore.client.async_runtime import AsyncBackground, AsyncHome, AsyncSignal, monotonic
@@ -13,7 +14,7 @@ from kvstore.client.endpoints import Reconnection
 from kvstore.client.errors import AttemptFailed, ClientClosed, WatchTimeout
 from kvstore.client.keys import Keys
 from kvstore.client.liveness import probe_after_s
-from kvstore.client.values import Event, WatchBatch
+from kvstore.client.values import Event, Header, WatchBatch
 from kvstore.client.watching import PROGRESS_REQUEST, UnreadEvents, WatchOptions, WatchProgress
 from kvstore.wire.pb import rpc_pb2
 
@@ -24,6 +25,7 @@ class AsyncWatch:
     Entering and reading can raise:
         Compacted: the revisions that the watch needs are gone (see `compact_revision`). Read the
             keys again, and watch from the revision after that read.
+        ClusterReplaced: a `Compacted` for a cluster that was restored or replaced.
         WatchCanceled, RequestRefused: the server canceled or rejected the watch.
     """
 
@@ -51,6 +53,17 @@ class AsyncWatch:
         self._opener: AsyncBackground | None = None
         """Reopens the stream, so that a reader's timeout or cancellation cannot stop that."""
         self._has_opened = AsyncSignal()
+
+    def after(self, header: Header) -> Self:
+        """Continue from the response that had `header`, and return the watch.
+
+        The watch then also notices a cluster that was replaced before it was entered. Unless it has
+        a position, such as a `start_revision`, it begins after the header's revision.
+        """
+        if not isinstance(header, Header):
+            raise TypeError(f"after takes the header of a result, not {type(header).__name__}")
+        self._progress.continue_from(header)
+        return self
 
     async def __aenter__(self) -> Self:
         """Wait until the server has created the watch.
@@ -249,11 +262,25 @@ class AsyncWatch:
             elif monotonic() >= deadline or connection.is_stalled(endpoint, needs_leader=True):
                 raise AttemptFailed(Code.UNAVAILABLE, "timed out creating the watch")
             wait_s = CHECK_INTERVAL_S
+        if self._progress.is_member_behind and not self._is_closed:
+            await self._check_revision(deadline)
+        reconnection.opened()
         self._was_opened = connection.has_connected = True
         if self._is_closed:
             self._drop()
         elif self._wants_progress:
             self._send_progress_request()
+
+    async def _check_revision(self, deadline: float) -> None:
+        if compatibility.is_simulated():
+            return
+        reply = await self._connection.send(
+            calls.range_call(self._progress.revision_request()),
+            self._reconnection.endpoint,
+            max(deadline - monotonic(), CHECK_INTERVAL_S),
+            (REQUIRE_LEADER, *self._reconnection.metadata),
+        )
+        self._progress.check_revision(reply.header)
 
     async def _back_off(self, failure: AttemptFailed, deadline: float | None) -> None:
         """Wait before reopening the stream, or raise if the failure is final."""

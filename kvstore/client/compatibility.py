@@ -36,6 +36,15 @@ class Overridable(Generic[Value]):
         vars(instance)[self._name] = value
 
 
+def is_simulated() -> bool:
+    """Whether the caller runs in `kvstore.simulation`, which replaces this function.
+
+    Recorded plans count requests, and depend on the order of threads. So the client keeps both as
+    they were in version 0.3.0 there.
+    """
+    return False
+
+
 def warn_caller(warning: Warning) -> None:
     """Issue a warning for the line outside of the library that made the call."""
     frame: FrameType | None = sys._getframe()  # noqa: SLF001  # documented

@@ -75,6 +75,23 @@ class WriteOutcomeUnknown(OutcomeUnknown):
         super().__init__()
 
 
+class ClusterReplaced(errors.Compacted):
+    """A watch or a scan has reached another cluster than it began on, as after a restore.
+
+    Revisions may now be lower, or name other changes. As after a compaction, read the keys again.
+    `compact_revision` is the revision that was needed, or the cluster's if that is lower.
+    """
+
+    def __init__(self, cluster_id: int, compact_revision: int) -> None:
+        super().__init__(compact_revision)
+        self.cluster_id = cluster_id
+        """The ID of the cluster that responds now."""
+        self.args = (
+            f"the cluster was restored or replaced (its ID is now {cluster_id:x}), so earlier "
+            "revisions no longer apply: read the keys again",
+        )
+
+
 class WatchCanceled(KvstoreError):
     """The server canceled a watch, for a `reason` other than compaction."""
 

@@ -1,10 +1,13 @@
 """Chooses the pages of a scan. No I/O."""
 
+from dataclasses import replace
+
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
 from kvstore.base.limits import MIB
+from kvstore.client.errors import ClusterReplaced
 from kvstore.client.keys import Keys, on_the_wire
 from kvstore.client.operations import Get, integer
-from kvstore.client.values import RangeResult
+from kvstore.client.values import Header, RangeResult
 
 PAGE_BYTES = 4 * MIB
 """The size that a page aims for, judging by the keys and values of the one before."""
@@ -25,6 +28,8 @@ class Pager:
         if integer(page_size, "page_size") < 1:
             raise ValueError(f"page_size must be at least 1, not {page_size}")
         self.revision = integer(revision, "revision")
+        self.header: Header | None = None
+        """That of the first page, with the revision that is read."""
         self.is_done = False
         self._start, self._end = KeyRange.of(*on_the_wire(keys))
         self._page_size = page_size
@@ -41,9 +46,12 @@ class Pager:
         return Get(keys, limit=self._limit, revision=self.revision, keys_only=self._keys_only)
 
     def received(self, page: RangeResult) -> None:
-        """Advance past the response to `request`."""
+        """Advance past the response to `request`, or raise `ClusterReplaced`."""
         if self.revision <= 0:
             self.revision = page.header.revision
+        self.header = self.header or replace(page.header, revision=self.revision)
+        if page.header.cluster_id != self.header.cluster_id:
+            raise ClusterReplaced(page.header.cluster_id, self.revision)
         known = page.count if self._remaining is None else self._remaining
         self._remaining = known - len(page.kvs)
         end = self._page_end()

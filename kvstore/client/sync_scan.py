@@ -3,12 +3,14 @@
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Self
 
-from kvstore.base.errors import Code, RequestRefused
+from kvstore.base.errors import Code, FutureRevision, RequestRefused
+from kvstore.client.errors import ClusterReplaced
 from kvstore.client.operations import Get
 from kvstore.client.paging import Pager
-from kvstore.client.values import KeyValue, RangeResult
+from kvstore.client.values import Header, KeyValue, RangeResult
 
 
 class Scan:
@@ -27,6 +29,13 @@ class Scan:
         """The revision that is read. Unless one was given, it is 0 until the iteration starts."""
         return self._pager.revision
 
+    @property
+    def header(self) -> Header:
+        """The first page's header with `revision`, for a watch's `after`."""
+        if self._pager.header is None:
+            raise RuntimeError("the scan has read nothing yet: iterate over it first")
+        return self._pager.header
+
     def __iter__(self) -> Self:
         """Return the scan."""
         return self
@@ -36,12 +45,18 @@ class Scan:
 
         Raises:
             Compacted: `revision` has been compacted, possibly during the scan. Start a new one.
+            ClusterReplaced: a `Compacted` for a cluster that was replaced during the scan.
         """
         while not self._page:
             if self._pager.is_done:
                 raise StopIteration
             try:
                 page = self._read(self._pager.request())
+            except FutureRevision as refusal:
+                if self._pager.header is None:
+                    raise
+                now = (self._read(replace(self._pager.request(), revision=0, limit=1))).header
+                raise ClusterReplaced(now.cluster_id, min(now.revision, self.revision)) from refusal
             except RequestRefused as refusal:
                 if refusal.code is not Code.RESOURCE_EXHAUSTED or not self._pager.shrink():
                     raise

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from kvstore.base.errors import Code, Compacted, InvalidAuthToken, PermissionDenied
 from kvstore.client import decoding, namespacing
 from kvstore.client.endpoints import Reconnection
-from kvstore.client.errors import AttemptFailed, WatchCanceled, token_is_stale
+from kvstore.client.errors import AttemptFailed, ClusterReplaced, WatchCanceled, token_is_stale
 from kvstore.client.keys import Keys, on_the_wire
-from kvstore.client.values import Event, WatchBatch
+from kvstore.client.values import Event, Header, WatchBatch
 from kvstore.wire.pb import rpc_pb2
 
 
@@ -36,12 +36,39 @@ class WatchProgress:
         self.reconnection = reconnection
         self.next_revision = options.start_revision
         self.is_created = False
+        self.is_member_behind = False
+        """Whether the stream began below a revision that was seen: see `check_revision`."""
+        self._cluster_id = 0
+        self._seen_revision = 0
+        """The latest revision before `next_revision` that the cluster is known to have reached."""
         self._keys = on_the_wire(keys)
         self._options = options
         self._fragments: list[Event] = []
         # etcd needs quadratic time to fragment a response: minutes for 100,000 deletions. Without
         # previous values, a response hardly ever reaches the 2 GiB that one message can hold.
         self._wants_fragments = options.previous
+
+    def continue_from(self, header: Header) -> None:
+        """Expect the cluster that sent `header`."""
+        self._cluster_id, self._seen_revision = header.cluster_id, header.revision
+        self.next_revision = self.next_revision or header.revision + 1
+
+    def revision_request(self) -> rpc_pb2.RangeRequest:
+        """Return a cheap linearizable read that whoever may watch the keys may send."""
+        key = self._options.key_prefix + self._keys[0]
+        return rpc_pb2.RangeRequest(key=key or b"\0", count_only=True)
+
+    def check_revision(self, header: rpc_pb2.ResponseHeader) -> None:
+        """Tell a member that lags from a cluster that went back, by `revision_request`'s response.
+
+        Raises:
+            ClusterReplaced: it went back. A restore of etcd keeps the cluster's ID.
+        """
+        if header.revision < self._seen_revision:
+            raise self._replaced(header)
+
+    def _replaced(self, header: rpc_pb2.ResponseHeader) -> ClusterReplaced:
+        return ClusterReplaced(header.cluster_id, min(self.next_revision, header.revision))
 
     def create_request(self) -> rpc_pb2.WatchRequest:
         """Return the request that resumes the watch on a new stream."""
@@ -77,6 +104,7 @@ class WatchProgress:
 
         Raises:
             Compacted: the revisions that the watch needs have been compacted.
+            ClusterReplaced: the response is from another cluster than the earlier ones.
             AttemptFailed: the token is stale. Report it to `reconnection` as a stream failure.
             WatchCanceled: the server canceled the watch.
         """
@@ -92,9 +120,19 @@ class WatchProgress:
             if is_stale and self.reconnection.may_renew_token:
                 raise AttemptFailed(Code.UNAUTHENTICATED, InvalidAuthToken.message)
             raise WatchCanceled(response.cancel_reason or "etcdserver: watch canceled")
+        header = response.header
+        self._cluster_id = self._cluster_id or header.cluster_id
+        if header.cluster_id not in {self._cluster_id, 0}:  # etcd's proxy may leave it out
+            raise self._replaced(header)
+        batch = self._advance(response)
+        reached = min(header.revision, self.next_revision - 1)
+        self._seen_revision = max(self._seen_revision, reached)
+        return batch
+
+    def _advance(self, response: rpc_pb2.WatchResponse) -> WatchBatch | None:
         if response.created:
             self.is_created = True
-            self.reconnection.opened()
+            self.is_member_behind = response.header.revision < self._seen_revision
             # Pin "from now on" to a revision. A later stream must resume there, or the changes
             # between the two streams would be lost.
             self.next_revision = self.next_revision or response.header.revision + 1

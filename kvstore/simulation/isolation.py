@@ -23,7 +23,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Any
 
-from kvstore.client import request_ids, sync_connection
+from kvstore.client import compatibility, request_ids, sync_connection
 from kvstore.client.sync_channel import open_channel
 from kvstore.simulation.fakes import (
     aiohttp_client,
@@ -116,6 +116,7 @@ def _patches() -> list[Patch]:
         (sync_connection, "open_channel", _open_channel),
         # The code under test may be deployed on etcd, where a lost response is an unknown outcome.
         (request_ids, "are_used", lambda: here.loop is None),
+        (compatibility, "is_simulated", lambda: here.loop is not None),
     ]
 
 

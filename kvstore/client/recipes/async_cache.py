@@ -4,6 +4,7 @@ import inspect
 import logging
 import os
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
 from types import TracebackType
 from typing import Final, Self
 
@@ -19,6 +20,7 @@ from kvstore.client.recipes.lock_errors import WaitTimeout
 from kvstore.client.recipes.mirror import CacheChange, Listing, Mirror, Subscription
 from kvstore.client.recipes.queueing import Deadline, checked_timeout, shown
 from kvstore.client.recipes.state_errors import CacheFailed
+from kvstore.client.values import Header
 
 _logger = logging.getLogger("kvstore.client")
 
@@ -191,39 +193,39 @@ class AsyncCache(Mirror):
     async def _follow(self) -> None:
         assert self._follower is not None
         retries = AsyncRetries(self._client.clock, None)
-        needs_listing = True
+        listed: Header | None = None
         while self._end is None:
             try:
-                if needs_listing:
-                    await self._list()
-                needs_listing = False
-                needs_listing = await self._watch_for_changes(retries)
+                listed = listed or await self._list()
+                if await self._watch_for_changes(listed, retries):
+                    listed = None
             except (Compacted, FutureRevision):
                 if not self._has_opened.is_set() and retries.failures >= _FIRST_LISTINGS_MAX:
                     raise
-                needs_listing = True
+                listed = None
             except TRANSIENT:
                 if not self._has_opened.is_set():
                     raise
             await self._follower.stopping.wait(retries.next_pause_s())
 
-    async def _list(self) -> None:
+    async def _list(self) -> Header:
         listing = Listing(self._records)
         scan = self._client.scan(self._keys)
         async for kv in scan:
             if self._end is not None:
-                return
+                return scan.header
             listing.add(kv)
         self._announce(self._replace(listing.records, scan.revision))
+        return scan.header
 
-    async def _watch_for_changes(self, retries: AsyncRetries) -> bool:
+    async def _watch_for_changes(self, listed: Header, retries: AsyncRetries) -> bool:
         """Apply changes until the watch has to be replaced. Return whether to list again."""
         watch = self._watch = self._client.watch(self._keys, start_revision=self._revision + 1)
         if self._end is not None:
             return False
         prober = self._client.within(min(self._client.timeout_s, _PROBE_TIMEOUT_S))
         expected = 0
-        async with watch:
+        async with watch.after(replace(listed, revision=self._revision)):
             self._has_opened.set()
             while not watch.is_closed:
                 if (batch := await watch.next_batch(_IDLE_S)) is not None:

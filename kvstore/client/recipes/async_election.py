@@ -188,7 +188,8 @@ async def leaders(
         if leader := seen.start(now.kvs):
             yield now.header, leader
         try:
-            async with client.watch(role.keys, start_revision=now.header.revision + 1) as watch:
+            watch = client.watch(role.keys, start_revision=now.header.revision + 1)
+            async with watch.after(now.header):
                 while (batch := await watch.next_batch(None)) is not None:
                     for _, events in groupby(batch.events, lambda event: event.kv.mod_revision):
                         if leader := seen.change(events):

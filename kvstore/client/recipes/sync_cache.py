@@ -5,6 +5,7 @@ import inspect
 import logging
 import os
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from types import TracebackType
 from typing import Final, Self
 
@@ -20,6 +21,7 @@ from kvstore.client.recipes.sync_retries import TIMEOUT_S, TRANSIENT, Retries
 from kvstore.client.sync_keyspace import Keyspace
 from kvstore.client.sync_runtime import Background, Signal
 from kvstore.client.sync_watch import Watch
+from kvstore.client.values import Header
 
 _logger = logging.getLogger("kvstore.client")
 
@@ -188,39 +190,39 @@ class Cache(Mirror):
     def _follow(self) -> None:
         assert self._follower is not None
         retries = Retries(self._client.clock, None)
-        needs_listing = True
+        listed: Header | None = None
         while self._end is None:
             try:
-                if needs_listing:
-                    self._list()
-                needs_listing = False
-                needs_listing = self._watch_for_changes(retries)
+                listed = listed or self._list()
+                if self._watch_for_changes(listed, retries):
+                    listed = None
             except (Compacted, FutureRevision):
                 if not self._has_opened.is_set() and retries.failures >= _FIRST_LISTINGS_MAX:
                     raise
-                needs_listing = True
+                listed = None
             except TRANSIENT:
                 if not self._has_opened.is_set():
                     raise
             self._follower.stopping.wait(retries.next_pause_s())
 
-    def _list(self) -> None:
+    def _list(self) -> Header:
         listing = Listing(self._records)
         scan = self._client.scan(self._keys)
         for kv in scan:
             if self._end is not None:
-                return
+                return scan.header
             listing.add(kv)
         self._announce(self._replace(listing.records, scan.revision))
+        return scan.header
 
-    def _watch_for_changes(self, retries: Retries) -> bool:
+    def _watch_for_changes(self, listed: Header, retries: Retries) -> bool:
         """Apply changes until the watch has to be replaced. Return whether to list again."""
         watch = self._watch = self._client.watch(self._keys, start_revision=self._revision + 1)
         if self._end is not None:
             return False
         prober = self._client.within(min(self._client.timeout_s, _PROBE_TIMEOUT_S))
         expected = 0
-        with watch:
+        with watch.after(replace(listed, revision=self._revision)):
             self._has_opened.set()
             while not watch.is_closed:
                 if (batch := watch.next_batch(_IDLE_S)) is not None:

@@ -187,7 +187,8 @@ def leaders(client: Keyspace, name: bytes) -> Generator[tuple[Header, KeyValue],
         if leader := seen.start(now.kvs):
             yield now.header, leader
         try:
-            with client.watch(role.keys, start_revision=now.header.revision + 1) as watch:
+            watch = client.watch(role.keys, start_revision=now.header.revision + 1)
+            with watch.after(now.header):
                 while (batch := watch.next_batch(None)) is not None:
                     for _, events in groupby(batch.events, lambda event: event.kv.mod_revision):
                         if leader := seen.change(events):

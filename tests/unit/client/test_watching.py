@@ -4,7 +4,7 @@ import pytest
 
 from kvstore.base.errors import Code, Compacted
 from kvstore.client.endpoints import Endpoint, Reconnection, Rotation
-from kvstore.client.errors import AttemptFailed, WatchCanceled
+from kvstore.client.errors import AttemptFailed, ClusterReplaced, WatchCanceled
 from kvstore.client.watching import WatchOptions, WatchProgress
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
@@ -93,3 +93,25 @@ def test_a_watch_asks_for_fragments_only_where_a_response_may_be_too_large() -> 
 
     assert progress.create_request().create_request.fragment
     assert not progress.falls_back_to_fragments(Code.RESOURCE_EXHAUSTED)
+
+
+def test_a_member_that_lags_is_told_from_a_cluster_that_went_back() -> None:
+    progress = progress_of(WatchOptions(start_revision=100))
+    progress.receive(created(7))
+    assert not progress.is_member_behind, "a watch may start in the future"
+    progress.receive(created(6))
+    assert progress.is_member_behind
+    progress.check_revision(rpc_pb2.ResponseHeader(revision=7))
+    with pytest.raises(ClusterReplaced):
+        progress.check_revision(rpc_pb2.ResponseHeader(revision=6))
+
+
+def test_a_response_without_a_cluster_id_is_from_the_same_cluster() -> None:
+    progress = progress_of(WatchOptions())
+    responses = [created(7), changed(8, b"k"), created(20)]
+    responses[0].header.cluster_id, responses[2].header.cluster_id = 1, 2
+    progress.receive(responses[0])
+    assert progress.receive(responses[1]) is not None
+    with pytest.raises(ClusterReplaced) as caught:
+        progress.receive(responses[2])
+    assert caught.value.compact_revision == start_revision(progress) == 9
