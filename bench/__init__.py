@@ -13,6 +13,7 @@ SCRIPTS = {
     "open-pages": ("store.open_pages", "Measure puts with ten tabs of the web UI open."),
     "read-replicas": ("store.read_replicas", "Measure 5,000 watchers on leader and replicas."),
     "embedding": ("library.embedding", "Measure embedded nodes, beside pysyncobj."),
+    "client": ("library.client", "Compare the CPU time of the client's calls with Redis."),
     "simulation": ("library.simulation", "Measure a simulated test's seeds per CPU-second."),
     "kubernetes": ("kubernetes.api_server", "Compare the API server with kube-apiserver."),
     "kubernetes-growth": ("kubernetes.growth", "Measure a large Kubernetes cluster."),
