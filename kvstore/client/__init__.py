@@ -24,7 +24,8 @@ The logic does no I/O and is shared by both clients. Read it in this order: `key
 `leasing`, `paging`, `namespacing`. `http2_calls` is the client side of gRPC over HTTP/2.
 
 The I/O is written for asyncio: `async_keyspace` is extended by `async_admin`, and `async_client`
-adds the `recipes`. Below them are `async_watch`, `async_lease`, `async_scan` and
+adds the `recipes`, which see it through `async_recipe_client`. Users extend these classes, so their
+state is in `async_core`. Below them are `async_watch`, `async_lease`, `async_scan` and
 `async_connection`. tools/generate_sync_client.py generates each `sync_` module from its `async_`
 counterpart, except for two pairs that are written by hand: `*_channel` (sockets) and `*_runtime`
 (tasks or threads). `sync_channel` chooses between `grpcio_channel` and `socket_channel`, and

@@ -7,7 +7,8 @@ from datetime import datetime
 from kvstore.base.errors import NoLeader, NotLeader
 from kvstore.client import admin_calls, async_history, calls, values
 from kvstore.client.admin_values import Access, AuthStatus, Membership, RateLimit, Role, User
-from kvstore.client.async_keyspace import AsyncKeyspace
+from kvstore.client.async_keyspace import AsyncKeyspace, result_of
+from kvstore.client.async_recipe_client import for_recipes
 from kvstore.client.client_load import TopClients, top_clients
 from kvstore.client.keys import Keys
 from kvstore.client.past import Author, Change
@@ -36,7 +37,7 @@ class AsyncAdmin(AsyncKeyspace):
             Compacted: `since` or `until` has been compacted, or a compaction overtook it.
             FutureRevision: `until` is greater than the current revision.
         """
-        return async_history.history(self._for_recipes(), keys, since, until)
+        return async_history.history(for_recipes(self), keys, since, until)
 
     def diff(self, keys: Keys, *, since: int, until: int = 0) -> AsyncGenerator[Change, None]:
         """Iterate over the keys whose values differ between two revisions, in key order.
@@ -90,7 +91,7 @@ class AsyncAdmin(AsyncKeyspace):
             linearizable: if false, return the member's local list, which needs no quorum but may be
                 stale.
         """
-        return await self._run(calls.member_list(linearizable=linearizable))
+        return await result_of(self, calls.member_list(linearizable=linearizable))
 
     async def member_add(
         self, peer_urls: str | Sequence[str], *, learner: bool = False, read_replica: bool = False
@@ -111,8 +112,8 @@ class AsyncAdmin(AsyncKeyspace):
         if learner and read_replica:
             raise ValueError("a member is either a learner or a read replica")
         if read_replica:
-            return await self._run(admin_calls.read_replica_add(peer_urls))
-        return await self._run(admin_calls.member_add(peer_urls, is_learner=learner))
+            return await result_of(self, admin_calls.read_replica_add(peer_urls))
+        return await result_of(self, admin_calls.member_add(peer_urls, is_learner=learner))
 
     async def member_remove(self, member_id: int) -> Membership:
         """Remove a member permanently. Its process stops.
@@ -121,7 +122,7 @@ class AsyncAdmin(AsyncKeyspace):
             MemberNotFound: there is no such member.
             NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
         """
-        return await self._run(admin_calls.member_remove(member_id))
+        return await result_of(self, admin_calls.member_remove(member_id))
 
     async def member_update(self, member_id: int, peer_urls: str | Sequence[str]) -> Membership:
         """Replace a member's peer URLs.
@@ -130,7 +131,7 @@ class AsyncAdmin(AsyncKeyspace):
             MemberNotFound: there is no such member.
             BadMemberUrls, PeerUrlExists: a URL is malformed, or belongs to another member.
         """
-        return await self._run(admin_calls.member_update(member_id, peer_urls))
+        return await result_of(self, admin_calls.member_update(member_id, peer_urls))
 
     async def member_promote(self, member_id: int) -> Membership:
         """Make a learner or a read replica a voting member.
@@ -139,7 +140,7 @@ class AsyncAdmin(AsyncKeyspace):
             MemberNotFound, MemberNotLearner: there is no such learner or read replica.
             LearnerNotReady: it has not caught up yet; retry later.
         """
-        return await self._run(admin_calls.member_promote(member_id))
+        return await result_of(self, admin_calls.member_promote(member_id))
 
     async def member_demote(self, member_id: int) -> Membership:
         """Make a voting member a read replica. A leader transfers the leadership first.
@@ -149,7 +150,7 @@ class AsyncAdmin(AsyncKeyspace):
             TooManyReadReplicas, ClusterVersionTooLow: as for `member_add`.
             NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
         """
-        return await self._run(admin_calls.member_demote(member_id))
+        return await result_of(self, admin_calls.member_demote(member_id))
 
     async def move_leader(self, member_id: int) -> None:
         """Transfer the leadership to a member, and wait until it leads.
@@ -163,14 +164,14 @@ class AsyncAdmin(AsyncKeyspace):
         """
         call = admin_calls.move_leader(member_id)
         try:
-            await self._run(call)
+            await result_of(self, call)
         except NotLeader:
             leader = (await self.status()).leader
             members = await self.member_list(linearizable=False)
             urls = [url for peer in members if peer.member_id == leader for url in peer.client_urls]
             if not urls:
                 raise NoLeader from None
-            await self._run(replace(call, endpoint=urls[0]))
+            await result_of(self, replace(call, endpoint=urls[0]))
 
     # --- maintenance ---
 
@@ -184,7 +185,7 @@ class AsyncAdmin(AsyncKeyspace):
         """
         if not endpoint:
             raise ValueError("name the endpoint of the member to defragment")
-        await self._run(replace(admin_calls.defragment(), endpoint=endpoint))
+        await result_of(self, replace(admin_calls.defragment(), endpoint=endpoint))
 
     async def snapshot(self) -> AsyncIterator[tuple[bytes, str]]:
         """Stream a backup from the current endpoint, without retry or failover.
@@ -194,12 +195,12 @@ class AsyncAdmin(AsyncKeyspace):
         Yields:
             The next chunk of the snapshot file, and the member's storage version.
         """
-        async for message in self._usable_connection().snapshot():
+        async for message in self.__kvstore__.usable_connection().snapshot():
             yield message.blob, message.version
 
     async def status(self) -> values.MemberStatus:
         """Return the status of the member at the current endpoint."""
-        return await self._run(calls.status())
+        return await result_of(self, calls.status())
 
     async def top_clients(self) -> TopClients:
         """Return the clients that cause the most load on all members, even without a quorum.
@@ -208,7 +209,7 @@ class AsyncAdmin(AsyncKeyspace):
             PermissionDenied: authentication is enabled, and the user lacks the role `root`.
             RpcError: with the code `UNIMPLEMENTED`, from etcd and from older releases.
         """
-        return await self._run(top_clients())
+        return await result_of(self, top_clients())
 
     async def hash_kv(self, revision: int = 0) -> values.KeyspaceHash:
         """Return a hash of the keyspace of the member at the current endpoint.
@@ -220,15 +221,15 @@ class AsyncAdmin(AsyncKeyspace):
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
         """
-        return await self._run(calls.hash_kv(revision))
+        return await result_of(self, calls.hash_kv(revision))
 
     async def alarms(self) -> tuple[values.Alarm, ...]:
         """Return the cluster's active alarms."""
-        return await self._run(calls.alarms())
+        return await result_of(self, calls.alarms())
 
     async def disarm(self, alarm: values.Alarm) -> tuple[values.Alarm, ...]:
         """Clear one of `alarms()`. Return the cleared alarms: none if it was not active."""
-        return await self._run(calls.disarm(alarm))
+        return await result_of(self, calls.disarm(alarm))
 
     # --- authentication ---
 
@@ -238,15 +239,15 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             RootUserMissing, RootRoleMissing: there is no user `root` with the role `root`.
         """
-        return await self._run(admin_calls.auth_enable())
+        return await result_of(self, admin_calls.auth_enable())
 
     async def auth_disable(self) -> values.Header:
         """Stop requiring authentication. Users and roles are kept."""
-        return await self._run(admin_calls.auth_disable())
+        return await result_of(self, admin_calls.auth_disable())
 
     async def auth_status(self) -> AuthStatus:
         """Return whether authentication is enabled."""
-        return await self._run(admin_calls.auth_status())
+        return await result_of(self, admin_calls.auth_status())
 
     # --- users ---
 
@@ -256,7 +257,7 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             UserExists: the name is taken.
         """
-        return await self._run(admin_calls.user_add(name, password))
+        return await result_of(self, admin_calls.user_add(name, password))
 
     async def user_get(self, name: str) -> User:
         """Return a user with its roles.
@@ -264,11 +265,11 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             UserNotFound: there is no such user.
         """
-        return await self._run(admin_calls.user_get(name))
+        return await result_of(self, admin_calls.user_get(name))
 
     async def user_list(self) -> tuple[str, ...]:
         """Return the names of all users."""
-        return await self._run(admin_calls.user_list())
+        return await result_of(self, admin_calls.user_list())
 
     async def user_delete(self, name: str) -> values.Header:
         """Delete a user.
@@ -277,7 +278,7 @@ class AsyncAdmin(AsyncKeyspace):
             UserNotFound: there is no such user.
             InvalidAuthManagement: it is `root`, and authentication is enabled.
         """
-        return await self._run(admin_calls.user_delete(name))
+        return await result_of(self, admin_calls.user_delete(name))
 
     async def user_change_password(self, name: str, password: str) -> values.Header:
         """Change a user's password. Clients that have the old one can no longer log in.
@@ -285,7 +286,7 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             UserNotFound: there is no such user.
         """
-        return await self._run(admin_calls.user_change_password(name, password))
+        return await result_of(self, admin_calls.user_change_password(name, password))
 
     async def user_grant_role(self, name: str, role: str) -> values.Header:
         """Grant a role to a user.
@@ -293,7 +294,7 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             UserNotFound, RoleNotFound: one of them does not exist.
         """
-        return await self._run(admin_calls.user_grant_role(name, role))
+        return await result_of(self, admin_calls.user_grant_role(name, role))
 
     async def user_revoke_role(self, name: str, role: str) -> values.Header:
         """Revoke a role from a user.
@@ -302,7 +303,7 @@ class AsyncAdmin(AsyncKeyspace):
             UserNotFound, RoleNotGranted: there is no such user, or it does not have the role.
             InvalidAuthManagement: both are `root`, and authentication is enabled.
         """
-        return await self._run(admin_calls.user_revoke_role(name, role))
+        return await result_of(self, admin_calls.user_revoke_role(name, role))
 
     # --- rate limits, which etcd does not have ---
 
@@ -325,7 +326,7 @@ class AsyncAdmin(AsyncKeyspace):
         if min(requests_per_s, bytes_per_s) < 0 or not (requests_per_s or bytes_per_s):
             raise ValueError("a limit needs a positive requests_per_s, bytes_per_s or both")
         limit = RateLimit(user, requests_per_s, bytes_per_s)
-        return await self._run(admin_calls.rate_limit_set(limit))
+        return await result_of(self, admin_calls.rate_limit_set(limit))
 
     async def rate_limit_remove(self, user: str) -> values.Header:
         """Remove a user's limit, if it has one.
@@ -333,11 +334,11 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             UserNotFound, ClusterVersionTooLow: as for `rate_limit_set`.
         """
-        return await self._run(admin_calls.rate_limit_set(RateLimit(user, 0, 0)))
+        return await result_of(self, admin_calls.rate_limit_set(RateLimit(user, 0, 0)))
 
     async def rate_limit_list(self) -> tuple[RateLimit, ...]:
         """Return all limits, sorted by user."""
-        return await self._run(admin_calls.rate_limit_list())
+        return await result_of(self, admin_calls.rate_limit_list())
 
     # --- roles ---
 
@@ -347,7 +348,7 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             RoleExists: the name is taken.
         """
-        return await self._run(admin_calls.role_add(name))
+        return await result_of(self, admin_calls.role_add(name))
 
     async def role_get(self, name: str) -> Role:
         """Return a role with its permissions; in a namespace, the parts that lie inside it.
@@ -355,11 +356,11 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             RoleNotFound: there is no such role.
         """
-        return await self._run(admin_calls.role_get(name))
+        return await result_of(self, admin_calls.role_get(name))
 
     async def role_list(self) -> tuple[str, ...]:
         """Return the names of all roles."""
-        return await self._run(admin_calls.role_list())
+        return await result_of(self, admin_calls.role_list())
 
     async def role_delete(self, name: str) -> values.Header:
         """Delete a role, and revoke it from its users.
@@ -368,7 +369,7 @@ class AsyncAdmin(AsyncKeyspace):
             RoleNotFound: there is no such role.
             InvalidAuthManagement: it is `root`, and authentication is enabled.
         """
-        return await self._run(admin_calls.role_delete(name))
+        return await result_of(self, admin_calls.role_delete(name))
 
     async def role_grant_permission(self, name: str, keys: Keys, access: Access) -> values.Header:
         """Grant a role access to keys, replacing its permission on exactly these keys.
@@ -383,7 +384,7 @@ class AsyncAdmin(AsyncKeyspace):
             RoleNotFound: there is no such role.
             InvalidAuthManagement: the key or the range is empty.
         """
-        return await self._run(admin_calls.role_grant_permission(name, keys, access))
+        return await result_of(self, admin_calls.role_grant_permission(name, keys, access))
 
     async def role_revoke_permission(self, name: str, keys: Keys) -> values.Header:
         """Revoke a role's permission on exactly the keys that it was granted for.
@@ -391,4 +392,4 @@ class AsyncAdmin(AsyncKeyspace):
         Raises:
             RoleNotFound, PermissionNotGranted: there is no such role, or no such permission.
         """
-        return await self._run(admin_calls.role_revoke_permission(name, keys))
+        return await result_of(self, admin_calls.role_revoke_permission(name, keys))

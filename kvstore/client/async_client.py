@@ -6,6 +6,7 @@ from typing import Self, TypeVar
 from weakref import WeakKeyDictionary
 
 from kvstore.client.async_admin import AsyncAdmin
+from kvstore.client.async_recipe_client import for_recipes
 from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
 from kvstore.client.operations import Comparison, listed
@@ -93,9 +94,10 @@ class AsyncClient(AsyncAdmin):
         On the result of `within` or `namespace` it does nothing while the original client exists.
         A later call connects again, with a `ClientClosedWarning`; see also `until_closed`.
         """
+        core = self.__kvstore__
         try:
-            if self._owns_connection and (leases := _marker_leases.pop(self._connection, None)):
-                await leases.get().revoke(self._for_recipes())
+            if core.is_owned_by(self) and (leases := _marker_leases.pop(core.connection, None)):
+                await leases.get().revoke(for_recipes(self))
         finally:
             await super().close()
 
@@ -117,7 +119,7 @@ class AsyncClient(AsyncAdmin):
             on_lost: called once, in the background, if the lock is lost while it is held.
         """
         return AsyncLock(
-            self._for_recipes(), Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost
+            for_recipes(self), Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost
         )
 
     def read_write_lock(
@@ -129,7 +131,7 @@ class AsyncClient(AsyncAdmin):
     ) -> AsyncReadWriteLock:
         """Return a fair lock for many readers or one writer. The arguments are those of `lock`."""
         return AsyncReadWriteLock(
-            self._for_recipes(), name, ttl=ttl, timeout=timeout, on_lost=on_lost
+            for_recipes(self), name, ttl=ttl, timeout=timeout, on_lost=on_lost
         )
 
     def semaphore(
@@ -142,26 +144,26 @@ class AsyncClient(AsyncAdmin):
     ) -> AsyncLock:
         """Return a lock on one of `limit` permits. The other arguments are those of `lock`."""
         return AsyncLock(
-            self._for_recipes(), Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost
+            for_recipes(self), Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost
         )
 
     def election(
         self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
     ) -> AsyncElection:
         """Return an election to campaign in or to observe. The arguments are those of `lock`."""
-        return AsyncElection(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
+        return AsyncElection(for_recipes(self), name, ttl=ttl, on_lost=on_lost)
 
     def gate(
         self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
     ) -> AsyncGate:
         """Return a barrier to `hold`, `release` and `wait` for. See `lock` for the arguments."""
-        return AsyncGate(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
+        return AsyncGate(for_recipes(self), name, ttl=ttl, on_lost=on_lost)
 
     def barrier(
         self, name: Text, parties: int, ttl: int = 10, timeout: float | None = None
     ) -> AsyncBarrier:
         """Return a barrier that lets `parties` callers of `wait` pass together."""
-        return AsyncBarrier(self._for_recipes(), name, parties, ttl=ttl, timeout=timeout)
+        return AsyncBarrier(for_recipes(self), name, parties, ttl=ttl, timeout=timeout)
 
     # --- shared state ---
 
@@ -193,8 +195,8 @@ class AsyncClient(AsyncAdmin):
             OutcomeUnknown: it was unreachable from the commit until the time was up, or for over a
                 minute. This is the only error after which the writes may have been applied.
         """
-        retries = AsyncRetries(self._connection.clock, timeout)
-        committer = self._committer(markers)
+        retries = AsyncRetries(self.__kvstore__.connection.clock, timeout)
+        committer = _committer(self, markers)
         conditions = tuple(listed(conditions, "conditions"))
         return await AsyncTransaction.run(committer, function, conditions, retries)
 
@@ -210,7 +212,7 @@ class AsyncClient(AsyncAdmin):
 
         With `ttl`, an addition to a key that has no lease makes it expire after that many seconds.
         """
-        return AsyncCounter(self._committer(markers), key, timeout, ttl)
+        return AsyncCounter(_committer(self, markers), key, timeout, ttl)
 
     def queue(self, name: Text, ttl: int = 10) -> AsyncWorkQueue:
         """Return a FIFO work queue with at-least-once delivery.
@@ -220,7 +222,7 @@ class AsyncClient(AsyncAdmin):
             ttl: the seconds after which the item of a dead consumer is delivered again.
         """
         layout = Layout(name)
-        return AsyncWorkQueue(self._committer(layout.markers), layout, ttl)
+        return AsyncWorkQueue(_committer(self, layout.markers), layout, ttl)
 
     def cache(
         self, prefix: Text, *, on_change: Callable[[CacheChange], object] | None = None
@@ -231,8 +233,9 @@ class AsyncClient(AsyncAdmin):
         order, after the cache shows it. It must not wait for the cache. If it raises, the cache
         fails.
         """
-        return AsyncCache(self._for_recipes(), prefix, on_change)
+        return AsyncCache(for_recipes(self), prefix, on_change)
 
-    def _committer(self, markers: Text) -> AsyncCommitter:
-        leases = _marker_leases.setdefault(self._connection, PerProcess(AsyncMarkerLeases))
-        return AsyncCommitter(self._for_recipes(), leases, markers)
+
+def _committer(client: AsyncClient, markers: Text) -> AsyncCommitter:
+    leases = _marker_leases.setdefault(client.__kvstore__.connection, PerProcess(AsyncMarkerLeases))
+    return AsyncCommitter(for_recipes(client), leases, markers)

@@ -11,7 +11,8 @@ from kvstore.client.admin_values import Access, AuthStatus, Membership, RateLimi
 from kvstore.client.client_load import TopClients, top_clients
 from kvstore.client.keys import Keys
 from kvstore.client.past import Author, Change
-from kvstore.client.sync_keyspace import Keyspace
+from kvstore.client.sync_keyspace import Keyspace, result_of
+from kvstore.client.sync_recipe_client import for_recipes
 
 
 class Admin(Keyspace):
@@ -37,7 +38,7 @@ class Admin(Keyspace):
             Compacted: `since` or `until` has been compacted, or a compaction overtook it.
             FutureRevision: `until` is greater than the current revision.
         """
-        return sync_history.history(self._for_recipes(), keys, since, until)
+        return sync_history.history(for_recipes(self), keys, since, until)
 
     def diff(self, keys: Keys, *, since: int, until: int = 0) -> Generator[Change, None]:
         """Iterate over the keys whose values differ between two revisions, in key order.
@@ -91,7 +92,7 @@ class Admin(Keyspace):
             linearizable: if false, return the member's local list, which needs no quorum but may be
                 stale.
         """
-        return self._run(calls.member_list(linearizable=linearizable))
+        return result_of(self, calls.member_list(linearizable=linearizable))
 
     def member_add(
         self, peer_urls: str | Sequence[str], *, learner: bool = False, read_replica: bool = False
@@ -112,8 +113,8 @@ class Admin(Keyspace):
         if learner and read_replica:
             raise ValueError("a member is either a learner or a read replica")
         if read_replica:
-            return self._run(admin_calls.read_replica_add(peer_urls))
-        return self._run(admin_calls.member_add(peer_urls, is_learner=learner))
+            return result_of(self, admin_calls.read_replica_add(peer_urls))
+        return result_of(self, admin_calls.member_add(peer_urls, is_learner=learner))
 
     def member_remove(self, member_id: int) -> Membership:
         """Remove a member permanently. Its process stops.
@@ -122,7 +123,7 @@ class Admin(Keyspace):
             MemberNotFound: there is no such member.
             NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
         """
-        return self._run(admin_calls.member_remove(member_id))
+        return result_of(self, admin_calls.member_remove(member_id))
 
     def member_update(self, member_id: int, peer_urls: str | Sequence[str]) -> Membership:
         """Replace a member's peer URLs.
@@ -131,7 +132,7 @@ class Admin(Keyspace):
             MemberNotFound: there is no such member.
             BadMemberUrls, PeerUrlExists: a URL is malformed, or belongs to another member.
         """
-        return self._run(admin_calls.member_update(member_id, peer_urls))
+        return result_of(self, admin_calls.member_update(member_id, peer_urls))
 
     def member_promote(self, member_id: int) -> Membership:
         """Make a learner or a read replica a voting member.
@@ -140,7 +141,7 @@ class Admin(Keyspace):
             MemberNotFound, MemberNotLearner: there is no such learner or read replica.
             LearnerNotReady: it has not caught up yet; retry later.
         """
-        return self._run(admin_calls.member_promote(member_id))
+        return result_of(self, admin_calls.member_promote(member_id))
 
     def member_demote(self, member_id: int) -> Membership:
         """Make a voting member a read replica. A leader transfers the leadership first.
@@ -150,7 +151,7 @@ class Admin(Keyspace):
             TooManyReadReplicas, ClusterVersionTooLow: as for `member_add`.
             NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
         """
-        return self._run(admin_calls.member_demote(member_id))
+        return result_of(self, admin_calls.member_demote(member_id))
 
     def move_leader(self, member_id: int) -> None:
         """Transfer the leadership to a member, and wait until it leads.
@@ -164,14 +165,14 @@ class Admin(Keyspace):
         """
         call = admin_calls.move_leader(member_id)
         try:
-            self._run(call)
+            result_of(self, call)
         except NotLeader:
             leader = (self.status()).leader
             members = self.member_list(linearizable=False)
             urls = [url for peer in members if peer.member_id == leader for url in peer.client_urls]
             if not urls:
                 raise NoLeader from None
-            self._run(replace(call, endpoint=urls[0]))
+            result_of(self, replace(call, endpoint=urls[0]))
 
     # --- maintenance ---
 
@@ -185,7 +186,7 @@ class Admin(Keyspace):
         """
         if not endpoint:
             raise ValueError("name the endpoint of the member to defragment")
-        self._run(replace(admin_calls.defragment(), endpoint=endpoint))
+        result_of(self, replace(admin_calls.defragment(), endpoint=endpoint))
 
     def snapshot(self) -> Iterator[tuple[bytes, str]]:
         """Stream a backup from the current endpoint, without retry or failover.
@@ -195,12 +196,12 @@ class Admin(Keyspace):
         Yields:
             The next chunk of the snapshot file, and the member's storage version.
         """
-        for message in self._usable_connection().snapshot():
+        for message in self.__kvstore__.usable_connection().snapshot():
             yield message.blob, message.version
 
     def status(self) -> values.MemberStatus:
         """Return the status of the member at the current endpoint."""
-        return self._run(calls.status())
+        return result_of(self, calls.status())
 
     def top_clients(self) -> TopClients:
         """Return the clients that cause the most load on all members, even without a quorum.
@@ -209,7 +210,7 @@ class Admin(Keyspace):
             PermissionDenied: authentication is enabled, and the user lacks the role `root`.
             RpcError: with the code `UNIMPLEMENTED`, from etcd and from older releases.
         """
-        return self._run(top_clients())
+        return result_of(self, top_clients())
 
     def hash_kv(self, revision: int = 0) -> values.KeyspaceHash:
         """Return a hash of the keyspace of the member at the current endpoint.
@@ -221,15 +222,15 @@ class Admin(Keyspace):
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
         """
-        return self._run(calls.hash_kv(revision))
+        return result_of(self, calls.hash_kv(revision))
 
     def alarms(self) -> tuple[values.Alarm, ...]:
         """Return the cluster's active alarms."""
-        return self._run(calls.alarms())
+        return result_of(self, calls.alarms())
 
     def disarm(self, alarm: values.Alarm) -> tuple[values.Alarm, ...]:
         """Clear one of `alarms()`. Return the cleared alarms: none if it was not active."""
-        return self._run(calls.disarm(alarm))
+        return result_of(self, calls.disarm(alarm))
 
     # --- authentication ---
 
@@ -239,15 +240,15 @@ class Admin(Keyspace):
         Raises:
             RootUserMissing, RootRoleMissing: there is no user `root` with the role `root`.
         """
-        return self._run(admin_calls.auth_enable())
+        return result_of(self, admin_calls.auth_enable())
 
     def auth_disable(self) -> values.Header:
         """Stop requiring authentication. Users and roles are kept."""
-        return self._run(admin_calls.auth_disable())
+        return result_of(self, admin_calls.auth_disable())
 
     def auth_status(self) -> AuthStatus:
         """Return whether authentication is enabled."""
-        return self._run(admin_calls.auth_status())
+        return result_of(self, admin_calls.auth_status())
 
     # --- users ---
 
@@ -257,7 +258,7 @@ class Admin(Keyspace):
         Raises:
             UserExists: the name is taken.
         """
-        return self._run(admin_calls.user_add(name, password))
+        return result_of(self, admin_calls.user_add(name, password))
 
     def user_get(self, name: str) -> User:
         """Return a user with its roles.
@@ -265,11 +266,11 @@ class Admin(Keyspace):
         Raises:
             UserNotFound: there is no such user.
         """
-        return self._run(admin_calls.user_get(name))
+        return result_of(self, admin_calls.user_get(name))
 
     def user_list(self) -> tuple[str, ...]:
         """Return the names of all users."""
-        return self._run(admin_calls.user_list())
+        return result_of(self, admin_calls.user_list())
 
     def user_delete(self, name: str) -> values.Header:
         """Delete a user.
@@ -278,7 +279,7 @@ class Admin(Keyspace):
             UserNotFound: there is no such user.
             InvalidAuthManagement: it is `root`, and authentication is enabled.
         """
-        return self._run(admin_calls.user_delete(name))
+        return result_of(self, admin_calls.user_delete(name))
 
     def user_change_password(self, name: str, password: str) -> values.Header:
         """Change a user's password. Clients that have the old one can no longer log in.
@@ -286,7 +287,7 @@ class Admin(Keyspace):
         Raises:
             UserNotFound: there is no such user.
         """
-        return self._run(admin_calls.user_change_password(name, password))
+        return result_of(self, admin_calls.user_change_password(name, password))
 
     def user_grant_role(self, name: str, role: str) -> values.Header:
         """Grant a role to a user.
@@ -294,7 +295,7 @@ class Admin(Keyspace):
         Raises:
             UserNotFound, RoleNotFound: one of them does not exist.
         """
-        return self._run(admin_calls.user_grant_role(name, role))
+        return result_of(self, admin_calls.user_grant_role(name, role))
 
     def user_revoke_role(self, name: str, role: str) -> values.Header:
         """Revoke a role from a user.
@@ -303,7 +304,7 @@ class Admin(Keyspace):
             UserNotFound, RoleNotGranted: there is no such user, or it does not have the role.
             InvalidAuthManagement: both are `root`, and authentication is enabled.
         """
-        return self._run(admin_calls.user_revoke_role(name, role))
+        return result_of(self, admin_calls.user_revoke_role(name, role))
 
     # --- rate limits, which etcd does not have ---
 
@@ -326,7 +327,7 @@ class Admin(Keyspace):
         if min(requests_per_s, bytes_per_s) < 0 or not (requests_per_s or bytes_per_s):
             raise ValueError("a limit needs a positive requests_per_s, bytes_per_s or both")
         limit = RateLimit(user, requests_per_s, bytes_per_s)
-        return self._run(admin_calls.rate_limit_set(limit))
+        return result_of(self, admin_calls.rate_limit_set(limit))
 
     def rate_limit_remove(self, user: str) -> values.Header:
         """Remove a user's limit, if it has one.
@@ -334,11 +335,11 @@ class Admin(Keyspace):
         Raises:
             UserNotFound, ClusterVersionTooLow: as for `rate_limit_set`.
         """
-        return self._run(admin_calls.rate_limit_set(RateLimit(user, 0, 0)))
+        return result_of(self, admin_calls.rate_limit_set(RateLimit(user, 0, 0)))
 
     def rate_limit_list(self) -> tuple[RateLimit, ...]:
         """Return all limits, sorted by user."""
-        return self._run(admin_calls.rate_limit_list())
+        return result_of(self, admin_calls.rate_limit_list())
 
     # --- roles ---
 
@@ -348,7 +349,7 @@ class Admin(Keyspace):
         Raises:
             RoleExists: the name is taken.
         """
-        return self._run(admin_calls.role_add(name))
+        return result_of(self, admin_calls.role_add(name))
 
     def role_get(self, name: str) -> Role:
         """Return a role with its permissions; in a namespace, the parts that lie inside it.
@@ -356,11 +357,11 @@ class Admin(Keyspace):
         Raises:
             RoleNotFound: there is no such role.
         """
-        return self._run(admin_calls.role_get(name))
+        return result_of(self, admin_calls.role_get(name))
 
     def role_list(self) -> tuple[str, ...]:
         """Return the names of all roles."""
-        return self._run(admin_calls.role_list())
+        return result_of(self, admin_calls.role_list())
 
     def role_delete(self, name: str) -> values.Header:
         """Delete a role, and revoke it from its users.
@@ -369,7 +370,7 @@ class Admin(Keyspace):
             RoleNotFound: there is no such role.
             InvalidAuthManagement: it is `root`, and authentication is enabled.
         """
-        return self._run(admin_calls.role_delete(name))
+        return result_of(self, admin_calls.role_delete(name))
 
     def role_grant_permission(self, name: str, keys: Keys, access: Access) -> values.Header:
         """Grant a role access to keys, replacing its permission on exactly these keys.
@@ -384,7 +385,7 @@ class Admin(Keyspace):
             RoleNotFound: there is no such role.
             InvalidAuthManagement: the key or the range is empty.
         """
-        return self._run(admin_calls.role_grant_permission(name, keys, access))
+        return result_of(self, admin_calls.role_grant_permission(name, keys, access))
 
     def role_revoke_permission(self, name: str, keys: Keys) -> values.Header:
         """Revoke a role's permission on exactly the keys that it was granted for.
@@ -392,4 +393,4 @@ class Admin(Keyspace):
         Raises:
             RoleNotFound, PermissionNotGranted: there is no such role, or no such permission.
         """
-        return self._run(admin_calls.role_revoke_permission(name, keys))
+        return result_of(self, admin_calls.role_revoke_permission(name, keys))

@@ -24,6 +24,7 @@ from kvstore.client.recipes.sync_transaction import Transaction
 from kvstore.client.recipes.sync_work_queue import WorkQueue
 from kvstore.client.recipes.work_items import Layout
 from kvstore.client.sync_admin import Admin
+from kvstore.client.sync_recipe_client import for_recipes
 
 Result = TypeVar("Result")
 
@@ -94,9 +95,10 @@ class Client(Admin):
         On the result of `within` or `namespace` it does nothing while the original client exists.
         A later call connects again, with a `ClientClosedWarning`; see also `until_closed`.
         """
+        core = self.__kvstore__
         try:
-            if self._owns_connection and (leases := _marker_leases.pop(self._connection, None)):
-                leases.get().revoke(self._for_recipes())
+            if core.is_owned_by(self) and (leases := _marker_leases.pop(core.connection, None)):
+                leases.get().revoke(for_recipes(self))
         finally:
             super().close()
 
@@ -117,7 +119,7 @@ class Client(Admin):
             timeout: the seconds to wait for other holders; 0 tries once, and None waits forever.
             on_lost: called once, in the background, if the lock is lost while it is held.
         """
-        return Lock(self._for_recipes(), Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return Lock(for_recipes(self), Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
 
     def read_write_lock(
         self,
@@ -127,7 +129,7 @@ class Client(Admin):
         on_lost: Callable[[], object] | None = None,
     ) -> ReadWriteLock:
         """Return a fair lock for many readers or one writer. The arguments are those of `lock`."""
-        return ReadWriteLock(self._for_recipes(), name, ttl=ttl, timeout=timeout, on_lost=on_lost)
+        return ReadWriteLock(for_recipes(self), name, ttl=ttl, timeout=timeout, on_lost=on_lost)
 
     def semaphore(
         self,
@@ -139,24 +141,24 @@ class Client(Admin):
     ) -> Lock:
         """Return a lock on one of `limit` permits. The other arguments are those of `lock`."""
         return Lock(
-            self._for_recipes(), Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost
+            for_recipes(self), Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost
         )
 
     def election(
         self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
     ) -> Election:
         """Return an election to campaign in or to observe. The arguments are those of `lock`."""
-        return Election(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
+        return Election(for_recipes(self), name, ttl=ttl, on_lost=on_lost)
 
     def gate(self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None) -> Gate:
         """Return a barrier to `hold`, `release` and `wait` for. See `lock` for the arguments."""
-        return Gate(self._for_recipes(), name, ttl=ttl, on_lost=on_lost)
+        return Gate(for_recipes(self), name, ttl=ttl, on_lost=on_lost)
 
     def barrier(
         self, name: Text, parties: int, ttl: int = 10, timeout: float | None = None
     ) -> Barrier:
         """Return a barrier that lets `parties` callers of `wait` pass together."""
-        return Barrier(self._for_recipes(), name, parties, ttl=ttl, timeout=timeout)
+        return Barrier(for_recipes(self), name, parties, ttl=ttl, timeout=timeout)
 
     # --- shared state ---
 
@@ -188,8 +190,8 @@ class Client(Admin):
             OutcomeUnknown: it was unreachable from the commit until the time was up, or for over a
                 minute. This is the only error after which the writes may have been applied.
         """
-        retries = Retries(self._connection.clock, timeout)
-        committer = self._committer(markers)
+        retries = Retries(self.__kvstore__.connection.clock, timeout)
+        committer = _committer(self, markers)
         conditions = tuple(listed(conditions, "conditions"))
         return Transaction.run(committer, function, conditions, retries)
 
@@ -205,7 +207,7 @@ class Client(Admin):
 
         With `ttl`, an addition to a key that has no lease makes it expire after that many seconds.
         """
-        return Counter(self._committer(markers), key, timeout, ttl)
+        return Counter(_committer(self, markers), key, timeout, ttl)
 
     def queue(self, name: Text, ttl: int = 10) -> WorkQueue:
         """Return a FIFO work queue with at-least-once delivery.
@@ -215,7 +217,7 @@ class Client(Admin):
             ttl: the seconds after which the item of a dead consumer is delivered again.
         """
         layout = Layout(name)
-        return WorkQueue(self._committer(layout.markers), layout, ttl)
+        return WorkQueue(_committer(self, layout.markers), layout, ttl)
 
     def cache(
         self, prefix: Text, *, on_change: Callable[[CacheChange], object] | None = None
@@ -226,8 +228,9 @@ class Client(Admin):
         order, after the cache shows it. It must not wait for the cache. If it raises, the cache
         fails.
         """
-        return Cache(self._for_recipes(), prefix, on_change)
+        return Cache(for_recipes(self), prefix, on_change)
 
-    def _committer(self, markers: Text) -> Committer:
-        leases = _marker_leases.setdefault(self._connection, PerProcess(MarkerLeases))
-        return Committer(self._for_recipes(), leases, markers)
+
+def _committer(client: Client, markers: Text) -> Committer:
+    leases = _marker_leases.setdefault(client.__kvstore__.connection, PerProcess(MarkerLeases))
+    return Committer(for_recipes(client), leases, markers)

@@ -2,22 +2,20 @@
 """Keys, transactions, watches and leases for the blocking client."""
 
 import copy
-import weakref
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
+from functools import partial
 from types import TracebackType
-from typing import Any, NoReturn, Self, TypeVar
+from typing import NoReturn, Self, TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock, SystemClock
 from kvstore.base.errors import RequestRefused, Unavailable
 from kvstore.base.key_range import KeyRange
-from kvstore.client import calls, namespacing, values
+from kvstore.client import calls, values
 from kvstore.client.calls import Call
 from kvstore.client.compatibility import Overridable, warn_caller
 from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, require_seconds, split_endpoints
-from kvstore.client.errors import ClientClosedWarning
 from kvstore.client.keys import Keys, Text, encoded
 from kvstore.client.operations import (
     Comparison,
@@ -34,6 +32,7 @@ from kvstore.client.operations import (
 )
 from kvstore.client.paging import Pager
 from kvstore.client.sync_connection import Connection
+from kvstore.client.sync_core import Core
 from kvstore.client.sync_lease import Lease, grant, revoke_or_leave
 from kvstore.client.sync_runtime import finish
 from kvstore.client.sync_scan import Scan
@@ -42,10 +41,7 @@ from kvstore.client.watching import WatchOptions
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
-_STATE = ("_connection", "_timeout_s", "_key_prefix", "_reconnects", "_before_close", "_origin")
-_READ_BY_RECIPES = ("clock", "key_prefix", "timeout_s")
-_RECIPE_VIEWS: "weakref.WeakValueDictionary[int, Keyspace]" = weakref.WeakValueDictionary()
-"""By `id`: clients that never reconnect. They cannot note that in their shared attributes."""
+AnyClient = TypeVar("AnyClient", bound="Keyspace")
 
 
 class Keyspace:
@@ -67,7 +63,7 @@ class Keyspace:
         use_grpcio: bool = True,
     ) -> None:
         timing = timing or DEFAULT_TIMING
-        self._connection = Connection(
+        connection = Connection(
             split_endpoints(endpoints),
             tls=tls,
             credentials=token if user is None else (user, password),
@@ -75,19 +71,15 @@ class Keyspace:
             clock=clock or SystemClock(),
             use_grpcio=use_grpcio,
         )
-        self._timeout_s = timing.timeout_s
-        self._key_prefix = b""
-        self._reconnects = True
-        """Whether a call after `close` connects again."""
-        self._before_close: dict[Callable[[float], None], None] = {}
-        """Cleanups that take a timeout, in the order of registration. Copies share them."""
-        self._origin = weakref.ref(self)
-        """The client that `within` and `namespace` derived this one from, or this one."""
+        self.__kvstore__ = Core(connection, self)
 
     def __copy__(self) -> Self:
         """Return a client that shares these connections."""
         other = object.__new__(type(self))
         vars(other).update(vars(self))
+        if isinstance(state := object.__getstate__(self), tuple):  # a subclass has slots
+            for name, value in state[1].items():
+                object.__setattr__(other, name, value)
         return other
 
     def __reduce__(self) -> NoReturn:
@@ -96,8 +88,8 @@ class Keyspace:
 
     def __enter__(self) -> Self:
         """Return the client, without connecting. A closed client is usable again."""
-        if self._owns_connection:
-            self._connection.reopen()
+        if self.__kvstore__.is_owned_by(self):
+            self.__kvstore__.connection.reopen()
         return self
 
     def __exit__(
@@ -116,87 +108,28 @@ class Keyspace:
         On the result of `within` or `namespace` it does nothing while the original client exists.
         A later call connects again, with a `ClientClosedWarning`; see also `until_closed`.
         """
-        if not self._owns_connection:
-            return
-        now = self._connection.clock.monotonic
-        deadline = now() + self._connection.timing.connect_timeout_s
-        try:
-            # Newest first, so that no waiter is admitted because an older one has left.
-            for cleanup in reversed(list(self._before_close)):
-                if (left_s := deadline - now()) > 0:
-                    cleanup(left_s)
-        finally:
-            self._connection.close()
-
-    @contextmanager
-    def _on_close(self, cleanup: Callable[[float], None]) -> Iterator[None]:
-        """For recipes: have a `close` during the block run `cleanup` while calls still work."""
-        self._before_close[cleanup] = None
-        try:
-            yield
-        finally:
-            del self._before_close[cleanup]
-
-    @property
-    def _owns_connection(self) -> bool:
-        origin = self._origin()
-        return origin is self or origin is None
-
-    @property
-    def _state(self) -> dict[str, Any]:
-        """The attributes that make a client, without those that a subclass adds."""
-        return {name: getattr(self, name) for name in _STATE}
-
-    @property
-    def _may_reconnect(self) -> bool:
-        return self._reconnects and id(self) not in _RECIPE_VIEWS
-
-    def _copy(self) -> Self:
-        other = copy.copy(self)
-        other._reconnects = self._may_reconnect  # noqa: SLF001  # the same class
-        return other
-
-    def _usable_connection(self) -> Connection:
-        connection = self._connection
-        if not (connection.is_closed and self._may_reconnect):
-            return connection
-        warn_caller(ClientClosedWarning())
-        return connection.replacement()
-
-    def _for_recipes(self) -> "Keyspace":
-        """Return the client for code that runs in the background, and has to end with `close`."""
-        connection = self._usable_connection()
-        if not vars(self).keys().isdisjoint(_READ_BY_RECIPES):
-            other = object.__new__(Keyspace)  # the subclass means something else by that name
-            vars(other).update(self._state, _connection=connection)
-        elif connection is not self._connection:
-            other = copy.copy(self)
-            other._connection = connection  # noqa: SLF001  # the same class
-        else:
-            other = copy.copy(self)
-            other.__dict__ = vars(self)  # what a subclass's methods assign must reach this client
-        _RECIPE_VIEWS[id(other)] = other
-        return other
+        if self.__kvstore__.is_owned_by(self):
+            self.__kvstore__.close()
 
     @Overridable
     def endpoints(self) -> tuple[str, ...]:
         """The endpoints that the client fails over between."""
-        return self._connection.rotation.names
+        return self.__kvstore__.connection.rotation.names
 
     @Overridable
     def key_prefix(self) -> bytes:
         """The prefix of this client's namespace; empty outside of one."""
-        return self._key_prefix
+        return self.__kvstore__.key_prefix
 
     @Overridable
     def clock(self) -> Clock:
         """The clock that timeouts and leases are measured with."""
-        return self._connection.clock
+        return self.__kvstore__.connection.clock
 
     @Overridable
     def timeout_s(self) -> float:
         """The timeout of one call, including its retries."""
-        return self._timeout_s
+        return self.__kvstore__.timeout_s
 
     def within(self, timeout_s: float) -> Self:
         """Return a client that shares these connections but times out after `timeout_s` seconds.
@@ -204,8 +137,8 @@ class Keyspace:
         With 0 or less, its calls raise `Unavailable` and send nothing.
         """
         require_seconds(timeout_s, "a timeout")
-        other = self._copy()
-        other._timeout_s = timeout_s  # noqa: SLF001  # the same class
+        other = _derived(self)
+        other.__kvstore__.timeout_s = timeout_s
         return other
 
     def namespace(self, prefix: Text) -> Self:
@@ -214,8 +147,8 @@ class Keyspace:
         It adds `prefix` to the keys that it sends, and removes it from those that it returns.
         Namespaces nest. Revisions, leases, compaction, users and roles remain the cluster's.
         """
-        other = self._copy()
-        other._key_prefix += encoded(prefix)  # noqa: SLF001  # the same class
+        other = _derived(self)
+        other.__kvstore__.key_prefix += encoded(prefix)
         return other
 
     def until_closed(self) -> Self:
@@ -223,8 +156,8 @@ class Keyspace:
 
         Give it to threads or tasks that should end when this client is closed.
         """
-        other = self._copy()
-        other._reconnects = False  # noqa: SLF001  # the same class
+        other = _derived(self)
+        other.__kvstore__.reconnects = False
         return other
 
     def sync_endpoints(self) -> tuple[str, ...]:
@@ -232,24 +165,14 @@ class Keyspace:
 
         `Timing(member_list_interval_s=...)` does this in the background.
         """
-        connection = self._usable_connection()
-        connection.sync_endpoints(self._timeout_s)
+        connection = self.__kvstore__.usable_connection()
+        connection.sync_endpoints(self.__kvstore__.timeout_s)
         return connection.rotation.names
-
-    def _run(self, call: Call[Reply, Result]) -> Result:
-        return call.decode(self.exchange(call))
 
     def exchange(self, call: Call[Reply, Result]) -> Reply:
         """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
-        if not self._key_prefix:
-            return self._usable_connection().exchange(call, self._timeout_s)
-        return self._exchange_prefixed(calls.prefixed(call, self._key_prefix))
-
-    def _exchange_prefixed(self, call: Call[Reply, Result]) -> Reply:
-        reply = self._usable_connection().exchange(call, self._timeout_s)
-        if self._key_prefix:
-            namespacing.remove_prefix(reply, self._key_prefix)
-        return reply
+        core = self.__kvstore__
+        return core.exchange(calls.prefixed(call, core.key_prefix) if core.key_prefix else call)
 
     # --- keys ---
 
@@ -269,7 +192,7 @@ class Keyspace:
             FutureRevision: `revision` is greater than the current revision.
         """
         _warn_of_range(key)
-        return self._run(calls.get(key, revision=revision, serializable=serializable))
+        return result_of(self, calls.get(key, revision=revision, serializable=serializable))
 
     def range(  # noqa: PLR0913  # keyword-only options
         self,
@@ -320,11 +243,7 @@ class Keyspace:
             min_mod_revision=min_mod_revision,
             max_mod_revision=max_mod_revision,
         )
-        return self._read(get, serializable=serializable)
-
-    def _read(self, get: Get, *, serializable: bool = False) -> values.RangeResult:
-        request = calls.range_request(get, serializable=serializable)
-        return self._run(calls.range_call(request))
+        return _read(self, get, serializable=serializable)
 
     def scan(
         self, keys: Keys, *, page_size: int = 1000, revision: int = 0, keys_only: bool = False
@@ -341,7 +260,7 @@ class Keyspace:
             keys_only: omit the values.
         """
         pager = Pager(keys, page_size=page_size, revision=revision, keys_only=keys_only)
-        return Scan(self._read, pager)
+        return Scan(partial(_read, self), pager)
 
     def put(
         self,
@@ -368,18 +287,18 @@ class Keyspace:
         """
         request = put_request(Put(key, value, lease=lease, previous=previous))
         if ttl is None:
-            return self._run(calls.put_call(request))
+            return result_of(self, calls.put_call(request))
         if request.lease:
             raise ValueError("put takes either lease or ttl, not both")
         if integer(ttl, "ttl") < 1:
             raise ValueError(f"ttl must be at least 1 second, not {ttl}; None keeps the key")
-        connection = self._usable_connection()
-        request.lease = (grant(connection, ttl, 0, self._timeout_s)).lease_id
+        connection = self.__kvstore__.usable_connection()
+        request.lease = (grant(connection, ttl, 0, self.__kvstore__.timeout_s)).lease_id
         try:
-            return self._run(calls.put_call(request))
+            return result_of(self, calls.put_call(request))
         except (RequestRefused, Unavailable):
             # After any other failure the key may have been written, and revoking would delete it.
-            finish(lambda: revoke_or_leave(connection, request.lease, self._timeout_s))
+            finish(lambda: revoke_or_leave(connection, request.lease, self.__kvstore__.timeout_s))
             raise
 
     def delete(self, keys: Keys, *, previous: bool = False) -> values.DeleteResult:
@@ -389,7 +308,7 @@ class Keyspace:
             keys: one key or a range, as for `range`.
             previous: return the deleted key-value pairs in the result's `previous`.
         """
-        return self._run(calls.delete(keys, previous=previous))
+        return result_of(self, calls.delete(keys, previous=previous))
 
     def txn(
         self,
@@ -420,10 +339,12 @@ class Keyspace:
                 fails as the method of the same name would. Nothing is written.
         """
         # Prefixed part by part, because a fence such as `lock.held` has a namespace of its own.
-        call = calls.txn_call(txn_request(Txn(compare, success, failure), self._key_prefix))
+        call = calls.txn_call(
+            txn_request(Txn(compare, success, failure), self.__kvstore__.key_prefix)
+        )
         if idempotent:
             call = calls.idempotent(call)
-        return call.decode(self._exchange_prefixed(call))
+        return call.decode(self.__kvstore__.exchange(call))
 
     def compact(self, revision: int, *, physical: bool = False) -> values.Header:
         """Discard the history before a revision, and return the response header.
@@ -436,7 +357,7 @@ class Keyspace:
             Compacted: the store is already compacted to `revision` or beyond.
             FutureRevision: `revision` is greater than the current revision.
         """
-        return self._run(calls.compact(revision, physical=physical))
+        return result_of(self, calls.compact(revision, physical=physical))
 
     def watch(  # noqa: PLR0913  # keyword-only options
         self,
@@ -472,9 +393,14 @@ class Keyspace:
             no_puts=no_puts,
             no_deletes=no_deletes,
             timeout_s=timeout,
-            key_prefix=self._key_prefix,
+            key_prefix=self.__kvstore__.key_prefix,
         )
-        return Watch(self._usable_connection(), keys, options, open_timeout_s=self._timeout_s)
+        return Watch(
+            self.__kvstore__.usable_connection(),
+            keys,
+            options,
+            open_timeout_s=self.__kvstore__.timeout_s,
+        )
 
     # --- leases ---
 
@@ -487,10 +413,10 @@ class Keyspace:
         entry, are those of `grant`.
         """
         lease = Lease(
-            self._usable_connection(),
+            self.__kvstore__.usable_connection(),
             integer(ttl_s, "a TTL in seconds"),
             lease_id=lease_id_of(lease_id),
-            timeout_s=self._timeout_s,
+            timeout_s=self.__kvstore__.timeout_s,
         )
         if on_lost is not None:
             lease.on_lost(on_lost)
@@ -506,7 +432,7 @@ class Keyspace:
         Raises:
             LeaseExists: `lease_id` is in use.
         """
-        return self._run(calls.grant(ttl_s, lease_id=lease_id))
+        return result_of(self, calls.grant(ttl_s, lease_id=lease_id))
 
     def revoke(self, lease_id: LeaseId) -> values.Header:
         """Revoke a lease, delete the keys attached to it, and return the response header.
@@ -514,11 +440,11 @@ class Keyspace:
         Raises:
             LeaseNotFound: the lease does not exist or has expired.
         """
-        return self._run(calls.revoke(lease_id))
+        return result_of(self, calls.revoke(lease_id))
 
     def keep_alive_once(self, lease_id: LeaseId) -> int:
         """Renew a lease once. Return its new TTL in seconds, or 0 if it does not exist."""
-        return self._run(calls.keep_alive(lease_id))
+        return result_of(self, calls.keep_alive(lease_id))
 
     def time_to_live(self, lease_id: LeaseId, *, keys: bool = False) -> values.LeaseState:
         """Return a lease's granted and remaining TTL; `ttl_s` is -1 if it does not exist.
@@ -527,11 +453,27 @@ class Keyspace:
             lease_id: the lease to inspect.
             keys: also list the keys attached to it.
         """
-        return self._run(calls.time_to_live(lease_id, keys=keys))
+        return result_of(self, calls.time_to_live(lease_id, keys=keys))
 
     def leases(self) -> tuple[int, ...]:
         """Return the IDs of all leases."""
-        return self._run(calls.leases())
+        return result_of(self, calls.leases())
+
+
+def result_of(client: Keyspace, call: Call[Reply, Result]) -> Result:
+    """Send a call through `exchange`, which a subclass may override, and decode the response."""
+    return call.decode(client.exchange(call))
+
+
+def _read(client: Keyspace, get: Get, *, serializable: bool = False) -> values.RangeResult:
+    request = calls.range_request(get, serializable=serializable)
+    return result_of(client, calls.range_call(request))
+
+
+def _derived(client: AnyClient) -> AnyClient:
+    other = copy.copy(client)
+    other.__kvstore__ = client.__kvstore__.copy()
+    return other
 
 
 def _warn_of_range(key: Keys) -> None:

@@ -1,36 +1,50 @@
 """Clients with one set of connections per process, so that a fault hits one worker only."""
 
+from collections.abc import Callable
 from typing import Any
 
 from kvstore.client import AsyncClient, Client
+from kvstore.client.async_core import AsyncCore
+from kvstore.client.sync_core import Core
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
 
 
 class _Forking:
-    _ordinary: type[AsyncClient | Client]
+    """Replaces a client's core with one whose connection depends on the running process."""
 
-    def __init__(self, loop: VirtualLoop, **options: Any) -> None:
+    def __init__(self, core: Any, loop: VirtualLoop, new_client: Callable[[], Any]) -> None:
+        vars(self).update(vars(core))
         self._loop = loop
-        self._options = options
-        self._connections: dict[Process, Any] = {}
-        super().__init__(**options)
+        self._new_client = new_client
+        self._connections: dict[Process, Any] = {loop.current_process: core.connection}
 
     @property
-    def _connection(self) -> Any:
+    def connection(self) -> Any:
         process = self._loop.current_process
         if process not in self._connections:
-            connection = self._ordinary(**self._options)._connection  # noqa: SLF001
-            self._connections.setdefault(process, connection)
+            self._connections.setdefault(process, self._new_client().__kvstore__.connection)
         return self._connections[process]
 
-    @_connection.setter
-    def _connection(self, connection: Any) -> None:
+    @connection.setter
+    def connection(self, connection: Any) -> None:
         self._connections[self._loop.current_process] = connection
 
 
-class ForkingAsyncClient(_Forking, AsyncClient):
-    _ordinary = AsyncClient
+class _ForkingAsyncCore(_Forking, AsyncCore):
+    pass
 
 
-class ForkingClient(_Forking, Client):
-    _ordinary = Client
+class _ForkingCore(_Forking, Core):
+    pass
+
+
+class ForkingAsyncClient(AsyncClient):
+    def __init__(self, loop: VirtualLoop, **options: Any) -> None:
+        super().__init__(**options)
+        self.__kvstore__ = _ForkingAsyncCore(self.__kvstore__, loop, lambda: AsyncClient(**options))
+
+
+class ForkingClient(Client):
+    def __init__(self, loop: VirtualLoop, **options: Any) -> None:
+        super().__init__(**options)
+        self.__kvstore__ = _ForkingCore(self.__kvstore__, loop, lambda: Client(**options))

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 from kvstore.check import Recorder
 from kvstore.client import AsyncClient, Text
-from kvstore.client.async_keyspace import AsyncKeyspace
+from kvstore.client.async_core import AsyncCore
 from kvstore.testing.async_recorded_calls import AsyncRecordedCalls
 from kvstore.testing.async_tapped_connection import AsyncTappedConnection
 from kvstore.testing.taps import Taps
@@ -29,9 +29,11 @@ def _customizable(method: Method) -> Method:
 
     @wraps(method)
     async def call(self: "AsyncRecordedClient", /, *arguments: Any, **options: Any) -> Any:
-        if not self._is_custom:
+        core: AsyncCore | None = vars(self).get("__kvstore__")
+        # Recipes repeat requests, which a history explains only if it has each of them.
+        if not self._is_custom or (core is not None and core.is_called_by_recipe):
             return await method(self, *arguments, **options)
-        recorded = AsyncRecordedCalls(self._given, self._taps, self._key_prefix)
+        recorded = AsyncRecordedCalls(self._given, self._taps, core.key_prefix if core else b"")
         return await getattr(recorded, method.__name__)(*arguments, **options)
 
     return cast("Method", call)
@@ -59,13 +61,12 @@ class AsyncRecordedClient(AsyncClient):
         is_recorded = isinstance(client, AsyncRecordedClient)
         self._given: Any = cast("Self", client)._given if is_recorded else client  # noqa: SLF001
         self._is_custom = any(_overrides(self._given, method) for method in _CUSTOMIZABLE)
-        self._key_prefix = b""
-        state = getattr(client, "_state", None)
-        if isinstance(state, dict) and "_connection" in state:  # a wrapper may hide its client
-            vars(self).update(state)
-            self._connection = AsyncTappedConnection(self._connection, self._taps)
-            if client._owns_connection:  # noqa: SLF001
-                self._origin = weakref.ref(self)
+        core = getattr(client, "__kvstore__", None)
+        if isinstance(core, AsyncCore):  # a wrapper may hide its client
+            self.__kvstore__ = core.bound_to(AsyncTappedConnection(core.connection, self._taps))
+            # The second case is a wrapper around the owner.
+            if core.is_owned_by(client) or getattr(core.owner(), "__kvstore__", None) is core:
+                self.__kvstore__.owner = weakref.ref(self)
 
     get = _customizable(AsyncClient.get)
     range = _customizable(AsyncClient.range)
@@ -84,7 +85,7 @@ class AsyncRecordedClient(AsyncClient):
             """Return an attribute that the given client adds."""
             if not name.startswith("_"):
                 return getattr(self._given, name)
-            if name in {"_connection", "_origin", "_timeout_s", "_owns_connection"}:
+            if name == "__kvstore__":
                 raise AttributeError(
                     f"only the calls on keys and leases of a {type(self._given).__name__} can be "
                     "recorded, because it is not a client: use the wrapper itself for the rest"
@@ -108,14 +109,8 @@ class AsyncRecordedClient(AsyncClient):
             other._given = getattr(self._given, method)(*arguments)
         return other
 
-    def _for_recipes(self) -> AsyncKeyspace:
-        # Recipes repeat requests, which a history explains only if it has each of them.
-        other = super()._for_recipes()._copy()  # noqa: SLF001  # with attributes of its own
-        vars(other)["_is_custom"] = False
-        return other
-
     async def close(self) -> None:
         """Close this client, and the one that it records."""
         await super().close()
-        if self._owns_connection and _overrides(self._given, "close"):
+        if self.__kvstore__.is_owned_by(self) and _overrides(self._given, "close"):
             await self._given.close()

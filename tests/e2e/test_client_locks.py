@@ -251,7 +251,7 @@ def test_ctrl_c_in_any_request_leaves_the_queue(
     numbers = itertools.count(1)
 
     other = Client(endpoint)
-    exchange = other._connection.exchange
+    exchange = other.__kvstore__.connection.exchange
 
     def interrupted(call: Any, timeout_s: float) -> Any:
         if ".KV/" not in call.method or next(numbers) != request_number:
@@ -260,7 +260,7 @@ def test_ctrl_c_in_any_request_leaves_the_queue(
             exchange(call, timeout_s)
         raise KeyboardInterrupt
 
-    other._connection.exchange = interrupted
+    other.__kvstore__.connection.exchange = interrupted
     client.put("q/data", "so that the join does not mark the key")
     with other, pytest.raises(KeyboardInterrupt), other.lock("q", 3600):
         pass

@@ -125,7 +125,7 @@ class AsyncQueueEntry:
         return await self._enqueue()
 
     async def _grant(self) -> None:
-        self._cleanup.enter_context(self._client._on_close(self._withdraw))  # noqa: SLF001
+        self._cleanup.enter_context(self._client.__kvstore__.on_close(self._withdraw))
         await self._cleanup.enter_async_context(self.lease)
         self._has_lease = True
         self._cleanup.callback(self.lease.on_lost(lambda: self.lose(_LEASE_ENDED)))

@@ -225,7 +225,7 @@ class AsyncWorkQueue:
             raise empty
         async with AsyncExitStack() as cleanup:
             lease = await cleanup.enter_async_context(self._client.lease(self._ttl))
-            with self._client._on_close(partial(self._withdraw, lease, os.getpid())):  # noqa: SLF001
+            with self._client.__kvstore__.on_close(partial(self._withdraw, lease, os.getpid())):
                 claim = await self._wait_for_claim(lease, deadline)
             if claim is None:
                 raise empty

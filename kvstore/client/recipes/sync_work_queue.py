@@ -222,7 +222,7 @@ class WorkQueue:
             raise empty
         with ExitStack() as cleanup:
             lease = cleanup.enter_context(self._client.lease(self._ttl))
-            with self._client._on_close(partial(self._withdraw, lease, os.getpid())):  # noqa: SLF001
+            with self._client.__kvstore__.on_close(partial(self._withdraw, lease, os.getpid())):
                 claim = self._wait_for_claim(lease, deadline)
             if claim is None:
                 raise empty

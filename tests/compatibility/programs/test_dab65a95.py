@@ -160,6 +160,23 @@ def test_a_subclass_counts_the_transactions_of_a_recipe(store: Cluster) -> None:
         counting.delete("counted")
 
 
+def test_a_subclass_has_slots_and_a_state(store: Cluster) -> None:
+    class Slotted(Client):
+        __slots__ = ("reads",)
+
+        def __init__(self, endpoints: list[str]) -> None:
+            super().__init__(endpoints)
+            self.reads, self._state = 0, "idle"
+
+        def get(self, *arguments: Any, **options: Any) -> Any:
+            self.reads += 1
+            return super().get(*arguments, **options)
+
+    with Slotted(store.endpoints) as slotted:
+        assert slotted.counter("absent").get() == 0
+        assert slotted.reads == 1
+
+
 def test_a_recorded_transaction_of_a_subclass_takes_generators(store: Cluster) -> None:
     with CountingClient(store.endpoints) as counting:
         recording = RecordingClient(counting, SharedRecorder(SystemClock()), "generators")

@@ -162,7 +162,7 @@ def test_closing_the_client_between_two_copies_leaves_the_outcome_unknown() -> N
     async def scenario(store, client) -> None:
         refuse(store, Fate.RESPONSE_LOST)
         with (
-            patch.object(client._connection, "pause", lambda _: client.close()),
+            patch.object(client.__kvstore__.connection, "pause", lambda _: client.close()),
             pytest.raises(OutcomeUnknown),
         ):
             await client.put("k", "v")
@@ -190,7 +190,7 @@ def test_concurrent_writes_share_a_ticket_and_later_ones_reuse_their_slots() -> 
         for _ in range(3):
             await asyncio.gather(*(client.put("k", "v") for _ in range(8)))
         assert store.counts["Ticket"] == 2
-        assert len(client._connection._request_ids._free) == 8
+        assert len(client.__kvstore__.connection._request_ids._free) == 8
 
     run(scenario)
 
