@@ -49,6 +49,27 @@ etcd_option = click.option(
 check_goals_option = click.option("--check-goals", is_flag=True, help="Fail if a goal is missed.")
 
 
+def _found_builds(
+    _context: click.Context, _option: click.Parameter, paths: tuple[Path, ...]
+) -> dict[str, "Program"]:
+    from kvstore_bench import programs
+
+    try:
+        return programs.builds(paths)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--kvstored") from error
+
+
+builds_option = click.option(
+    "--kvstored",
+    "builds",
+    callback=_found_builds,
+    type=click.Path(exists=True, path_type=Path),
+    multiple=True,
+    help="Measure this executable or checkout in place of the installed server (repeatable).",
+)
+
+
 def found_reference(path: str | None) -> "Program":
     from subprocess import CalledProcessError
 

@@ -25,6 +25,7 @@ from kvstore.testing.process import START_TIMEOUT_S, ServerProcess, member_flags
 from kvstore.testing.program import Program
 from kvstore.testing.waiting import wait_until
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
+from kvstore_bench.drivers.go_client import Access
 
 HOSTS = ("localhost", "127.0.0.1")
 USER = "bench"
@@ -138,6 +139,19 @@ class Members:
 
         wait_until(is_found, timeout_s=START_TIMEOUT_S, what="a leader")
         return indexes[0]
+
+    def access(self, *, as_user: bool = True) -> Access:
+        """Return how a load generator reaches the secured endpoints."""
+        assert self.certificates is not None
+        ca, certificate, key = map(str, self.certificates.client_files())
+        return Access(
+            endpoints=[f"https://{endpoint}" for endpoint in self.secured_endpoints],
+            ca=ca,
+            certificate=certificate,
+            key=key,
+            user=USER if as_user else "",
+            password=self.password,
+        )
 
     def client(self, endpoint: str) -> Client:
         """Return an administrator's client, with a timeout long enough for a compaction."""

@@ -8,8 +8,7 @@ from kvstore.testing.peer_network import PeerNetwork
 from kvstore.testing.process import START_TIMEOUT_S, ServerProcess, reports_healthy
 from kvstore.testing.program import Program
 from kvstore.testing.slow_disk import SlowDisk, slow_disk
-from kvstore_bench.drivers.go_client import Access
-from kvstore_bench.members import USER, Members
+from kvstore_bench.members import Members
 
 SIZE = 3
 
@@ -33,19 +32,6 @@ class FaultyMembers(Members):
             ports = {str(number): port for number, port in enumerate(self._peers)}
             self._network = PeerNetwork(ports, self._pid_of)
             self._network.start(ports)
-
-    def access(self) -> Access:
-        """Return how a load generator reaches the members."""
-        assert self.certificates is not None
-        ca, certificate, key = map(str, self.certificates.client_files())
-        return Access(
-            endpoints=[f"https://{endpoint}" for endpoint in self.secured_endpoints],
-            ca=ca,
-            certificate=certificate,
-            key=key,
-            user=USER,
-            password=self.password,
-        )
 
     def process(self, number: int) -> ServerProcess:
         """Return a member's process, to kill, stop or pause it."""

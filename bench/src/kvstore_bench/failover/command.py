@@ -6,18 +6,23 @@ import shutil
 import tempfile
 from dataclasses import asdict
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from kvstore_bench.commands import (
     RESULTS,
     announced,
+    builds_option,
     directory_option,
     etcd_option,
     failures_reported,
     found_reference,
     out_option,
 )
+
+if TYPE_CHECKING:
+    from kvstore.testing.program import Program
 
 
 @click.command(
@@ -30,13 +35,7 @@ from kvstore_bench.commands import (
     type=click.IntRange(1, 1000),
     help="How often each event occurs (default: kill-leader 20 times, other faults 3 times).",
 )
-@click.option(
-    "--kvstored",
-    "builds",
-    type=click.Path(exists=True, path_type=Path),
-    multiple=True,
-    help="Measure this executable or checkout in place of the installed server (repeatable).",
-)
+@builds_option
 @click.option("--no-etcd", is_flag=True, help="Skip etcd.")
 @directory_option
 @out_option(default=RESULTS / "failover")
@@ -45,7 +44,7 @@ def failover(  # noqa: PLR0913  # one per option
     *,
     names: tuple[str, ...],
     rounds: int | None,
-    builds: tuple[Path, ...],
+    builds: dict[str, "Program"],
     no_etcd: bool,
     directory: Path | None,
     out: Path,
@@ -55,7 +54,6 @@ def failover(  # noqa: PLR0913  # one per option
 
     Needs Go and etcd as `production` does, and strace for slow-leader.
     """
-    from kvstore_bench import programs
     from kvstore_bench.drivers import go_client
     from kvstore_bench.failover import run, table
     from kvstore_bench.failover.cluster import FaultyMembers
@@ -68,10 +66,6 @@ def failover(  # noqa: PLR0913  # one per option
         raise click.UsageError(
             f"unknown event {', '.join(unknown)}; available: {', '.join(EVENTS)}"
         )
-    try:
-        ours = programs.builds(builds)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--kvstored") from error
     events = {name: event for name, event in EVENTS.items() if name in names or not names}
     if (
         not no_etcd
@@ -82,7 +76,7 @@ def failover(  # noqa: PLR0913  # one per option
             "slow-leader needs strace for etcd: install it, or name other events"
         )
     peer = None if no_etcd else found_reference(etcd_path)
-    servers = {REFERENCE: peer, **ours} if peer else ours
+    servers = {REFERENCE: peer, **builds} if peer else builds
     directory = directory or Path(tempfile.gettempdir())
     context = announced(directory, peer).fields()
     context["reference"] = version(peer) if peer else "nothing"

@@ -14,7 +14,7 @@ from kvstore_bench import records, usage
 from kvstore_bench.drivers import Load, LoadFailed, go_client
 from kvstore_bench.drivers.go_client import Access, Plan, Tick
 from kvstore_bench.measurement import Measurement
-from kvstore_bench.members import USER, Members, inherited_environment
+from kvstore_bench.members import Members, inherited_environment
 from kvstore_bench.production.profiler import Profiler
 from kvstore_bench.reference import etcdctl
 from kvstore_bench.results import OURS, REFERENCE
@@ -165,17 +165,7 @@ class Cluster:
         return measurement_of([before, self._sample(Tick())], load)
 
     def _access(self) -> Access:
-        members = self._members
-        assert members.certificates is not None
-        ca, certificate, key = map(str, members.certificates.client_files())
-        return Access(
-            endpoints=[f"https://{endpoint}" for endpoint in members.secured_endpoints],
-            ca=ca,
-            certificate=certificate,
-            key=key,
-            user=USER if self._has_users else "",
-            password=members.password,
-        )
+        return self._members.access(as_user=self._has_users)
 
     def _sample(self, tick: Tick) -> Sample:
         directories = self._members.data_directories

@@ -2,12 +2,14 @@
 
 import tempfile
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from kvstore_bench.commands import (
     RESULTS,
     announced,
+    builds_option,
     check_goals_option,
     conclude,
     directory_option,
@@ -16,6 +18,9 @@ from kvstore_bench.commands import (
     found_reference,
     out_option,
 )
+
+if TYPE_CHECKING:
+    from kvstore.testing.program import Program
 
 SHAPES_RESULTS = RESULTS / "shapes"
 VALUE_BYTES = (100, 1024, 8192)
@@ -60,13 +65,7 @@ VALUE_BYTES = (100, 1024, 8192)
     show_default=True,
     help="How long a read is repeated.",
 )
-@click.option(
-    "--kvstored",
-    "builds",
-    type=click.Path(exists=True, path_type=Path),
-    multiple=True,
-    help="Measure this executable or checkout in place of the installed server (repeatable).",
-)
+@builds_option
 @click.option("--no-etcd", is_flag=True, help="Skip etcd. Ratios are then to the first --kvstored.")
 @directory_option
 @out_option(default=SHAPES_RESULTS)
@@ -82,7 +81,7 @@ def shapes(  # noqa: PLR0913  # one per option
     growth: bool,
     rounds: int,
     seconds: float,
-    builds: tuple[Path, ...],
+    builds: dict[str, "Program"],
     no_etcd: bool,
     directory: Path | None,
     out: Path,
@@ -93,7 +92,6 @@ def shapes(  # noqa: PLR0913  # one per option
 
     Fails if the servers' responses differ. Needs etcd as `run` does.
     """
-    from kvstore_bench import programs
     from kvstore_bench.machine import version
     from kvstore_bench.report import new_file
     from kvstore_bench.results import REFERENCE
@@ -108,16 +106,12 @@ def shapes(  # noqa: PLR0913  # one per option
         raise click.UsageError(f"unknown shape {', '.join(unknown)}; see --list")
     if no_etcd and check_goals:
         raise click.UsageError("--check-goals needs etcd: omit --no-etcd")
-    try:
-        ours = programs.builds(builds)
-    except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--kvstored") from error
     peer = None if no_etcd else found_reference(etcd_path)
     directory = directory or Path(tempfile.gettempdir())
     context = announced(directory, peer).fields()
     context["reference"] = version(peer) if peer else "nothing"
     groups = dataset.groups(value_bytes, order=order, keys=keys, has_growth=growth)
-    servers = {REFERENCE: peer, **ours} if peer else ours
+    servers = {REFERENCE: peer, **builds} if peer else builds
     file, costs = new_file(out), []
     with failures_reported(), file.open("w", buffering=1) as lines:
         for round_index in range(rounds):
