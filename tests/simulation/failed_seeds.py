@@ -12,6 +12,7 @@ MEMBERS = (
     42,  # the operator added a voter as its last change, and never started it
     149,  # a demotion followed the addition of a voter that never started, and cost the quorum
     178,  # a higher term arrived while the WAL waited for space, and the member stopped
+    250,  # a client's timeout was shorter than the pause that a frozen leader may cause
     422,  # 117 leases, at one for each entry, took longer to expire than the cluster was given
     1577,  # a healed machine lost messages again after a restart, so no snapshot arrived whole
     2909,  # a refusal sent to an earlier incarnation caused a batch to be applied twice

@@ -50,11 +50,11 @@ class Availability:
         step_s = profile.delay_s[1] + profile.disk_s[1] + profile.iteration_s
         bound_s = self._detection_s(fault) + _STEPS_MAX * step_s + 2 * profile.client_delay_s[1]
 
-        operations = self._submit(list(keyspaces))
+        operations = self._submit(list(keyspaces), bound_s)
         sim.run(sim.now + self._random.uniform(0.0, profile.client_delay_s[1] + 2 * step_s))
         sim.log("availability:", fault)
         self._inject(fault, leader, follower, bound_s)
-        operations += self._submit(list(keyspaces))
+        operations += self._submit(list(keyspaces), bound_s)
         sim.run(sim.now + bound_s)
 
         for operation in operations:
@@ -92,7 +92,8 @@ class Availability:
         else:
             self._network.break_link(leader.id, follower.id)
 
-    def _submit(self, members: list[MemberId]) -> list[Operation]:
+    def _submit(self, members: list[MemberId], bound_s: float) -> list[Operation]:
+        timeout_s = 2 * bound_s  # the bound decides, not the client
         recorded = self._recorder.records.operations
         first = len(recorded)
         for member in members:
@@ -102,5 +103,7 @@ class Availability:
                 rpc_pb2.RangeRequest(key=b"available"),
             ]
             for request in requests:
-                self._recorder.submit("available", request, lambda _: None, member=member)
+                self._recorder.submit(
+                    "available", request, lambda _: None, member=member, timeout_s=timeout_s
+                )
         return recorded[first:]

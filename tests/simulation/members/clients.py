@@ -58,6 +58,7 @@ class Recorder:
         *,
         member: MemberId | None = None,
         token: str = "",
+        timeout_s: float = _TIMEOUT_S,
     ) -> Machine:
         """Send an RPC to `member` (default: a random one), and return its machine."""
         machine = self.cluster.machines[member or self.cluster.any_member()]
@@ -67,12 +68,10 @@ class Recorder:
         if resender is not None and path in ALIASES and resender.has_ticket(machine):
             resender.send(machine, path, message, on_result)
             return machine
-        UnaryRequest(
-            self.wire, machine, path, message, on_result, timeout_s=_TIMEOUT_S, token=token
-        )
+        UnaryRequest(self.wire, machine, path, message, on_result, timeout_s=timeout_s, token=token)
         return machine
 
-    def submit(
+    def submit(  # noqa: PLR0913
         self,
         client: str,
         request: Request,
@@ -80,6 +79,7 @@ class Recorder:
         *,
         member: MemberId | None = None,
         token: str = "",
+        timeout_s: float = _TIMEOUT_S,
     ) -> None:
         """Send a request and record its outcome. `done` is called once."""
         sim, record = self.sim, self.cluster.oracle.record
@@ -99,7 +99,9 @@ class Recorder:
             done(operation)
 
         path = f"/etcdserverpb.{path}"
-        machine = self.send(client, path, request, on_result, member=member, token=token)
+        machine = self.send(
+            client, path, request, on_result, member=member, token=token, timeout_s=timeout_s
+        )
         operation = Operation(client, machine.id, request, sim.now)
         self.records.operations.append(operation)
 
