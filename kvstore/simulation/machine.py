@@ -2,7 +2,7 @@
 
 import errno
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,14 +14,14 @@ from kvstore.auth.passwords import COST_MIN
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
 from kvstore.base.errors import CorruptWal, MemberFailed, MemberRemoved, MemberTooOld, RpcError
-from kvstore.base.ids import ClusterId, MemberId, Term
+from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import Limits
 from kvstore.member import MemberConfig
 from kvstore.member.bootstrap import Identity, open_member
 from kvstore.member.config import VersionConfig
 from kvstore.member.node import Node
 from kvstore.mvcc import Changes
-from kvstore.raft.consensus import ConsensusHost, Entry, Membership
+from kvstore.raft.consensus import Membership
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.access import AccessControl
@@ -34,7 +34,7 @@ from kvstore.simulation.fakes.disk import SimDisk
 from kvstore.simulation.fakes.host import PowerCut, SimKeyspaces, SimLinks, SimScheduler, SimWorker
 from kvstore.simulation.fakes.peer_network import SimNetwork
 from kvstore.simulation.fakes.simulator import DriftingClock, SeededEntropy, Simulator
-from kvstore.simulation.oracle import Oracle
+from kvstore.simulation.oracle import ObservedHost, Oracle
 from kvstore.wal.recovery import recover
 from kvstore.wal.segment import HEADER_BYTES, WalIdentity
 from kvstore.wal.write_ahead_log import WriteAheadLog
@@ -75,41 +75,6 @@ class MachineProfile:
     def publishes_name(self) -> bool:
         """Whether members publish their attributes, which membership changes require."""
         return False
-
-
-class _ObservedHost:
-    """Wraps a member's `ConsensusHost` interface to report calls to the oracle.
-
-    It does not inherit from `ConsensusHost`, because mypyc forbids that and `make sim` runs
-    compiled code.
-    """
-
-    def __init__(self, host: ConsensusHost, me: MemberId, oracle: Oracle) -> None:
-        self._host = host
-        self._me = me
-        self._oracle = oracle
-
-    def send(self, member: MemberId, message: bytes) -> None:
-        self._host.send(member, message)
-
-    def membership_changed(self, membership: Membership) -> None:
-        self._host.membership_changed(membership)
-
-    def apply(self, entries: Sequence[Entry]) -> bool:
-        self._oracle.before_apply(entries)
-        is_taken = self._host.apply(entries)
-        if is_taken:
-            self._oracle.entries_committed(self._me, entries)
-        return is_taken
-
-    def leader_changed(self, leader: MemberId | None, term: Term) -> None:
-        if leader == self._me:
-            self._oracle.leads(self._me, term)
-        self._host.leader_changed(leader, term)
-
-    def snapshot_wanted(self, member: MemberId) -> None:
-        self._oracle.record("snapshot wanted")
-        self._host.snapshot_wanted(member)
 
 
 class Machine:
@@ -435,7 +400,7 @@ class Machine:
             lambda host: Raft(
                 member_id,
                 opened.journal,
-                _ObservedHost(host, member_id, self._oracle),
+                ObservedHost(host, member_id, self._oracle),
                 self.raft_clock or clock,
                 entropy,
                 timing,

@@ -9,7 +9,7 @@ from zlib import crc32
 from kvstore.apply.command import BatchId, decode_entry
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.mvcc import Changes, Event
-from kvstore.raft.consensus import Entry, EntryKind
+from kvstore.raft.consensus import ConsensusHost, Entry, EntryKind, Membership
 from kvstore.simulation.fakes.simulator import START, Simulator
 
 
@@ -103,3 +103,38 @@ class Oracle:
         if known != member:
             self.fail("one_leader_a_term", f"{known} and {member} lead term {term}")
         self.record("election")
+
+
+class ObservedHost:
+    """Wraps a member's `ConsensusHost` interface to report calls to the oracle.
+
+    It does not inherit from `ConsensusHost`, because mypyc forbids that and `make sim` runs
+    compiled code.
+    """
+
+    def __init__(self, host: ConsensusHost, me: MemberId, oracle: Oracle) -> None:
+        self._host = host
+        self._me = me
+        self._oracle = oracle
+
+    def send(self, member: MemberId, message: bytes) -> None:
+        self._host.send(member, message)
+
+    def membership_changed(self, membership: Membership) -> None:
+        self._host.membership_changed(membership)
+
+    def apply(self, entries: Sequence[Entry]) -> bool:
+        self._oracle.before_apply(entries)
+        is_taken = self._host.apply(entries)
+        if is_taken:
+            self._oracle.entries_committed(self._me, entries)
+        return is_taken
+
+    def leader_changed(self, leader: MemberId | None, term: Term) -> None:
+        if leader == self._me:
+            self._oracle.leads(self._me, term)
+        self._host.leader_changed(leader, term)
+
+    def snapshot_wanted(self, member: MemberId) -> None:
+        self._oracle.record("snapshot wanted")
+        self._host.snapshot_wanted(member)

@@ -161,7 +161,7 @@ class _Execution:
         ttl_s = max(ttl_of(grant) or 0 for grant in grants)  # a store may raise it
         wait_until(
             lambda: not store.persist(lambda: self._client.range(keys, count_only=True)).count,
-            timeout_s=ttl_s + store.patience_s,
+            timeout_s=ttl_s + store.retry_timeout_s,
             what=f"the keys of leases with a TTL of {ttl_s:g} s to expire",
             poll_s=_POLL_S,
         )
@@ -174,11 +174,11 @@ class _Execution:
         last = store.persist(Actor("main", lambda: self._client, root=self._root).put_all)
         store.persist(lambda: self._client.delete(keys))
         for watch in self._watches():
-            deadline = time.monotonic() + store.patience_s
+            deadline = time.monotonic() + store.retry_timeout_s
             while (batch := watch.next_batch(_POLL_S)) is None or batch.revision < last:
                 if time.monotonic() > deadline:
                     raise TimeoutError(
-                        f"waited {store.patience_s:g} s for a watch to reach revision {last}"
+                        f"waited {store.retry_timeout_s:g} s for a watch to reach revision {last}"
                     )
                 if batch is None:
                     watch.request_progress()

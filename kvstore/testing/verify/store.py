@@ -27,7 +27,7 @@ Result = TypeVar("Result")
 
 FATAL = (AuthenticationFailed, UserNameEmpty, PermissionDenied, SpaceExceeded, Corrupt)
 """The refusals that will not end by themselves."""
-_PATIENCE_TIMEOUTS = 3
+_RETRY_TIMEOUTS = 3
 _RETRY_S = 0.1
 
 
@@ -44,7 +44,7 @@ class Store:
         """The first of `clients` has all endpoints, and each of the others has one."""
         self.client, *self.members = clients
         self.cluster = cluster
-        self.patience_s = _PATIENCE_TIMEOUTS * timeout_s
+        self.retry_timeout_s = _RETRY_TIMEOUTS * timeout_s
         """How long to wait for what a healthy store does at once."""
         self.leases: set[int] = set()
         """The leases that are still to be revoked."""
@@ -75,8 +75,8 @@ class Store:
         return found.header.revision
 
     def persist(self, request: Callable[[], Result]) -> Result:
-        """Repeat a request until the store responds, or the patience has run out."""
-        deadline = time.monotonic() + self.patience_s
+        """Repeat a request until the store responds, or the retry timeout is over."""
+        deadline = time.monotonic() + self.retry_timeout_s
         while True:
             try:
                 return request()

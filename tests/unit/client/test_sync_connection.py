@@ -21,7 +21,7 @@ from kvstore.client import (
 )
 from kvstore.client.sync_connection import Connection
 from kvstore.wire.http2 import frames
-from tests.support.patience import TIMEOUTS_S
+from tests.support.timeouts import TIMEOUTS_S
 
 
 def connection(port: int, connect_timeout_s: float = 0.1) -> Connection:

@@ -190,7 +190,7 @@ def test_a_member_that_stays_without_a_leader_fails_its_requests_early(*, is_lea
 
 
 def write_with_slow_disks(lab: MemberLab, seconds: float, *, are_all_slow: bool = False) -> int:
-    """Keep the disk of whoever leads slow; return the number of terms that this takes."""
+    """Keep the current leader's disk slow; return the number of terms that this takes."""
     term, end = lab.leader().node.member.consensus.term, lab.sim.now + seconds
     while lab.sim.now < end:
         for machine in lab.machines if are_all_slow else [lab.leader()]:

@@ -31,7 +31,7 @@ def test_closed_links_elect_the_best_candidate_without_a_timer(size: int, seed: 
 
 
 @pytest.mark.parametrize(("first", "second"), [(2, 3), (3, 2)])
-def test_the_longer_log_wins_whoever_notices_first(first: int, second: int) -> None:
+def test_the_longer_log_wins_whichever_member_notices_first(first: int, second: int) -> None:
     lab = led()
     lab.put(1, "x")
     lab.flow(1, 2)

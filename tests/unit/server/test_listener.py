@@ -25,8 +25,8 @@ from kvstore.wire.http2.frames import (
     settings_frame,
 )
 from kvstore.wire.http2.stream import Stream as OpenStream
-from tests.support.patience import TIMEOUTS_S
 from tests.support.ports import free_base_port
+from tests.support.timeouts import TIMEOUTS_S
 from tests.unit.server.echo_listener import STREAM_HEAD, RawClient, World, until
 
 # --- gRPC
