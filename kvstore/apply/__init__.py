@@ -2,8 +2,9 @@
 
 Internal: not part of the public API.
 
-* **Entries:** `command` defines their format, `state_machine` applies them in transactions, and
-  `permits` checks permissions. `demand` estimates their disk space before they are proposed.
+* **Entries:** `command` defines their format, and has a row for each kind of operation.
+  `state_machine` applies them in transactions, and `permits` checks permissions. `demand`
+  estimates their disk space before they are proposed.
 * **KV requests:** `operations` applies single requests and `txn` transactions; this is the slow
   path, and the model for the batch path in `fast`. `requests` and `deep_txn` decode requests, and
   `mapped_txn` handles the transaction format of version 0.1.0. `reply` encodes responses, whose

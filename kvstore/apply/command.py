@@ -24,15 +24,20 @@ The format is 1, except for an entry that raises the cluster version (`version_e
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from enum import IntEnum
+from enum import Enum, IntEnum
 from struct import Struct, error, pack, unpack_from
 from typing import Final, NamedTuple
 
+from google.protobuf.message import Message
+
+from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.mapped_txn import mapped_txns, without_map
 from kvstore.apply.requests import are_simple_puts
 from kvstore.auth import ANONYMOUS, Identity
+from kvstore.base.cluster_version import NEWEST_VERSION
 from kvstore.base.errors import CorruptWal
 from kvstore.base.ids import MemberId
+from kvstore.wire.pb import rate_limits_pb2, rpc_pb2
 from kvstore.wire.protobuf import LENGTH_MORE
 
 ENTRY_FORMAT: Final = b"\x01"
@@ -60,7 +65,7 @@ BATCH_OVERHEAD_BYTES: Final = _BATCH.size
 
 
 class OperationKind(IntEnum):
-    """Operation kinds. The numbers are stored in the log and never reused."""
+    """Operation kinds. The numbers are stored in the log and never reused. See `OPERATIONS`."""
 
     PUT = 1
     DELETE_RANGE = 2
@@ -80,9 +85,9 @@ class OperationKind(IntEnum):
     AS_USER = 17
     """Wraps another operation with the user who requested it: see `as_user`."""
     LEASE_CHECKPOINT = 18
-    """See `lease.checkpoints`. From cluster version 5 on."""
+    """See `lease.checkpoints`."""
     REQUEST_EPOCH = 19
-    """The random bytes of a new epoch: see `receipts`. From cluster version 5 on."""
+    """The random bytes of a new epoch: see `receipts`."""
     AUTH_ENABLE = 20
     AUTH_DISABLE = 21
     AUTH_ASSIGN_TOKEN = 22
@@ -97,22 +102,140 @@ class OperationKind(IntEnum):
     AUTH_ROLE_GRANT_PERMISSION = 30
     AUTH_ROLE_REVOKE_PERMISSION = 31
     AUTH_RATE_LIMIT = 32
-    """kvstorepb.RateLimit. From cluster version 4 on."""
     CLUSTER_VERSION = 40
     """The version (u32) to which the cluster version rises. Only in a `version_entry`."""
     REVISION_TIMES = 41
-    """kvstorepb.NotedTimes, preceded by the part's ID (u64). From cluster version 2 on."""
+    """kvstorepb.NotedTimes, preceded by the part's ID (u64)."""
 
 
-IDENTIFIED_KINDS: Final = frozenset(
-    {
-        int(OperationKind.PUT),
-        int(OperationKind.DELETE_RANGE),
-        int(OperationKind.TXN),
-        int(OperationKind.LEASE_GRANT),
-        int(OperationKind.LEASE_REVOKE),
-    }
-)
+class Right(Enum):
+    """What apply requires of an operation's user while authentication is on."""
+
+    KEYS = "permission on the keys that it reads and changes"
+    ROOT = "the role root"
+    NONE = "nothing: a member has authorized it, or proposed it by itself"
+
+
+class Effect(Enum):
+    """What an operation changes. Under the alarm CORRUPT, only records may change."""
+
+    KEYS = "keys"
+    LEASE = "a lease that has no keys yet"
+    HISTORY = "the oldest revision"
+    RECORD = "a record beside the keyspace, such as a user"
+
+
+class Operation(NamedTuple):
+    """What permissions, alarms, the quota, disk reservations and the audit know of a kind."""
+
+    decode: Callable[[bytes], Message | None]
+    """For `Effect.KEYS`, it returns the put, delete, txn or revocation that changes as much."""
+    right: Right
+    effect: Effect
+    cost_bytes: int
+    """Its charge against the quota, or that of each put, besides the data. 0 passes NOSPACE."""
+    takes_id: bool
+    """Whether it can have a request ID, for which `duplicates` must rebuild its response."""
+    version: int
+    """The cluster version from which it may be proposed."""
+    audit: tuple[str, str]
+    """Its name, or none to leave it out; and a template of the fields that may be shown."""
+
+
+def _administration(request: type[Message], *, version: int, audit: tuple[str, str]) -> Operation:
+    decode = request.FromString
+    return Operation(
+        decode, Right.ROOT, Effect.RECORD, 0, takes_id=False, version=version, audit=audit
+    )
+
+
+def _bookkeeping(*, version: int) -> Operation:
+    return Operation(
+        lambda _: None,
+        Right.NONE,
+        Effect.RECORD,
+        0,
+        takes_id=False,
+        version=version,
+        audit=("", ""),
+    )
+
+
+def _decode_mapped_txn(payload: bytes) -> rpc_pb2.TxnRequest:
+    return decode_txn(without_map(payload))
+
+
+OPERATIONS: Final[dict[int, Operation]] = {
+    OperationKind.PUT: Operation(
+        rpc_pb2.PutRequest.FromString, Right.KEYS, Effect.KEYS,
+        cost_bytes=256, takes_id=True, version=1, audit=("put", "")),
+    OperationKind.SIMPLE_PUT: Operation(
+        rpc_pb2.PutRequest.FromString, Right.KEYS, Effect.KEYS,
+        cost_bytes=256, takes_id=False, version=1, audit=("put", "")),
+    OperationKind.DELETE_RANGE: Operation(
+        rpc_pb2.DeleteRangeRequest.FromString, Right.KEYS, Effect.KEYS,
+        cost_bytes=0, takes_id=True, version=1, audit=("delete", "")),
+    OperationKind.TXN: Operation(
+        decode_txn, Right.KEYS, Effect.KEYS,
+        cost_bytes=256, takes_id=True, version=1, audit=("txn", "")),
+    OperationKind.MAPPED_TXN: Operation(
+        _decode_mapped_txn, Right.KEYS, Effect.KEYS,
+        cost_bytes=256, takes_id=False, version=1, audit=("txn", "")),
+    OperationKind.COMPACT: Operation(
+        rpc_pb2.CompactionRequest.FromString, Right.NONE, Effect.HISTORY,
+        cost_bytes=0, takes_id=False, version=1, audit=("compaction", "revision {0.revision}")),
+    OperationKind.LEASE_GRANT: Operation(
+        rpc_pb2.LeaseGrantRequest.FromString, Right.NONE, Effect.LEASE,
+        cost_bytes=64, takes_id=True, version=1, audit=("", "")),
+    OperationKind.LEASE_REVOKE: Operation(
+        rpc_pb2.LeaseRevokeRequest.FromString, Right.KEYS, Effect.KEYS,
+        cost_bytes=0, takes_id=True, version=1, audit=("lease revoke", "lease {0.ID:016x}")),
+    OperationKind.LEASE_EXPIRE: Operation(
+        rpc_pb2.LeaseRevokeRequest.FromString, Right.NONE, Effect.KEYS,
+        cost_bytes=0, takes_id=False, version=1, audit=("lease expiry", "lease {0.ID:016x}")),
+    OperationKind.LEASE_CHECKPOINT: _bookkeeping(version=5),
+    OperationKind.ALARM: _bookkeeping(version=1),
+    OperationKind.MEMBER_ATTRIBUTES: _bookkeeping(version=1),
+    OperationKind.REQUEST_EPOCH: _bookkeeping(version=5),
+    OperationKind.CLUSTER_VERSION: _bookkeeping(version=1),
+    OperationKind.REVISION_TIMES: _bookkeeping(version=2),
+    OperationKind.AUTH_ASSIGN_TOKEN: _bookkeeping(version=1),
+    OperationKind.AUTH_ENABLE: _administration(
+        rpc_pb2.AuthEnableRequest, version=1, audit=("auth enable", "")),
+    OperationKind.AUTH_DISABLE: _administration(
+        rpc_pb2.AuthDisableRequest, version=1, audit=("auth disable", "")),
+    OperationKind.AUTH_USER_ADD: _administration(
+        rpc_pb2.AuthUserAddRequest, version=1, audit=("user add", "user {0.name}")),
+    OperationKind.AUTH_USER_DELETE: _administration(
+        rpc_pb2.AuthUserDeleteRequest, version=1, audit=("user delete", "user {0.name}")),
+    OperationKind.AUTH_USER_CHANGE_PASSWORD: _administration(
+        rpc_pb2.AuthUserChangePasswordRequest, version=1, audit=("user passwd", "user {0.name}")),
+    OperationKind.AUTH_USER_GRANT_ROLE: _administration(
+        rpc_pb2.AuthUserGrantRoleRequest, version=1,
+        audit=("user grant-role", "user {0.user}, role {0.role}")),
+    OperationKind.AUTH_USER_REVOKE_ROLE: _administration(
+        rpc_pb2.AuthUserRevokeRoleRequest, version=1,
+        audit=("user revoke-role", "user {0.name}, role {0.role}")),
+    OperationKind.AUTH_ROLE_ADD: _administration(
+        rpc_pb2.AuthRoleAddRequest, version=1, audit=("role add", "role {0.name}")),
+    OperationKind.AUTH_ROLE_DELETE: _administration(
+        rpc_pb2.AuthRoleDeleteRequest, version=1, audit=("role delete", "role {0.role}")),
+    OperationKind.AUTH_ROLE_GRANT_PERMISSION: _administration(
+        rpc_pb2.AuthRoleGrantPermissionRequest, version=1,
+        audit=("role grant-permission", "role {0.name}")),
+    OperationKind.AUTH_ROLE_REVOKE_PERMISSION: _administration(
+        rpc_pb2.AuthRoleRevokePermissionRequest, version=1,
+        audit=("role revoke-permission", "role {0.role}")),
+    OperationKind.AUTH_RATE_LIMIT: _administration(
+        rate_limits_pb2.RateLimit, version=4, audit=("limit set", "user {0.user}")),
+}  # fmt: skip
+"""A released row decides how logged entries are applied, so only its `audit` may change."""
+
+_WITHOUT_ROW: Final = set(OperationKind) - {*OPERATIONS, OperationKind.AS_USER}
+assert not _WITHOUT_ROW, f"OPERATIONS needs a row for {_WITHOUT_ROW}"
+assert max([row.version for row in OPERATIONS.values()]) <= NEWEST_VERSION, "raise NEWEST_VERSION"
+
+IDENTIFIED_KINDS: Final = frozenset([int(kind) for kind in OPERATIONS if OPERATIONS[kind].takes_id])
 """The requests that can have an ID."""
 
 

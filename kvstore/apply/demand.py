@@ -8,9 +8,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Final
 
-from kvstore.apply.command import OperationKind, decode_as_user
-from kvstore.apply.deep_txn import decode_txn
-from kvstore.apply.mapped_txn import without_map
+from kvstore.apply.command import OPERATIONS, Effect, OperationKind, decode_as_user
 from kvstore.apply.receipts import RECORDS_PER_RECEIPT
 from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
@@ -104,23 +102,28 @@ class Demand:
             _, kind, payload = decode_as_user(payload)
         if id_of(payload):
             self.changes += RECORDS_PER_RECEIPT
-        if kind in (OperationKind.PUT, OperationKind.SIMPLE_PUT):
-            self._add_put(rpc_pb2.PutRequest.FromString(payload))
-        elif kind == OperationKind.DELETE_RANGE:
-            self._add_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
-        elif kind == OperationKind.TXN:
-            self._add_txn(decode_txn(payload))
-        elif kind == OperationKind.MAPPED_TXN:
-            self._add_txn(decode_txn(without_map(payload)))
+        operation = OPERATIONS[kind]
+        if operation.effect is Effect.KEYS:
+            self._add_request(operation.decode(payload))
         elif kind == OperationKind.LEASE_CHECKPOINT:
             self.changes += records_written(payload)
             self.adds_data |= not removes_marks(payload)  # only renewals may use the reserve
         else:
             self.changes += 1
-            self.adds_data |= kind == OperationKind.LEASE_GRANT
-            self.compacts |= kind == OperationKind.COMPACT
-            if kind in (OperationKind.LEASE_REVOKE, OperationKind.LEASE_EXPIRE):
-                self._leases.append(LeaseId(rpc_pb2.LeaseRevokeRequest.FromString(payload).ID))
+            self.adds_data |= operation.cost_bytes > 0
+            self.compacts |= operation.effect is Effect.HISTORY
+
+    def _add_request(self, request: object) -> None:
+        if isinstance(request, rpc_pb2.PutRequest):
+            self._add_put(request)
+        elif isinstance(request, rpc_pb2.DeleteRangeRequest):
+            self._add_delete(request)
+        elif isinstance(request, rpc_pb2.TxnRequest):
+            self._add_txn(request)
+        else:
+            assert isinstance(request, rpc_pb2.LeaseRevokeRequest)
+            self.changes += 1
+            self._leases.append(LeaseId(request.ID))
 
     def _add_txn(self, request: rpc_pb2.TxnRequest) -> None:
         for operation in chain(request.success, request.failure):

@@ -2,9 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from google.protobuf.message import Message
-
-from kvstore.apply.command import OperationKind
+from kvstore.apply.command import OPERATIONS, OperationKind
 from kvstore.base.limited_log import log_text
 from kvstore.wire.pb import auth_pb2, rate_limits_pb2, rpc_pb2
 
@@ -22,45 +20,31 @@ class Notice(NamedTuple):
 
 class _Form(NamedTuple):
     message: str
-    request: type[Message]
     fields: dict[str, str]
     """Maps the names in the log to the only fields of the request that may appear there."""
 
 
 _USER: Final = {"user-name": "name"}
 _FORMS: Final[dict[int, _Form]] = {
-    OperationKind.AUTH_ENABLE: _Form("enabled authentication", rpc_pb2.AuthEnableRequest, {}),
-    OperationKind.AUTH_DISABLE: _Form("disabled authentication", rpc_pb2.AuthDisableRequest, {}),
-    OperationKind.AUTH_USER_ADD: _Form("added a user", rpc_pb2.AuthUserAddRequest, _USER),
-    OperationKind.AUTH_USER_DELETE: _Form("deleted a user", rpc_pb2.AuthUserDeleteRequest, _USER),
-    OperationKind.AUTH_USER_CHANGE_PASSWORD: _Form(
-        "changed a user's password", rpc_pb2.AuthUserChangePasswordRequest, _USER
-    ),
+    OperationKind.AUTH_ENABLE: _Form("enabled authentication", {}),
+    OperationKind.AUTH_DISABLE: _Form("disabled authentication", {}),
+    OperationKind.AUTH_USER_ADD: _Form("added a user", _USER),
+    OperationKind.AUTH_USER_DELETE: _Form("deleted a user", _USER),
+    OperationKind.AUTH_USER_CHANGE_PASSWORD: _Form("changed a user's password", _USER),
     OperationKind.AUTH_USER_GRANT_ROLE: _Form(
         "granted a role",
-        rpc_pb2.AuthUserGrantRoleRequest,
         {"user-name": "user", "role-name": "role"},
     ),
-    OperationKind.AUTH_USER_REVOKE_ROLE: _Form(
-        "revoked a role", rpc_pb2.AuthUserRevokeRoleRequest, {**_USER, "role-name": "role"}
-    ),
-    OperationKind.AUTH_ROLE_ADD: _Form(
-        "added a role", rpc_pb2.AuthRoleAddRequest, {"role-name": "name"}
-    ),
-    OperationKind.AUTH_ROLE_DELETE: _Form(
-        "deleted a role", rpc_pb2.AuthRoleDeleteRequest, {"role-name": "role"}
-    ),
-    OperationKind.AUTH_ROLE_GRANT_PERMISSION: _Form(
-        "granted a permission", rpc_pb2.AuthRoleGrantPermissionRequest, {"role-name": "name"}
-    ),
+    OperationKind.AUTH_USER_REVOKE_ROLE: _Form("revoked a role", {**_USER, "role-name": "role"}),
+    OperationKind.AUTH_ROLE_ADD: _Form("added a role", {"role-name": "name"}),
+    OperationKind.AUTH_ROLE_DELETE: _Form("deleted a role", {"role-name": "role"}),
+    OperationKind.AUTH_ROLE_GRANT_PERMISSION: _Form("granted a permission", {"role-name": "name"}),
     OperationKind.AUTH_ROLE_REVOKE_PERMISSION: _Form(
         "revoked a permission",
-        rpc_pb2.AuthRoleRevokePermissionRequest,
         {"role-name": "role", "key": "key", "range end": "range_end"},
     ),
     OperationKind.AUTH_RATE_LIMIT: _Form(
         "set a rate limit",
-        rate_limits_pb2.RateLimit,
         {"user-name": "user", "requests/s": "requests_per_second", "bytes/s": "bytes_per_second"},
     ),
 }
@@ -77,7 +61,7 @@ def notice_of(index: int, author: str, kind: int, payload: bytes, response: byte
         message = "raised an alarm" if is_raised else "cleared an alarm"
         return Notice(index, author, message, alarm_fields(alarm.memberID, alarm.alarm), is_raised)
     form = _FORMS[kind]
-    request = form.request.FromString(payload)
+    request = OPERATIONS[kind].decode(payload)
     fields = {name: _shown(getattr(request, field)) for name, field in form.fields.items()}
     if isinstance(request, rpc_pb2.AuthRoleGrantPermissionRequest):
         permission = request.perm

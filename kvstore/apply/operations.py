@@ -1,8 +1,9 @@
 """The slow path: applies requests to keys and their leases, one at a time."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
+from kvstore.apply.command import OperationKind
 from kvstore.apply.reply import (
     KVS_FIELD,
     PREV_KVS_FIELD,
@@ -52,6 +53,10 @@ class Operations:
         """The branches and the counts of deleted keys so far, for `receipts`."""
 
     # --- whole requests: check, then write
+
+    def methods(self) -> dict[int, Callable[[bytes], Reply]]:
+        """Return the handler of each kind of operation that takes one step."""
+        return {OperationKind.PUT: self.put, OperationKind.COMPACT: self.compact}
 
     def put(self, raw: bytes) -> Reply:
         """Apply a PutRequest.

@@ -9,9 +9,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Protocol
 
-from kvstore.apply.command import OperationKind
-from kvstore.apply.deep_txn import decode_txn
-from kvstore.apply.requests import PutRequest, decode_put, put_of
+from kvstore.apply.command import OPERATIONS, Right
+from kvstore.apply.requests import PutRequest, put_of
 from kvstore.auth import Access, AuthStore, Identity
 from kvstore.backend.backend import Reader
 from kvstore.base.errors import PermissionDenied
@@ -20,39 +19,6 @@ from kvstore.base.key_range import KeyRange
 from kvstore.lease import Lessor
 from kvstore.lease.lease_keys import sampled_keys
 from kvstore.wire.pb import rpc_pb2
-
-_ROOT_ONLY = frozenset(
-    {
-        OperationKind.AUTH_ENABLE,
-        OperationKind.AUTH_DISABLE,
-        OperationKind.AUTH_USER_ADD,
-        OperationKind.AUTH_USER_DELETE,
-        OperationKind.AUTH_USER_CHANGE_PASSWORD,
-        OperationKind.AUTH_USER_GRANT_ROLE,
-        OperationKind.AUTH_USER_REVOKE_ROLE,
-        OperationKind.AUTH_ROLE_ADD,
-        OperationKind.AUTH_ROLE_DELETE,
-        OperationKind.AUTH_ROLE_GRANT_PERMISSION,
-        OperationKind.AUTH_ROLE_REVOKE_PERMISSION,
-        OperationKind.AUTH_RATE_LIMIT,
-    }
-)
-
-_CHECKED_BEFORE = frozenset(
-    {
-        OperationKind.COMPACT,
-        OperationKind.LEASE_GRANT,
-        OperationKind.ALARM,
-        OperationKind.MEMBER_ATTRIBUTES,
-        OperationKind.CLUSTER_VERSION,
-        OperationKind.REVISION_TIMES,
-        OperationKind.LEASE_EXPIRE,
-        OperationKind.REQUEST_EPOCH,
-        OperationKind.LEASE_CHECKPOINT,
-        OperationKind.AUTH_ASSIGN_TOKEN,
-    }
-)
-"""Operations that the receiving member has authorized, or that members propose themselves."""
 
 
 class Machine(Protocol):
@@ -170,19 +136,22 @@ def check_operation(
     Raises:
         RequestRefused: `user` lacks a permission.
     """
+    operation = OPERATIONS.get(kind)
+    if operation is None:
+        raise PermissionDenied
+    if operation.right is Right.ROOT:
+        machine.auth.check_root(user)
+    if operation.right is not Right.KEYS:
+        return
     permits = Permits(user, machine, reader)
-    match kind:
-        case OperationKind.PUT:
-            yield from permits.put_steps(decode_put(payload))
-        case OperationKind.DELETE_RANGE:
-            permits.check_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
-        case OperationKind.TXN:
-            yield from permits.txn_steps(decode_txn(payload))
-        case OperationKind.LEASE_REVOKE:
-            lease = LeaseId(rpc_pb2.LeaseRevokeRequest.FromString(payload).ID)
-            yield from permits.lease_steps(lease, Access.WRITE)
-        case _ if kind in _ROOT_ONLY:
-            machine.auth.check_root(user)
+    match request := operation.decode(payload):
+        case rpc_pb2.PutRequest():
+            yield from permits.put_steps(put_of(request))
+        case rpc_pb2.DeleteRangeRequest():
+            permits.check_delete(request)
+        case rpc_pb2.TxnRequest():
+            yield from permits.txn_steps(request)
+        case rpc_pb2.LeaseRevokeRequest():
+            yield from permits.lease_steps(LeaseId(request.ID), Access.WRITE)
         case _:
-            if kind not in _CHECKED_BEFORE:
-                raise PermissionDenied
+            raise PermissionDenied

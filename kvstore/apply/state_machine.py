@@ -17,9 +17,11 @@ from kvstore.apply.attribution import Attribution
 from kvstore.apply.auth_operations import AuthOperations
 from kvstore.apply.command import (
     IDENTIFIED_KINDS,
+    OPERATIONS,
     VERSION,
     Batch,
     BatchId,
+    Effect,
     OperationKind,
     decode_as_user,
     decode_entry,
@@ -333,8 +335,7 @@ class ApplyTxn:
 
     def _short_methods(self) -> dict[int, Callable[[bytes], Reply]]:
         return {
-            OperationKind.PUT: self._operations.put,
-            OperationKind.COMPACT: self._operations.compact,
+            **self._operations.methods(),
             OperationKind.LEASE_GRANT: self._grant,
             OperationKind.REQUEST_EPOCH: self._begin_epoch,
             OperationKind.LEASE_CHECKPOINT: self._checkpoint_leases,
@@ -454,28 +455,14 @@ def _load_attributes(
     }
 
 
-_REFUSED_WHEN_CORRUPT: Final = frozenset(
-    {
-        OperationKind.PUT,
-        OperationKind.DELETE_RANGE,
-        OperationKind.TXN,
-        OperationKind.COMPACT,
-        OperationKind.LEASE_GRANT,
-        OperationKind.LEASE_REVOKE,
-        OperationKind.LEASE_EXPIRE,
-    }
-)
-
-
 def _check_alarms(kind: int, payload: bytes, alarms: Alarms) -> None:
-    if alarms.is_raised(CORRUPT) and kind in _REFUSED_WHEN_CORRUPT:
+    operation = OPERATIONS[kind]
+    if alarms.is_raised(CORRUPT) and operation.effect is not Effect.RECORD:
         raise Corrupt
-    if not alarms.is_raised(NOSPACE):
-        return
-    if kind in (OperationKind.PUT, OperationKind.LEASE_GRANT) or (
-        kind == OperationKind.TXN and txn_puts(decode_txn(payload))
-    ):
-        raise SpaceExceeded
+    if alarms.is_raised(NOSPACE) and operation.cost_bytes:
+        request = operation.decode(payload)
+        if not isinstance(request, rpc_pb2.TxnRequest) or txn_puts(request):
+            raise SpaceExceeded
 
 
 def txn_puts(request: rpc_pb2.TxnRequest) -> bool:

@@ -2,55 +2,14 @@
 
 from collections.abc import Iterator
 from itertools import chain
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
 from kvstore.apply.attribution import address_at, author_of_request
-from kvstore.apply.command import OperationKind, decode_as_user, decode_entry
-from kvstore.apply.deep_txn import decode_txn
-from kvstore.apply.mapped_txn import without_map
-from kvstore.apply.requests import decode_put
+from kvstore.apply.command import OPERATIONS, Effect, OperationKind, decode_as_user, decode_entry
 from kvstore.base.key_range import KeyRange
 from kvstore.wire.pb import auth_pb2, rate_limits_pb2, rpc_pb2
-
-_NAMES: Final[dict[int, str]] = {
-    OperationKind.PUT: "put",
-    OperationKind.SIMPLE_PUT: "put",
-    OperationKind.DELETE_RANGE: "delete",
-    OperationKind.TXN: "txn",
-    OperationKind.MAPPED_TXN: "txn",
-    OperationKind.LEASE_REVOKE: "lease revoke",
-    OperationKind.LEASE_EXPIRE: "lease expiry",
-}
-"""The requests that change keys."""
-
-_ADMINISTRATION: Final[dict[int, tuple[str, type[Message], str]]] = {
-    OperationKind.COMPACT: ("compaction", rpc_pb2.CompactionRequest, "revision {0.revision}"),
-    OperationKind.AUTH_ENABLE: ("auth enable", rpc_pb2.AuthEnableRequest, ""),
-    OperationKind.AUTH_DISABLE: ("auth disable", rpc_pb2.AuthDisableRequest, ""),
-    OperationKind.AUTH_USER_ADD: ("user add", rpc_pb2.AuthUserAddRequest, "user {0.name}"),
-    OperationKind.AUTH_USER_DELETE: ("user delete", rpc_pb2.AuthUserDeleteRequest, "user {0.name}"),
-    OperationKind.AUTH_USER_CHANGE_PASSWORD: (
-        "user passwd", rpc_pb2.AuthUserChangePasswordRequest, "user {0.name}",
-    ),
-    OperationKind.AUTH_USER_GRANT_ROLE: (
-        "user grant-role", rpc_pb2.AuthUserGrantRoleRequest, "user {0.user}, role {0.role}",
-    ),
-    OperationKind.AUTH_USER_REVOKE_ROLE: (
-        "user revoke-role", rpc_pb2.AuthUserRevokeRoleRequest, "user {0.name}, role {0.role}",
-    ),
-    OperationKind.AUTH_ROLE_ADD: ("role add", rpc_pb2.AuthRoleAddRequest, "role {0.name}"),
-    OperationKind.AUTH_ROLE_DELETE: ("role delete", rpc_pb2.AuthRoleDeleteRequest, "role {0.role}"),
-    OperationKind.AUTH_ROLE_GRANT_PERMISSION: (
-        "role grant-permission", rpc_pb2.AuthRoleGrantPermissionRequest, "role {0.name}",
-    ),
-    OperationKind.AUTH_ROLE_REVOKE_PERMISSION: (
-        "role revoke-permission", rpc_pb2.AuthRoleRevokePermissionRequest, "role {0.role}",
-    ),
-    OperationKind.AUTH_RATE_LIMIT: ("limit set", rate_limits_pb2.RateLimit, "user {0.user}"),
-}  # fmt: skip
-"""The other requests to list: the name, the message, and those of its fields that may be shown."""
 
 
 class Subject(NamedTuple):
@@ -75,36 +34,25 @@ class LoggedRequest(NamedTuple):
             rate_limits_pb2.RateLimit.FromString(self.payload)
         ):
             return "limit remove"
-        if self.kind in _ADMINISTRATION:
-            return _ADMINISTRATION[self.kind][0]
-        return _NAMES.get(self.kind, "")
+        return OPERATIONS[self.kind].audit[0]
 
     @property
     def is_administration(self) -> bool:
-        """Whether it changes something other than keys."""
-        return self.kind in _ADMINISTRATION
+        """Whether it is listed, and changes something other than keys."""
+        return bool(self.name) and OPERATIONS[self.kind].effect is not Effect.KEYS
 
     def subjects(self) -> list[Subject]:
         """Return what the request asks to change. Both branches of a transaction count."""
-        payload = self.payload
-        match self.kind:
-            case OperationKind.PUT | OperationKind.SIMPLE_PUT:
-                return [Subject(KeyRange.single(decode_put(payload).key))]
-            case OperationKind.DELETE_RANGE:
-                delete = rpc_pb2.DeleteRangeRequest.FromString(payload)
-                return [Subject(KeyRange.of(delete.key, delete.range_end))]
-            case OperationKind.TXN | OperationKind.MAPPED_TXN:
-                txn = decode_txn(
-                    payload if self.kind == OperationKind.TXN else without_map(payload)
-                )
-                return [Subject(keys) for keys in dict.fromkeys(_written(txn))] or [Subject(None)]
-            case OperationKind.LEASE_REVOKE | OperationKind.LEASE_EXPIRE:
-                lease = rpc_pb2.LeaseRevokeRequest.FromString(payload).ID
-                return [Subject(None, f"lease {lease:016x}")]
+        operation = OPERATIONS[self.kind]
+        match request := operation.decode(self.payload):
+            case rpc_pb2.PutRequest():
+                return [Subject(KeyRange.single(request.key))]
+            case rpc_pb2.DeleteRangeRequest():
+                return [Subject(KeyRange.of(request.key, request.range_end))]
+            case rpc_pb2.TxnRequest():
+                return list(map(Subject, dict.fromkeys(_written(request)))) or [Subject(None)]
             case _:
-                _, message_type, template = _ADMINISTRATION[self.kind]
-                request = message_type.FromString(payload)
-                return [_subject(request, template.format(request))]
+                return [_subject(request, operation.audit[1].format(request))]
 
 
 def logged_requests(entry: bytes) -> Iterator[LoggedRequest]:
@@ -136,7 +84,7 @@ def _rates(limit: rate_limits_pb2.RateLimit) -> list[str]:
     return [f"{rate} {unit}" for unit, rate in rates.items() if rate]
 
 
-def _subject(request: Message, detail: str) -> Subject:
+def _subject(request: Message | None, detail: str) -> Subject:
     if isinstance(request, rate_limits_pb2.RateLimit):
         return Subject(None, ", ".join([detail, *_rates(request)]))
     if isinstance(request, rpc_pb2.AuthRoleRevokePermissionRequest):

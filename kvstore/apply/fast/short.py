@@ -7,7 +7,7 @@ their own, and readers see the previous state in the meantime.
 
 from typing import Final, NamedTuple
 
-from kvstore.apply.command import Batch, OperationKind, decode_entry
+from kvstore.apply.command import OPERATIONS, Batch, Effect, OperationKind, decode_entry
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.runs import Run, split_runs
 from kvstore.apply.receipts import RECORDS_PER_RECEIPT
@@ -21,21 +21,11 @@ _TXN_STEPS_MAX: Final = 16
 """The limit for a transaction without a plan, in which each step may read a long value."""
 _REVOCATIONS: Final = frozenset({int(OperationKind.LEASE_REVOKE), int(OperationKind.LEASE_EXPIRE)})
 
-_SHORT_KINDS: Final = frozenset(
-    {
-        int(kind)
-        for kind in OperationKind
-        if kind
-        not in {
-            OperationKind.PUT,
-            OperationKind.DELETE_RANGE,
-            OperationKind.TXN,
-            OperationKind.AS_USER,
-            OperationKind.CLUSTER_VERSION,
-            OperationKind.MAPPED_TXN,  # only version 0.1.0 writes it; its steps are not counted
-        }
-    }
-)
+_SHORT_KINDS: Final = _REVOCATIONS | {
+    int(kind)
+    for kind, operation in OPERATIONS.items()
+    if operation.effect is not Effect.KEYS and kind != OperationKind.CLUSTER_VERSION
+}
 
 
 class ShortEntry(NamedTuple):
