@@ -39,8 +39,8 @@ MODULES = {
     " range read_view handoff revision scan selection selection_model store usage write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
-    "rpc": "access clients header kv_checks large_writes list_reply pipeline"
-    " quota reader_slots step_queue streams"
+    "rpc": "access clients gate header kv_checks large_writes list_reply pipeline"
+    " quota reader_slots standby step_queue streams"
     " txn_overlaps",
     "rpc/throttle": "budget methods streams",
     "rpc/fast": "gathered kv requests",

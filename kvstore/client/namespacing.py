@@ -14,11 +14,6 @@ def add_prefix(request: Message, prefix: bytes) -> None:
     The empty key stays empty, so that the server rejects it as it does outside of a namespace.
     """
     match request:
-        case rpc_pb2.PutRequest():
-            request.key = request.key and prefix + request.key
-        case rpc_pb2.RangeRequest() | rpc_pb2.DeleteRangeRequest() | rpc_pb2.Compare():
-            request.key = request.key and prefix + request.key
-            request.range_end = _range_end(request.range_end, prefix)
         case rpc_pb2.WatchRequest() if request.HasField("create_request"):
             create = request.create_request
             create.key = prefix + (create.key or b"\x00")  # as servers read a watch's empty key
@@ -36,8 +31,12 @@ def add_prefix(request: Message, prefix: bytes) -> None:
             is_from_start = request.key == b"\x00" and request.range_end
             request.key = prefix if is_from_start else request.key and prefix + request.key
             request.range_end = _range_end(request.range_end, prefix)
-        case _:
-            pass
+        case _:  # by the names of its fields, so that no new request escapes its namespace
+            for field, value in request.ListFields():
+                if field.name == "key":
+                    setattr(request, field.name, prefix + value)
+                elif field.name == "range_end":
+                    setattr(request, field.name, _range_end(value, prefix))
 
 
 def _range_end(range_end: bytes, prefix: bytes) -> bytes:

@@ -6,22 +6,17 @@ A service validates a request in etcd's order, passes it to the member, and resp
 codes and messages. Handlers never block: they keep the call object and respond from a callback in a
 later loop iteration.
 
-**Request path.** `wire/grpc/dispatch.py` finds the method. `readiness.py` redirects clients while
-the member catches up, and `recovery_gate.py` holds all requests while it has no data. `pipeline.py`
-runs the checks that all RPCs share, and `access.py` authenticates and authorizes the caller. In the
-handler, a write goes through the Raft log (`AccessControl.propose` or `Member.propose`); a read
-waits in `Member.read` and then opens a view of `member.keyspace`. `header.py` encodes the response
-header.
+**Request path.** `wire/grpc/dispatch.py` finds the method. `gate.py` takes the call through the
+stages that its row in `table.py` asks for. In the handler, a write goes through the Raft log; a
+read waits in `Member.read` and then opens a view of `member.keyspace`.
 
-**Adding an RPC.** Define its messages in `proto/etcd_api/` and run `make proto`. Add a handler to
-its service, list it in `methods()` with the permission that it requires (`needs`), and add its path
-to `gateway/routes.py`. A new service must also be listed in `server/services.py`.
+**Adding an RPC.** Define it in `proto/etcd_api/`, run `make proto`, and add its row to `table.py`.
+A read needs a handler in its service (see `service.py`); a new service is listed in
+`server/services.py`. A write needs a kind and a row in `apply/command.py`, a method in
+`apply/operations.py`, and an unreleased cluster version (docs/internals/cluster_version.md).
 
-An RPC that changes stored state needs a new operation kind: a number in `apply/command.py`,
-permission rules in `apply/permits.py`, and in `apply/state_machine.py` a method that applies it and
-whether an alarm blocks it. An older member cannot apply an unknown kind, so it also needs a new
-cluster version (docs/internals/cluster_version.md).
-
+- `readiness`, `recovery_gate`: a member that is behind, or has no data. `access`: permissions.
+- `pipeline`: etcd's checks of every call. `header`: encodes the response header.
 - `services/`: one module per gRPC service. `fast/`: batched fast paths of the KV service.
 - `gateway/`: the same RPCs as JSON. `http/`: health, version and metrics endpoints.
 - `call`: the interfaces to the wire layer. `local_calls`: calls from one service to another.

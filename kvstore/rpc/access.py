@@ -5,7 +5,7 @@ identity through the log and are authorized when they are applied. Other request
 here, against the users and roles that this member has applied.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from enum import Enum
 from typing import Final
 
@@ -13,20 +13,14 @@ from kvstore.apply.command import OperationKind, as_user
 from kvstore.apply.permits import Permits
 from kvstore.auth import ANONYMOUS, Access, AuthStore, Identity
 from kvstore.base.cluster_version import REQUEST_IDS
-from kvstore.base.errors import (
-    InvalidAuthToken,
-    RequestTooLarge,
-    RpcError,
-    UnknownRequestId,
-    UserNameEmpty,
-)
+from kvstore.base.errors import InvalidAuthToken, RequestTooLarge, UnknownRequestId, UserNameEmpty
 from kvstore.base.fair_queue import Requester
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.member import Member
 from kvstore.member.loop.proposals import Done
-from kvstore.rpc.call import StreamCall, StreamHandler
-from kvstore.rpc.clients import Caller, Clients, token_of
+from kvstore.rpc.call import Caller
+from kvstore.rpc.clients import Clients, token_of
 from kvstore.rpc.refusal_log import RefusalLog
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import rpc_pb2
@@ -42,6 +36,7 @@ class Need(Enum):
     NOTHING = "nothing"
     IDENTITY = "any identity"
     ROOT = "the role root"
+    VARIES = "what the request calls for, which its handler or apply checks"
 
 
 class AccessControl:
@@ -99,15 +94,11 @@ class AccessControl:
         token = token_of(metadata)
         return token is not None and self._tokens.is_ahead(token, self._keyspace)
 
-    def when_known(self, then: Callable[[RpcError | None], None]) -> None:
-        """Call `then` once this member has applied every token issued so far."""
-        self._member.read(then)
-
     # --- authorization: each check raises on failure, and is a no-op while authentication is off
 
     def require(self, caller: Caller, need: Need) -> None:
         """Check the requirement that an RPC places on every caller."""
-        if need is Need.NOTHING:
+        if need is Need.NOTHING or need is Need.VARIES:
             return
         store = self.store
         if not store.is_enabled:
@@ -180,107 +171,3 @@ class AccessControl:
                 self._member.propose(OperationKind.AS_USER, as_user(identity, kind, payload), done)
                 return
         self._member.propose(kind, payload, done, address=caller.origin.address)
-
-    def stream(
-        self, open_: Callable[[StreamCall], StreamHandler], *, needs: Need = Need.NOTHING
-    ) -> Callable[[StreamCall], StreamHandler]:
-        """Wrap `open_` so that the stream opens only after its caller has been authorized."""
-
-        def opened(call: StreamCall) -> StreamHandler:
-            if self.must_wait(call.metadata):
-                return PendingStream(call, self.when_known, open_checked, overflow=InvalidAuthToken)
-            return open_checked(call)
-
-        def open_checked(call: StreamCall) -> StreamHandler:
-            try:
-                self.require(call, needs)
-            except RpcError as refusal:
-                call.finish(refusal.code, refusal.message)
-                return IGNORED_STREAM
-            return open_(call)
-
-        return opened
-
-
-class _IgnoredStream:
-    """Discards further messages of a rejected stream."""
-
-    def message_received(self, message: bytes) -> None:
-        pass
-
-    def half_closed(self) -> None:
-        pass
-
-    def drained(self) -> None:
-        pass
-
-    def closed(self) -> None:
-        pass
-
-
-IGNORED_STREAM: Final = _IgnoredStream()
-_MESSAGES_HELD_MAX: Final = 64
-
-
-class PendingStream:
-    """Buffers a stream's messages until it may open, as when the client's token is applied."""
-
-    def __init__(
-        self,
-        call: StreamCall,
-        wait: Callable[[Callable[[RpcError | None], None]], None],
-        open_: Callable[[StreamCall], StreamHandler],
-        *,
-        overflow: type[RpcError],
-    ) -> None:
-        """`wait` calls back when the wait is over. Too many messages fail with `overflow`."""
-        self._overflow = overflow
-        self._call = call
-        self._open = open_
-        self._held: list[bytes] = []
-        self._is_half_closed = False
-        self._handler: StreamHandler | None = None
-        self._is_closed = False
-        wait(self._known)
-
-    def message_received(self, message: bytes) -> None:
-        if self._handler is not None:
-            self._handler.message_received(message)
-        elif len(self._held) < _MESSAGES_HELD_MAX:
-            self._held.append(message)
-        else:
-            self._refuse(self._overflow())
-
-    def half_closed(self) -> None:
-        if self._handler is not None:
-            self._handler.half_closed()
-        else:
-            self._is_half_closed = True
-
-    def drained(self) -> None:
-        if self._handler is not None:
-            self._handler.drained()
-
-    def closed(self) -> None:
-        self._is_closed = True
-        if self._handler is not None:
-            self._handler.closed()
-
-    def _known(self, error: RpcError | None) -> None:
-        if self._is_closed or not self._call.is_open:
-            return
-        if error is not None:
-            self._refuse(error)
-            return
-        self._handler = handler = self._open(self._call)
-        held, self._held = self._held, []
-        for message in held:
-            if self._call.is_open:
-                handler.message_received(message)
-        if self._is_half_closed and self._call.is_open:
-            handler.half_closed()
-
-    def _refuse(self, error: RpcError) -> None:
-        self._held.clear()
-        self._handler = IGNORED_STREAM
-        self._call.finish(error.code, error.message)

@@ -6,14 +6,14 @@ in one write per connection.
 """
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, Protocol, runtime_checkable
+from typing import Final, NamedTuple, Protocol, runtime_checkable
 
 from kvstore.wire.http import Body, BodyEvents
 from kvstore.wire.origin import Origin
 
 
-class UnaryCall(Protocol):
-    """An in-flight unary RPC. It gets one response, which is dropped if the client has left."""
+class Caller(Protocol):
+    """The parts of a call that identify its caller."""
 
     @property
     def metadata(self) -> Mapping[str, str]:
@@ -30,10 +30,9 @@ class UnaryCall(Protocol):
         """The connection on which the call arrived."""
         ...
 
-    @property
-    def timeout_s(self) -> float | None:
-        """The client's `grpc-timeout` in seconds; None without one."""
-        ...
+
+class Call(Caller, Protocol):
+    """An in-flight RPC of either kind."""
 
     @property
     def is_open(self) -> bool:
@@ -42,6 +41,15 @@ class UnaryCall(Protocol):
 
     def charge(self, seconds: float) -> None:
         """Count loop time that was spent on this call outside its handler."""
+        ...
+
+
+class UnaryCall(Call, Protocol):
+    """An in-flight unary RPC. It gets one response, which is dropped if the client has left."""
+
+    @property
+    def timeout_s(self) -> float | None:
+        """The client's `grpc-timeout` in seconds; None without one."""
         ...
 
     def reply(self, message: bytes) -> None:
@@ -126,36 +134,12 @@ class UnaryCalls(Protocol):
         ...
 
 
-class StreamCall(Protocol):
+class StreamCall(Call, Protocol):
     """An in-flight streaming RPC, as seen by its handler."""
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        """Request metadata, as in `UnaryCall`."""
-        ...
-
-    @property
-    def client_name(self) -> str:
-        """The common name of the client's verified certificate; empty without one."""
-        ...
-
-    @property
-    def origin(self) -> Origin:
-        """The connection on which the call arrived."""
-        ...
-
-    @property
-    def is_open(self) -> bool:
-        """Whether a message can still reach the client."""
-        ...
 
     @property
     def unsent_bytes(self) -> int:
         """Bytes passed to `send` that are held back by flow control or by a full socket."""
-        ...
-
-    def charge(self, seconds: float) -> None:
-        """Count loop time that was spent on this call outside its handler."""
         ...
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
@@ -196,6 +180,25 @@ class StreamHandler(Protocol):
     def closed(self) -> None:
         """Release resources: the client canceled the stream or disconnected."""
         ...
+
+
+class IgnoredStream:
+    """The handler of a rejected stream, and the base of those that need only some events."""
+
+    def message_received(self, message: bytes) -> None:
+        pass
+
+    def half_closed(self) -> None:
+        pass
+
+    def drained(self) -> None:
+        pass
+
+    def closed(self) -> None:
+        pass
+
+
+IGNORED_STREAM: Final = IgnoredStream()
 
 
 class UnaryMethod(NamedTuple):

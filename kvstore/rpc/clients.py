@@ -6,34 +6,16 @@ call has those of the call on whose behalf it is made.
 """
 
 from collections.abc import Mapping
-from typing import Final, Protocol
+from typing import Final
 
 from kvstore.base.errors import AuthRevisionOld
 from kvstore.member.keyspace import Keyspace
+from kvstore.rpc.call import Caller
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.meters import Meter
 from kvstore.wire.origin import Client, Origin
 
 _BEARER: Final = "Bearer "
-
-
-class Caller(Protocol):
-    """The parts of a call that identify its caller."""
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        """Request metadata."""
-        ...
-
-    @property
-    def client_name(self) -> str:
-        """The common name of the client's verified certificate; empty without one."""
-        ...
-
-    @property
-    def origin(self) -> Origin:
-        """The connection on which the call arrived."""
-        ...
 
 
 class Clients:

@@ -8,6 +8,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from kvstore.apply.command import OPERATIONS, OperationKind
 from kvstore.apply.deep_txn import decode_deep_txn
 from kvstore.apply.requests import PutRequest
 from kvstore.apply.slicing import Sliced, SliceMeter
@@ -21,23 +22,20 @@ from kvstore.base.errors import (
     TooManyOperations,
     ValueProvided,
 )
-from kvstore.rpc.pipeline import malformed
+from kvstore.rpc.pipeline import decoded, malformed
 from kvstore.rpc.txn_overlaps import BranchWrites, Overlaps
 from kvstore.wire.pb import rpc_pb2
 
 _SORT_ORDERS: Final = frozenset(rpc_pb2.RangeRequest.SortOrder.values())
 _SORT_TARGETS: Final = frozenset(rpc_pb2.RangeRequest.SortTarget.values())
 
-PUT_COST_BYTES: Final = 256
-LEASE_COST_BYTES: Final = 64
+PUT_COST_BYTES: Final = OPERATIONS[OperationKind.PUT].cost_bytes
+LEASE_COST_BYTES: Final = OPERATIONS[OperationKind.LEASE_GRANT].cost_bytes
 
 
 def parse_range(raw: bytes) -> rpc_pb2.RangeRequest:
     """Decode and check a RangeRequest."""
-    try:
-        request = rpc_pb2.RangeRequest.FromString(raw)
-    except DecodeError as error:
-        raise malformed(error) from error
+    request = decoded(rpc_pb2.RangeRequest, raw)
     check_range(request)
     return request
 
@@ -62,10 +60,7 @@ def check_put(request: PutRequest | rpc_pb2.PutRequest) -> None:
 
 def parse_delete_range(raw: bytes) -> rpc_pb2.DeleteRangeRequest:
     """Decode and check a DeleteRangeRequest."""
-    try:
-        request = rpc_pb2.DeleteRangeRequest.FromString(raw)
-    except DecodeError as error:
-        raise malformed(error) from error
+    request = decoded(rpc_pb2.DeleteRangeRequest, raw)
     if not request.key:
         raise KeyNotProvided
     return request

@@ -11,11 +11,10 @@ from typing import Final, NamedTuple
 from kvstore.base.errors import RpcError, TooManyRequests
 from kvstore.base.limits import KIB
 from kvstore.member import Member
-from kvstore.rpc.call import Method, UnaryCall, UnaryCalls, UnaryMethod
-from kvstore.rpc.list_reply import fail_call
+from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.metered_calls import MeteredCall
 from kvstore.rpc.pipeline import Handler
-from kvstore.rpc.steps import run_step
+from kvstore.rpc.steps import fail_call, run_step
 from kvstore.wire.origin import Origin
 
 LARGE_BYTES: Final = 32 * KIB
@@ -25,8 +24,6 @@ HELD_S_MAX: Final = 1.0
 _CONTENDED_S: Final = 1.0
 """How long after another connection's request the window still applies."""
 _HELD_OVERHEAD_BYTES: Final = KIB
-_RANGE: Final = "/etcdserverpb.KV/Range"
-_WRITES: Final = ("/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn", "/etcdserverpb.KV/DeleteRange")
 
 
 class _Write(NamedTuple):
@@ -56,70 +53,38 @@ class LargeWrites:
         self._monotonic = member.clock.monotonic
         self._held_bytes_max = member.config.limits.forwarded_bytes_max
         self._held_bytes = 0
-        self._windows: dict[Origin, _Window] = {}
+        self.windows: dict[Origin, _Window] = {}
         self._last_origin: Origin | None = None
         self._contended_until = 0.0
 
-    def guarded(self, path: str, method: Method) -> Method:
-        """Wrap a write in the window. A range only counts as activity."""
-        if not isinstance(method, UnaryMethod) or (path != _RANGE and path not in _WRITES):
-            return method
-        windows, handle, handle_each = self._windows, method.handle, method.handle_each
-        is_write = path != _RANGE
-
-        def checked(call: UnaryCall, raw: bytes) -> None:
-            if windows:
-                self._note(call.origin)
-            elif len(raw) < LARGE_BYTES:
-                handle(call, raw)
-                return
-            if is_write and (len(raw) >= LARGE_BYTES or self._is_holding(call.origin)):
-                self._add(handle, call, raw)
-            else:
-                handle(call, raw)
-
-        def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
-            # The requests of a batch are small: each is one frame.
-            assert handle_each is not None
-            if windows:
-                origin = calls.one(0).origin
-                self._note(origin)
-                if is_write and self._is_holding(origin):
-                    for index, raw in enumerate(messages):
-                        checked(calls.one(index), raw)
-                    return
-            handle_each(calls, messages)
-
-        return UnaryMethod(checked, checked_each if handle_each else None, method.only_reads)
-
     def tick(self) -> None:
         """Release the writes that have waited long enough, or only for canceled ones."""
-        for origin, window in list(self._windows.items()):
+        for origin, window in list(self.windows.items()):
             for call in [call for call in window.in_flight if not call.is_open]:
                 window.remove(call)
             self._release(window)
             if not window.in_flight and not window.held:
-                del self._windows[origin]
+                del self.windows[origin]
 
     def fail_held(self, error: RpcError) -> None:
         """Fail the writes that have not been proposed."""
-        for window in self._windows.values():
+        for window in self.windows.values():
             while window.held:
                 fail_call(self._take(window).call, error)
 
-    def _note(self, origin: Origin) -> None:
+    def note(self, origin: Origin) -> bool:
+        """Count a request for keys as activity; return whether writes of its connection wait."""
         if origin is not self._last_origin:
             self._last_origin = origin
             self._contended_until = self._monotonic() + _CONTENDED_S
-
-    def _is_holding(self, origin: Origin) -> bool:
-        window = self._windows.get(origin)
+        window = self.windows.get(origin)
         return window is not None and len(window.held) > 0
 
-    def _add(self, handle: Handler, call: UnaryCall, raw: bytes) -> None:
-        window = self._windows.get(call.origin)
+    def add(self, handle: Handler, call: UnaryCall, raw: bytes) -> None:
+        """Pass a write to `handle` when its connection's window has room."""
+        window = self.windows.get(call.origin)
         if window is None:
-            window = self._windows[call.origin] = _Window()
+            window = self.windows[call.origin] = _Window()
             self._last_origin = call.origin
         window.held.append(_Write(handle, call, raw, self._monotonic() + HELD_S_MAX))
         self._held_bytes += len(raw) + _HELD_OVERHEAD_BYTES

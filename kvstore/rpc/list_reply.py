@@ -22,7 +22,7 @@ from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.slow_clients import STALL_CHECK_INTERVAL_S, ClientStalled, StallDetector
 from kvstore.rpc.step_queue import StepQueue
-from kvstore.rpc.steps import run_step, step_later
+from kvstore.rpc.steps import fail_call, run_step, step_later
 from kvstore.wire.http import Body
 
 SHORT_BYTES_MAX: Final = 1 * MIB
@@ -210,11 +210,6 @@ def _measure(read: Read, view: ReadView, body: MeasuredBody) -> Sliced[int]:
     reply = yield from read(view)
     yield from body.measure(reply.parts or (reply.body,))
     return reply.revision or view.revision
-
-
-def fail_call(call: UnaryCall, error: RpcError) -> None:
-    """Complete a call with `error`."""
-    call.fail(error.code, error.message)
 
 
 class _LongReply:

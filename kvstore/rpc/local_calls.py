@@ -6,39 +6,20 @@ can do only what the KV service would allow that client to do.
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.errors import Code, RequestRefused, RpcError
 from kvstore.member.failures import deliver_result, request_failed
 from kvstore.member.interfaces import Scheduler
-from kvstore.rpc.call import BufferedBody, Method, StreamHandler, StreamMethod, UnaryMethod
+from kvstore.rpc.call import BufferedBody, Call, Method, StreamHandler, StreamMethod, UnaryMethod
 from kvstore.rpc.streams import RETRYING_CLIENT
 from kvstore.wire.http import Body, BodyEvents
-from kvstore.wire.origin import Origin
 
 _Reply = TypeVar("_Reply", bound=Message)
 
 UNSENT_BYTES_MAX = 4 << 20
-
-
-class Client(Protocol):
-    """The unary or streaming call on whose behalf a local call is made."""
-
-    @property
-    def metadata(self) -> Mapping[str, str]: ...
-
-    @property
-    def client_name(self) -> str: ...
-
-    @property
-    def origin(self) -> Origin: ...
-
-    @property
-    def is_open(self) -> bool: ...
-
-    def charge(self, seconds: float) -> None: ...
 
 
 class CallFailed(RequestRefused):
@@ -62,7 +43,7 @@ class LocalCalls:
         path: str,
         request: Message,
         reply: type[_Reply],
-        client: Client,
+        client: Call,
         done: Callable[[_Reply | RpcError], None],
     ) -> None:
         """Call a unary method; `done` receives the response or the error, now or later."""
@@ -80,7 +61,7 @@ class LocalCalls:
         self,
         path: str,
         request: Message,
-        client: Client,
+        client: Call,
         received: Callable[[bytes], None],
         ended: Callable[[RpcError | None], None],
     ) -> Callable[[], None]:
@@ -104,29 +85,15 @@ class _UnaryCall:
 
     timeout_s: float | None = None
 
-    def __init__(self, client: Client, done: Callable[[bytes | RpcError], None]) -> None:
-        self._client = client
+    def __init__(self, client: Call, done: Callable[[bytes | RpcError], None]) -> None:
         self._done: Callable[[bytes | RpcError], None] | None = done
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        return self._client.metadata
-
-    @property
-    def client_name(self) -> str:
-        return self._client.client_name
-
-    @property
-    def origin(self) -> Origin:
-        return self._client.origin
+        self.metadata, self.client_name = client.metadata, client.client_name
+        self.origin, self.charge = client.origin, client.charge
 
     @property
     def is_open(self) -> bool:
         # Stays open even if the client has left, because work done for it may need undoing.
         return self._done is not None
-
-    def charge(self, seconds: float) -> None:
-        self._client.charge(seconds)
 
     def reply(self, message: bytes) -> None:
         self._complete(message)
@@ -153,50 +120,31 @@ class _StreamCall:
 
     def __init__(
         self,
-        client: Client,
+        client: Call,
         scheduler: Scheduler,
         received: Callable[[bytes], None],
         ended: Callable[[RpcError | None], None],
     ) -> None:
-        self._client = client
         self._scheduler = scheduler
         self._received = received
         self._ended = ended
-        self._is_open = True
+        self.is_open = True
         self._is_closed = False
         """Whether the caller has closed the stream; nothing is delivered afterwards."""
         self.handler: StreamHandler | None = None
         """Notified when the caller closes the stream."""
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        """The client's, except that nobody would resume this stream on another member."""
-        return {
-            name: value for name, value in self._client.metadata.items() if name != RETRYING_CLIENT
-        }
-
-    @property
-    def client_name(self) -> str:
-        return self._client.client_name
-
-    @property
-    def origin(self) -> Origin:
-        return self._client.origin
-
-    @property
-    def is_open(self) -> bool:
-        return self._is_open
-
-    def charge(self, seconds: float) -> None:
-        self._client.charge(seconds)
+        self.metadata = dict(client.metadata)
+        self.metadata.pop(RETRYING_CLIENT, None)  # nobody would resume this on another member
+        self.client_name, self.origin = client.client_name, client.origin
+        self.charge = client.charge
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
         for head in heads:
             self._scheduler.soon(partial(self._deliver, head + body))
 
     def finish(self, code: int = 0, text: str = "") -> None:
-        if self._is_open:
-            self._is_open = False
+        if self.is_open:
+            self.is_open = False
             error = CallFailed(code, text) if code else None
             self._scheduler.soon(partial(self._end, error))
 
@@ -208,8 +156,8 @@ class _StreamCall:
 
     def close(self) -> None:
         self._is_closed = True
-        if self._is_open:
-            self._is_open = False
+        if self.is_open:
+            self.is_open = False
             if self.handler is not None:
                 self.handler.closed()
 

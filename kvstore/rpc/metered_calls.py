@@ -1,10 +1,9 @@
 """A unary call that reports the size of its response."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from kvstore.rpc.call import UnaryCall
 from kvstore.wire.http import Body, BodyEvents
-from kvstore.wire.origin import Origin
 
 
 class MeteredCall:
@@ -14,26 +13,8 @@ class MeteredCall:
         """`responded` gets the size, or 0 for an error. If the client left, it may get nothing."""
         self._call = call
         self._responded: Callable[[int], None] | None = responded
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        """Request metadata."""
-        return self._call.metadata
-
-    @property
-    def client_name(self) -> str:
-        """The common name of the client's verified certificate."""
-        return self._call.client_name
-
-    @property
-    def origin(self) -> Origin:
-        """The connection on which the call arrived."""
-        return self._call.origin
-
-    @property
-    def timeout_s(self) -> float | None:
-        """The client's `grpc-timeout` in seconds."""
-        return self._call.timeout_s
+        self.metadata, self.client_name, self.origin = call.metadata, call.client_name, call.origin
+        self.timeout_s = call.timeout_s
 
     @property
     def is_open(self) -> bool:

@@ -1,11 +1,7 @@
-"""The checks that precede every handler, in etcd's order: learner, client version, leader.
-
-Also catches exceptions from handlers, so that an error fails only its own call or stream.
-"""
+"""etcd's checks of every call, and the wrappers that guard and delay a stream's handler."""
 
 from collections.abc import Callable, Mapping
-from functools import partial
-from typing import Protocol, TypeVar
+from typing import Final, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -17,22 +13,17 @@ from kvstore.base.errors import (
     RpcError,
 )
 from kvstore.member.failures import request_failed
-from kvstore.rpc.access import AccessControl, Need
-from kvstore.rpc.call import (
-    StreamCall,
-    StreamHandler,
-    StreamMethod,
-    UnaryCall,
-    UnaryMethod,
-)
+from kvstore.rpc.call import IGNORED_STREAM, StreamCall, StreamHandler, UnaryCall
 
 _Request = TypeVar("_Request", bound=Message)
 
 Handler = Callable[[UnaryCall, bytes], None]
+Opener = Callable[[StreamCall], StreamHandler]
+_MESSAGES_HELD_MAX: Final = 64
 
 
 class MemberStatus(Protocol):
-    """The member state that the pipeline's checks depend on."""
+    """The member state that `check_call` depends on."""
 
     @property
     def is_learner(self) -> bool: ...
@@ -40,95 +31,17 @@ class MemberStatus(Protocol):
     def seconds_without_leader(self) -> float: ...
 
 
-class Pipeline:
-    """Wraps handlers in the checks that all RPCs share, like gRPC interceptors."""
-
-    def __init__(self, member: MemberStatus, access: AccessControl | None = None) -> None:
-        """Without `access`, callers are not authenticated."""
-        self._member = member
-        self._access = access
-
-    def unary(
-        self,
-        handle: Handler,
-        *,
-        on_learner: bool = False,
-        needs: Need = Need.NOTHING,
-    ) -> UnaryMethod:
-        """Wrap a unary handler in the checks; an error that it raises becomes the call's status."""
-
-        def checked(call: UnaryCall, message: bytes) -> None:
-            try:
-                self.check(call.metadata, on_learner=on_learner)
-                # Without metadata there is no token to wait for.
-                if self._access is not None and (call.metadata or needs is not Need.NOTHING):
-                    self._identified(handle, needs, call, message)
-                else:
-                    handle(call, message)
-            except Exception as cause:  # an error fails only this call
-                error = request_failed(cause)
-                call.fail(error.code, error.message)
-
-        return UnaryMethod(checked)
-
-    def stream(
-        self, open_: Callable[[StreamCall], StreamHandler], *, needs: Need = Need.NOTHING
-    ) -> StreamMethod:
-        """Return a streaming method that opens only after its caller has been authorized.
-
-        An error that its handler raises becomes the stream's status.
-        """
-        checked = open_ if self._access is None else self._access.stream(open_, needs=needs)
-        return StreamMethod(lambda call: GuardedStream(call, checked))
-
-    def check(self, metadata: Mapping[str, str], *, on_learner: bool = False) -> None:
-        """Reject a call if its metadata or this member's state requires it."""
-        if not on_learner and self._member.is_learner:
-            raise LearnerRefused
-        if not metadata:
-            return
-        version = metadata.get("client-api-version")
-        if version is not None and not _is_utf8(version):
-            raise InvalidClientApiVersion
-        if metadata.get("hasleader") == "true" and self._member.seconds_without_leader() > 0:
-            raise NoLeader
-
-    def require(self, call: UnaryCall, needs: Need) -> None:
-        """Authorize the caller, for a handler that must validate the request first."""
-        if self._access is not None:
-            self._access.require(call, needs)
-
-    def _identified(self, handle: Handler, needs: Need, call: UnaryCall, message: bytes) -> None:
-        """Wait until the caller's token is applied here, authorize it, and call the handler."""
-        access = self._access
-        assert access is not None
-        if access.must_wait(call.metadata):
-            access.when_known(partial(self._known, handle, needs, call, message))
-            return
-        access.require(call, needs)
-        handle(call, message)
-
-    def _known(
-        self,
-        handle: Handler,
-        needs: Need,
-        call: UnaryCall,
-        message: bytes,
-        error: RpcError | None,
-    ) -> None:
-        try:
-            if error is not None:
-                raise error
-            assert self._access is not None
-            self._access.require(call, needs)
-            handle(call, message)
-        except RpcError as refusal:
-            call.fail(refusal.code, refusal.message)
-
-    def check_voter(self) -> None:
-        """Reject the call if this member is a learner."""
-        if self._member.is_learner:
-            raise LearnerRefused
+def check_call(member: MemberStatus, metadata: Mapping[str, str], *, on_learner: bool) -> None:
+    """Reject a call as etcd does, in its order: learner, client version, leader."""
+    if not on_learner and member.is_learner:
+        raise LearnerRefused
+    if not metadata:
+        return
+    version = metadata.get("client-api-version")
+    if version is not None and not _is_utf8(version):
+        raise InvalidClientApiVersion
+    if metadata.get("hasleader") == "true" and member.seconds_without_leader() > 0:
+        raise NoLeader
 
 
 class GuardedStream:
@@ -136,7 +49,7 @@ class GuardedStream:
 
     __slots__ = ("_call", "_handler")
 
-    def __init__(self, call: StreamCall, open_: Callable[[StreamCall], StreamHandler]) -> None:
+    def __init__(self, call: StreamCall, open_: Opener) -> None:
         self._call = call
         self._handler: StreamHandler | None = None
         try:
@@ -183,16 +96,76 @@ class GuardedStream:
         self._call.finish(error.code, error.message)
 
 
-def decoded(kind: type[_Request], raw: bytes) -> _Request:
-    """Decode `raw` as a message of type `kind`.
+class PendingStream:
+    """Buffers a stream's messages until it may open, as when the client's token is applied."""
 
-    Raises:
-        InvalidRequest: `raw` is malformed.
-    """
+    def __init__(
+        self,
+        call: StreamCall,
+        wait: Callable[[Callable[[RpcError | None], None]], None],
+        open_: Opener,
+        *,
+        overflow: type[RpcError],
+    ) -> None:
+        """`wait` calls back when the wait is over. Too many messages fail with `overflow`."""
+        self._overflow = overflow
+        self._call = call
+        self._open = open_
+        self._held: list[bytes] = []
+        self._is_half_closed = False
+        self._handler: StreamHandler | None = None
+        self._is_closed = False
+        wait(self._known)
+
+    def message_received(self, message: bytes) -> None:
+        if self._handler is not None:
+            self._handler.message_received(message)
+        elif len(self._held) < _MESSAGES_HELD_MAX:
+            self._held.append(message)
+        else:
+            self._refuse(self._overflow())
+
+    def half_closed(self) -> None:
+        if self._handler is not None:
+            self._handler.half_closed()
+        else:
+            self._is_half_closed = True
+
+    def drained(self) -> None:
+        if self._handler is not None:
+            self._handler.drained()
+
+    def closed(self) -> None:
+        self._is_closed = True
+        if self._handler is not None:
+            self._handler.closed()
+
+    def _known(self, error: RpcError | None) -> None:
+        if self._is_closed or not self._call.is_open:
+            return
+        if error is not None:
+            self._refuse(error)
+            return
+        self._handler = handler = GuardedStream(self._call, self._open)
+        held, self._held = self._held, []
+        for message in held:
+            if self._call.is_open:
+                handler.message_received(message)
+        if self._is_half_closed and self._call.is_open:
+            handler.half_closed()
+
+    def _refuse(self, error: RpcError) -> None:
+        self._held.clear()
+        self._handler = IGNORED_STREAM
+        self._call.finish(error.code, error.message)
+
+
+def decoded(kind: type[_Request], raw: bytes, refusal: type[RpcError] = InvalidRequest) -> _Request:
+    """Decode `raw` as a message of type `kind`, or raise `refusal`."""
     try:
         return kind.FromString(raw)
     except DecodeError as error:
-        raise malformed(error) from error
+        raise refusal(str(error)) from error
 
 
 def malformed(error: Exception) -> InvalidRequest:

@@ -15,7 +15,7 @@ Every RPC but the probes passes through here, and none reaches a handler during 
 """
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -23,23 +23,20 @@ from google.protobuf.message import DecodeError
 
 from kvstore.base.errors import Code, MemberNotReady, RpcError, Stopped
 from kvstore.member import Member
-from kvstore.rpc import kv_checks
-from kvstore.rpc.access import IGNORED_STREAM, PendingStream
 from kvstore.rpc.call import (
-    Method,
+    IGNORED_STREAM,
     StreamCall,
     StreamHandler,
     StreamMethod,
     UnaryCall,
-    UnaryCalls,
     UnaryMethod,
 )
 from kvstore.rpc.declining import Declining
 from kvstore.rpc.held_requests import HeldRequests
-from kvstore.rpc.pipeline import GuardedStream
-from kvstore.rpc.recovery_gate import PROBE_SERVICES, RecoveryGate
+from kvstore.rpc.pipeline import PendingStream
+from kvstore.rpc.recovery_gate import RecoveryGate
 from kvstore.rpc.streams import RETRYING_CLIENT
-from kvstore.wire.pb import rpc_pb2
+from kvstore.rpc.table import RPCS, Scope
 
 logger = logging.getLogger(__name__)
 
@@ -52,49 +49,17 @@ Each rejection is delayed by the request timeout divided by this, so a client wi
 endpoint waits for an election as long as any other client.
 """
 
-_ABOUT_THIS_MEMBER: Final = (
-    "/etcdserverpb.Maintenance/Status",
-    "/etcdserverpb.Maintenance/Hash",
-    "/etcdserverpb.Maintenance/Defragment",
-    "/etcdserverpb.Maintenance/MoveLeader",
-    "/kvstorepb.ClusterVersion/",
-)
-"""Prefixes of the unary methods that concern this particular member."""
-_REOPENED_STREAMS: Final = ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
-"""The streams that the Go client retries; it does not retry Snapshot, RangeStream or Observe."""
-_SNAPSHOT: Final = "/etcdserverpb.Maintenance/Snapshot"
-_OBSERVE: Final = "/v3electionpb.Election/Observe"
-
-
-def _is_serializable_txn(raw: bytes) -> bool:
-    request = rpc_pb2.TxnRequest.FromString(raw)
-    return kv_checks.is_read_only(request) and kv_checks.is_serializable(request)
-
 
 def _refuse_stream(call: StreamCall) -> None:
     if call.is_open:
         call.finish(Code.UNAVAILABLE, NOT_READY)
 
 
-_IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
-    "/etcdserverpb.KV/Range": lambda raw: rpc_pb2.RangeRequest.FromString(raw).serializable,
-    "/etcdserverpb.KV/Txn": _is_serializable_txn,
-    "/etcdserverpb.Cluster/MemberList": lambda raw: (
-        not rpc_pb2.MemberListRequest.FromString(raw).linearizable
-    ),
-    "/etcdserverpb.Lease/LeaseLeases": lambda _: True,
-    "/kvstorepb.ClientLoad/Top": lambda _: True,
-    "/kvstorepb.Revisions/Times": lambda _: True,
-    "/kvstorepb.Revisions/Authors": lambda _: True,
-}
-"""For each method that can be served without a quorum, a test of whether a request can be."""
-
-
 def needs_quorum(path: str, raw: bytes) -> bool:
     """Whether a unary request cannot be served from this member's state alone."""
-    is_local_read = _IS_LOCAL_READ.get(path)
+    scope = RPCS[path].scope
     try:
-        return is_local_read is None or not is_local_read(raw)
+        return scope is not Scope.LOCAL if isinstance(scope, Scope) else not scope(raw)
     except DecodeError:
         return False  # the handler reports it
 
@@ -119,7 +84,7 @@ class Readiness:
         self._has_logged = False
         self._timing = member.consensus.timing
         self._silence_s = 0.0
-        self._is_steady = False
+        self.is_steady = False
         """Whether the member is ready, and has no doubt about its leader."""
         self._has_lost_leader = False
         """Whether the leader's silence is why the member is not ready."""
@@ -159,35 +124,31 @@ class Readiness:
         self._gate.held.release_all(Stopped())
         self._doubted.release_all(MemberNotReady())
 
-    def guarded(self, path: str, method: Method) -> Method:
-        """Wrap `method` in the readiness check."""
-        if path.startswith(PROBE_SERVICES):
-            return method
-        if isinstance(method, StreamMethod):
-            return StreamMethod(partial(self._open, path, method))
-        handle, handle_each = method.handle, method.handle_each
+    def admit(self, path: str, method: UnaryMethod, call: UnaryCall, raw: bytes) -> None:
+        """Serve, hold or reject a call that arrives while the member is not steady."""
+        if self._reports_no_leader(call):
+            method.handle(call, raw)
+        elif self._is_ready:
+            self._hold_or_serve(path, method, call, raw)
+        elif self._refuses(path, call, raw):
+            self._member.scheduler.later(self._delay_s, partial(self._decide, method, call, raw))
+        else:
+            self._decline_or_serve(path, method, call, raw)
 
-        def checked(call: UnaryCall, raw: bytes) -> None:
-            if self._is_steady or self._reports_no_leader(call):
-                handle(call, raw)
-            elif self._is_ready:
-                self._hold_or_serve(path, method, call, raw)
-            elif self._refuses(path, call, raw):
-                self._member.scheduler.later(
-                    self._delay_s, partial(self._decide, method, call, raw)
-                )
-            else:
-                self._decline_or_serve(path, method, call, raw)
-
-        def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
-            assert handle_each is not None
-            if self._is_steady:
-                handle_each(calls, messages)
-                return
-            for index, raw in enumerate(messages):
-                checked(calls.one(index), raw)
-
-        return UnaryMethod(checked, checked_each if handle_each else None, method.only_reads)
+    def open(self, path: str, method: StreamMethod, call: StreamCall) -> StreamHandler:
+        """Open, hold or reject a stream."""
+        if self._is_ready or self._reports_no_leader(call):
+            return method.open(call)
+        if RPCS[path].scope is not Scope.RESUMED or RETRYING_CLIENT not in call.metadata:
+            if self._declines_stream(path) and self._declining.applies_to(plain := call, path, b""):
+                open_ = partial(self._serve_stream, method)
+                wait = partial(self._declining.hold, plain, path, b"")
+                return PendingStream(call, wait, open_, overflow=MemberNotReady)
+            return self._serve_stream(method, call)
+        self._log_refusal()
+        # Also delayed, because the Go client's `KeepAliveOnce` retries without backoff.
+        self._member.scheduler.later(self._delay_s, partial(_refuse_stream, call))
+        return IGNORED_STREAM
 
     def _probed(self, error: RpcError | None) -> None:
         self._is_probing = False
@@ -207,8 +168,8 @@ class Readiness:
         if self._is_ready and self.is_cut_off:
             self._is_ready, self._has_lost_leader = False, True
         has_leader = consensus.is_leader or consensus.leader in consensus.linked
-        self._is_steady = self._is_ready and has_leader and self._silence_s < self._timing.doubt_s
-        if self._is_steady:
+        self.is_steady = self._is_ready and has_leader and self._silence_s < self._timing.doubt_s
+        if self.is_steady:
             self._doubted.release_all()
         elif not self._is_ready:
             self._doubted.release_all(MemberNotReady())
@@ -217,7 +178,7 @@ class Readiness:
         return self._has_lost_leader and self._silence_s < self._timing.give_up_s
 
     def _reports_no_leader(self, call: UnaryCall | StreamCall) -> bool:
-        """Whether the pipeline is to refuse `call` with the error that its client has asked for."""
+        """Whether the gate is to refuse `call` with the error that its client has asked for."""
         return (
             self._has_lost_leader
             and not self._awaits_election()
@@ -225,7 +186,7 @@ class Readiness:
         )
 
     def _hold_or_serve(self, path: str, method: UnaryMethod, call: UnaryCall, raw: bytes) -> None:
-        can_move = RETRYING_CLIENT in call.metadata and not path.startswith(_ABOUT_THIS_MEMBER)
+        can_move = RETRYING_CLIENT in call.metadata and RPCS[path].scope is not Scope.MEMBER
         if not (can_move and needs_quorum(path, raw)):
             method.handle(call, raw)
             return
@@ -246,7 +207,7 @@ class Readiness:
             return False
         if self._member.is_recovering:
             return True
-        if path.startswith(_ABOUT_THIS_MEMBER):
+        if RPCS[path].scope is Scope.MEMBER:
             return False
         return self._is_newer_data_available() or needs_quorum(path, raw)
 
@@ -261,14 +222,14 @@ class Readiness:
 
     def _declines(self, path: str, raw: bytes) -> bool:
         """Local reads are served, unlike in `_refuses`: this client may know no other member."""
-        if path.startswith(_ABOUT_THIS_MEMBER) or not self.sends_clients_away():
+        if RPCS[path].scope is Scope.MEMBER or not self.sends_clients_away():
             return False
         return self._member.is_recovering or needs_quorum(path, raw)
 
     def _declines_stream(self, path: str) -> bool:
-        if path == _SNAPSHOT or not self.sends_clients_away():
+        if RPCS[path].scope is Scope.MEMBER or not self.sends_clients_away():
             return False
-        return self._member.is_recovering or path in _REOPENED_STREAMS or path == _OBSERVE
+        return self._member.is_recovering or RPCS[path].scope in (Scope.QUORUM, Scope.RESUMED)
 
     def _resume(
         self, method: UnaryMethod, call: UnaryCall, raw: bytes, error: RpcError | None
@@ -306,20 +267,6 @@ class Readiness:
         else:
             self._log_refusal()
             call.fail(Code.UNAVAILABLE, NOT_READY)
-
-    def _open(self, path: str, method: StreamMethod, call: StreamCall) -> StreamHandler:
-        if self._is_ready or self._reports_no_leader(call):
-            return method.open(call)
-        if path not in _REOPENED_STREAMS or RETRYING_CLIENT not in call.metadata:
-            if self._declines_stream(path) and self._declining.applies_to(plain := call, path, b""):
-                open_ = partial(GuardedStream, open_=partial(self._serve_stream, method))
-                wait = partial(self._declining.hold, plain, path, b"")
-                return PendingStream(call, wait, open_, overflow=MemberNotReady)
-            return self._serve_stream(method, call)
-        self._log_refusal()
-        # Also delayed, because the Go client's `KeepAliveOnce` retries without backoff.
-        self._member.scheduler.later(self._delay_s, partial(_refuse_stream, call))
-        return IGNORED_STREAM
 
     def _log_refusal(self) -> None:
         if self._has_logged:

@@ -1,7 +1,7 @@
 """Keeps every client request from a member that is recovering (`kvstore.member.recovery`).
 
 A request waits for the recovery to end, which in a new cluster takes only an election, and is
-otherwise refused. No handler has seen it by then. Only the probes are listed here, so a new route
+otherwise refused. No handler has seen it by then. Only the probes are let through, so a new route
 is closed by default.
 """
 
@@ -11,16 +11,13 @@ from typing import Final
 from kvstore.base.errors import Code, MemberRecovering, RpcError
 from kvstore.member import Member
 from kvstore.member.recovery import Recovery
-from kvstore.rpc.access import PendingStream
 from kvstore.rpc.call import StreamCall, StreamHandler, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.rpc.gateway.calls import error_response
 from kvstore.rpc.held_requests import Ended, HeldRequests
 from kvstore.rpc.http.endpoints import PROBE_PATHS
-from kvstore.rpc.pipeline import GuardedStream
+from kvstore.rpc.pipeline import PendingStream
 from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
-PROBE_SERVICES: Final = ("/grpc.health.v1.Health/", "/grpc.reflection.")
-"""The prefixes of the only RPCs that a recovering member serves. grpcurl probes by reflection."""
 _OPEN_PATHS: Final = PROBE_PATHS | {"/version"}
 """`/version` is a constant, which scripts use as a probe."""
 _DEADLINE_MARGIN_S: Final = 1.0
@@ -48,8 +45,7 @@ class RecoveryGate:
 
     def hold_stream(self, method: StreamMethod, call: StreamCall) -> StreamHandler:
         """Open a stream after the recovery, or fail it."""
-        open_ = partial(GuardedStream, open_=method.open)
-        return PendingStream(call, self._hold, open_, overflow=MemberRecovering)
+        return PendingStream(call, self._hold, method.open, overflow=MemberRecovering)
 
     def guarded_http(self, handle: HttpHandler) -> HttpHandler:
         """Wrap the handler of a client port, with the gateway, its WebSockets and the web UI."""

@@ -6,7 +6,7 @@ from typing import Final
 from kvstore.base.errors import MemberNotReady, NoLeader, RpcError, Stopped
 from kvstore.member.failures import deliver_result
 from kvstore.rpc.call import StreamCall
-from kvstore.rpc.pipeline import MemberStatus, Pipeline
+from kvstore.rpc.pipeline import MemberStatus
 
 _ELECTIONS_WITHOUT_LEADER = 3
 RETRYING_CLIENT: Final = "client-api-version"
@@ -16,42 +16,28 @@ FailStream = Callable[[RpcError], None]
 """Closes a stream with the error's status; later calls do nothing."""
 
 RegisterStream = Callable[[StreamCall, FailStream], Callable[[], None]]
-"""Registers a new stream, and returns the function that unregisters it.
-
-It may fail the stream immediately (for example on a learner, or if the client requires a leader
-and there is none), or keep the `FailStream` to do so later.
-"""
+"""Registers a new stream, and returns the function that unregisters it."""
 
 
 class StreamRegistry:
     """The open streams of one member; implements `RegisterStream`."""
 
-    def __init__(
-        self, member: MemberStatus, pipeline: Pipeline, *, election_timeout_s: float
-    ) -> None:
+    def __init__(self, member: MemberStatus, *, election_timeout_s: float) -> None:
         self._member = member
-        self._pipeline = pipeline
         self._no_leader_timeout_s = _ELECTIONS_WITHOUT_LEADER * election_timeout_s
         self._open: dict[FailStream, bool] = {}
         """Every open stream, and whether it requires a leader."""
         self._resumable: dict[FailStream, None] = {}
 
-    def __call__(
-        self, call: StreamCall, fail: FailStream, *, on_learner: bool = False
-    ) -> Callable[[], None]:
-        """Register a new stream, or fail it if the pipeline's checks reject it."""
-        try:
-            self._pipeline.check(call.metadata, on_learner=on_learner)
-        except RpcError as refusal:
-            fail(refusal)
-            return _nothing
+    def __call__(self, call: StreamCall, fail: FailStream) -> Callable[[], None]:
+        """Register a new stream."""
         self._open[fail] = call.metadata.get("hasleader") == "true"
         return lambda: self._unregister(fail)
 
     def resumable(self, call: StreamCall, fail: FailStream) -> Callable[[], None]:
         """Register a watch or a keep-alive, which a client that retries opens again if it fails."""
         unregister = self(call, fail)
-        if fail in self._open and RETRYING_CLIENT in call.metadata:
+        if RETRYING_CLIENT in call.metadata:
             self._resumable[fail] = None
         return unregister
 
@@ -82,16 +68,10 @@ class StreamLifecycle:
     def __init__(
         self, call: StreamCall, register: RegisterStream, cleanup: Callable[[], None]
     ) -> None:
-        """If the stream is rejected, `cleanup` is called before this returns."""
         self.is_open = True
         self._call = call
         self._cleanup: Callable[[], None] = cleanup
-        self._unregister: Callable[[], None] = _nothing
-        unregister = register(call, self.fail)
-        if self.is_open:
-            self._unregister = unregister
-        else:
-            unregister()
+        self._unregister: Callable[[], None] = register(call, self.fail)
 
     def finish(self) -> None:
         """Close the stream with status OK."""

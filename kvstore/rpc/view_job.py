@@ -5,52 +5,28 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from kvstore.base.errors import RpcError
-from kvstore.base.fair_queue import Requester
-from kvstore.member import Member
 from kvstore.mvcc import Handoff, ReadView
-from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import UnaryCall
-from kvstore.rpc.step_queue import StepQueue
+from kvstore.rpc.service import Context
 from kvstore.rpc.steps import run_step
 
 _Result = TypeVar("_Result")
 
 
-class ViewJobs:
-    """Starts reads of a view that includes every write acknowledged before the request."""
+class ViewJob(Generic[_Result]):
+    """Reads a view that has every write acknowledged before; it stays open until the last step."""
 
-    def __init__(self, member: Member, access: AccessControl, queue: StepQueue) -> None:
-        self._member = member
-        self._access = access
-        self._queue = queue
-
-    def begin(
+    def __init__(
         self,
+        context: Context,
         call: UnaryCall,
         read: Callable[[ReadView, Handoff], Generator[None, None, _Result]],
         done: Callable[[_Result, float], None],
     ) -> None:
         """`done` receives the result and the elapsed seconds."""
-        job = _Job(self._member, self._queue, call, self._access.requester(call), read, done)
-        self._member.read_best_effort(partial(run_step, job.start, job.fail))
-
-
-class _Job(Generic[_Result]):
-    """The work is done in steps; the view stays open until the last one."""
-
-    def __init__(  # noqa: PLR0913, PLR0917  # the call and injected dependencies
-        self,
-        member: Member,
-        queue: StepQueue,
-        call: UnaryCall,
-        requester: Requester,
-        read: Callable[[ReadView, Handoff], Generator[None, None, _Result]],
-        done: Callable[[_Result, float], None],
-    ) -> None:
-        self._member = member
-        self._queue = queue
+        self._member, self._queue = context.node.member, context.queue
         self._call = call
-        self._requester = requester
+        self._requester = context.access.requester(call)
         self._read = read
         self._done = done
         self._view: ReadView | None = None
@@ -58,10 +34,13 @@ class _Job(Generic[_Result]):
         self._handoff = Handoff()
         self._started = 0.0
 
-    def start(self) -> None:
-        self._queue.start(self._requester, self._queue.paid_by(self._call, self._open), self.fail)
+    def begin(self) -> None:
+        self._member.read_best_effort(partial(run_step, self._start, self._fail))
 
-    def fail(self, error: RpcError) -> None:
+    def _start(self) -> None:
+        self._queue.start(self._requester, self._queue.paid_by(self._call, self._open), self._fail)
+
+    def _fail(self, error: RpcError) -> None:
         self._release()
         self._call.fail(error.code, error.message)
 
@@ -83,7 +62,7 @@ class _Job(Generic[_Result]):
             self._release()
         else:
             step = self._queue.paid_by(self._call, self._step)
-            resume = partial(self._queue.soon, self._requester, step, self.fail)
+            resume = partial(self._queue.soon, self._requester, step, self._fail)
             self._member.scans.then(self._handoff, resume, self._requester)
 
     def _release(self) -> None:

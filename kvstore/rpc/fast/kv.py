@@ -15,108 +15,53 @@ from kvstore.apply.requests import are_simple_puts, single_range_keys
 from kvstore.auth import ANONYMOUS
 from kvstore.base.errors import RpcError
 from kvstore.base.key_range import KeyRange
-from kvstore.member import Housekeeping, Member
-from kvstore.member.failures import request_failed
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.rpc import kv_checks
-from kvstore.rpc.access import PROPOSAL_OVERHEAD_BYTES, AccessControl
-from kvstore.rpc.call import Method, UnaryCall, UnaryCalls, UnaryMethod
+from kvstore.rpc.access import PROPOSAL_OVERHEAD_BYTES
+from kvstore.rpc.call import UnaryCall, UnaryCalls
 from kvstore.rpc.fast import requests
 from kvstore.rpc.fast.gathered import GatheredReads, GatheredWrites
-from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.kv_checks import PUT_COST_BYTES
-from kvstore.rpc.list_reply import fail_call
-from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.quota import Quota
+from kvstore.rpc.service import Context
 from kvstore.rpc.services.kv import KvService
-from kvstore.rpc.steps import run_step
+from kvstore.rpc.steps import fail_call, run_step
 from kvstore.wire.protobuf import encode_varint
 from kvstore.wire.request_id import without_ids
 
 logger = logging.getLogger(__name__)
 
-_HandleEach = Callable[[UnaryCalls, list[bytes]], None]
-
 
 class FastKvService(KvService):
     """A KV service that handles common requests in batches."""
 
-    def __init__(  # noqa: PLR0913 - as in KvService
-        self,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        quota: Quota,
-        housekeeping: Housekeeping,
-        *,
-        access: AccessControl,
-    ) -> None:
-        super().__init__(member, headers, pipeline, quota, housekeeping, access=access)
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        member = self._member
         self._writes = GatheredWrites(member, self._propose_each)
         self._reads = GatheredReads(member, self._reply_keys)
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        methods = super().methods()
-        together: dict[str, tuple[_HandleEach, bool]] = {
-            "/etcdserverpb.KV/Range": (self._range_each, True),
-            "/etcdserverpb.KV/Put": (self._put_each, False),
-            "/etcdserverpb.KV/Txn": (self._txn_each, False),
-        }
-        for path, (handle_each, only_reads) in together.items():
-            method = methods[path]
-            assert isinstance(method, UnaryMethod)
-            methods[path] = self._checked_each(method.handle, handle_each, only_reads=only_reads)
-        return methods
-
-    def _checked_each(
-        self,
-        handle: Callable[[UnaryCall, bytes], None],
-        handle_each: _HandleEach,
-        *,
-        only_reads: bool,
-    ) -> UnaryMethod:
-        """Return a method that runs the pipeline's checks once for each batch of calls.
-
-        If their token is not known here yet, `handle` takes each call separately.
-        """
-
-        def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
-            if self._access.must_wait(calls.metadata):
-                for index, message in enumerate(messages):
-                    handle(calls.one(index), message)
-                return
-            try:
-                self._pipeline.check(calls.metadata, on_learner=only_reads)
-                handle_each(calls, messages)
-            except Exception as cause:  # an error fails these calls, not the member
-                error = request_failed(cause)
-                calls.fail(error.code, error.message)
-
-        return UnaryMethod(handle, checked_each, only_reads)
-
     # --- reads of one key
 
-    def _range(self, call: UnaryCall, raw: bytes) -> None:
+    def on_range(self, call: UnaryCall, raw: bytes) -> None:
         keys = single_range_keys([raw])
         if keys is None:
-            super()._range(call, raw)
+            super().on_range(call, raw)
             return
-        self._pipeline.check_voter()
+        self._check_voter()
         self._reads.add(call, keys[0])
 
-    def _range_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
+    def on_range_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle ranges that arrived together; single-key ranges are decoded manually."""
         keys = single_range_keys(raw)
         if keys is not None:
-            self._pipeline.check_voter()
+            self._check_voter()
             self._member.read(partial(self._reply_keys, calls, keys))
             return
         keys = requests.serializable_range_keys(raw)
         if keys is not None:
             self._reply_keys(calls, keys, None)
             return
-        _one_by_one(calls, raw, self._range)
+        _one_by_one(calls, raw, self.on_range)
 
     def _reply_keys(self, calls: UnaryCalls, keys: list[bytes], error: RpcError | None) -> None:
         if error is not None:
@@ -173,7 +118,7 @@ class FastKvService(KvService):
 
     # --- writes
 
-    def _put(self, call: UnaryCall, raw: bytes) -> None:
+    def on_put(self, call: UnaryCall, raw: bytes) -> None:
         if self._fits(len(raw)):
             if are_simple_puts((raw,)):
                 self._quota.check(PUT_COST_BYTES + len(raw))
@@ -189,15 +134,15 @@ class FastKvService(KvService):
                 self._quota.check(requests.cost_of_plan(plan))
                 self._gather(call, OperationKind.PUT, raw, 1, adds_data=True)
                 return
-        super()._put(call, raw)
+        super().on_put(call, raw)
 
-    def _put_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
+    def on_put_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle puts that arrived together; simple puts need no further validation."""
         kind, are_simple = OperationKind.SIMPLE_PUT, are_simple_puts(raw)
         if not are_simple:
             kind, are_simple = OperationKind.PUT, are_simple_puts(self._without_ids(raw))
         if not self._fits(max(map(len, raw))) or not are_simple:
-            _one_by_one(calls, raw, self._put)
+            _one_by_one(calls, raw, self.on_put)
             return
         self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)))
         self._propose_now(calls, kind, raw, len(raw))
@@ -207,7 +152,7 @@ class FastKvService(KvService):
         stripped = without_ids(raw)
         return stripped if stripped is raw or self._access.takes_request_ids else raw
 
-    def _txn(self, call: UnaryCall, raw: bytes) -> None:
+    def on_txn(self, call: UnaryCall, raw: bytes) -> None:
         self._planned_txn(call, raw, self._plan_of(self._without_ids([raw])[0]))
 
     def _plan_of(self, raw: bytes) -> Plan | None:
@@ -216,7 +161,7 @@ class FastKvService(KvService):
 
     def _planned_txn(self, call: UnaryCall, raw: bytes, plan: Plan | None) -> None:
         if plan is None:
-            super()._txn(call, raw)
+            super().on_txn(call, raw)
         elif plan.is_write:
             cost = requests.cost_of_plan(plan)
             self._check_quota(cost)
@@ -237,7 +182,7 @@ class FastKvService(KvService):
         view = self._keyspace.view()
         self._finish(call, PlanReplies([view.read_plan(plan)], are_txns=True)[0])
 
-    def _txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
+    def on_txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle transactions that arrived together; a plan needs no further validation."""
         plans = [self._plan_of(request) for request in self._without_ids(raw)]
         checked = requests.cost_of_txns(plans)

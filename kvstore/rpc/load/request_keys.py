@@ -1,7 +1,8 @@
 """Finds the first key or range that a message names, without decoding it, and never a value."""
 
-from typing import Final
+from typing import Any, Final
 
+from kvstore.rpc.table import RPCS, descriptor_of
 from kvstore.wire.protobuf import MalformedProtobuf, decode_varint
 
 _FIELDS_MAX: Final = 256
@@ -12,39 +13,26 @@ _LENGTH_DELIMITED: Final = 2
 _Place = tuple[tuple[int, ...], int, int]
 """The numbers of the fields that lead to a message, of its key, and of its range end or 0."""
 
-_RANGE: Final[tuple[_Place, ...]] = (((), 1, 2),)
-_KEY: Final[tuple[_Place, ...]] = (((), 1, 0),)
-_LEADER_KEY: Final[tuple[_Place, ...]] = (((1,), 1, 0),)
-_PLACES: Final[dict[str, tuple[_Place, ...]]] = {
-    "/etcdserverpb.KV/Range": _RANGE,
-    "/etcdserverpb.KV/RangeStream": _RANGE,
-    "/etcdserverpb.KV/DeleteRange": _RANGE,
-    "/etcdserverpb.KV/Put": _KEY,
-    # The first operation on success, else the first comparison, else the first one on failure.
-    "/etcdserverpb.KV/Txn": (
-        ((2, 2), 1, 0),
-        ((2, 1), 1, 2),
-        ((2, 3), 1, 2),
-        ((1,), 3, 64),
-        ((3, 2), 1, 0),
-        ((3, 1), 1, 2),
-        ((3, 3), 1, 2),
-    ),
-    # The first event of a response, or a request to create a watcher.
-    "/etcdserverpb.Watch/Watch": (((11, 2), 1, 0), ((1,), 1, 2)),
-    "/v3lockpb.Lock/Lock": _KEY,
-    "/v3lockpb.Lock/Unlock": _KEY,
-    "/v3electionpb.Election/Campaign": _KEY,
-    "/v3electionpb.Election/Leader": _KEY,
-    "/v3electionpb.Election/Observe": _KEY,
-    "/v3electionpb.Election/Proclaim": _LEADER_KEY,
-    "/v3electionpb.Election/Resign": _LEADER_KEY,
-}
+
+def _place(path: str, dotted: str) -> _Place:
+    """A field that the request lacks is in the response, as a watch's events are."""
+    method, names = descriptor_of(path), dotted.split(".")
+    is_request = names[0] in method.input_type.fields_by_name
+    fields: Any = (method.input_type if is_request else method.output_type).fields_by_name
+    numbers: list[int] = []
+    for name in names[:-1]:
+        numbers.append(fields[name].number)
+        fields = fields[name].message_type.fields_by_name
+    end_number = fields["range_end"].number if "range_end" in fields else 0
+    return tuple(numbers), fields[names[-1]].number, end_number
+
+
+_PLACES: Final = {path: [_place(path, key) for key in RPCS[path].keys.split()] for path in RPCS}
 
 
 def keys_of(path: str, message: bytes) -> tuple[bytes, bytes]:
     """Return the key and the range end, or empty bytes. `message` may be cut off or malformed."""
-    for numbers, key_number, end_number in _PLACES.get(path, ()):
+    for numbers, key_number, end_number in _PLACES.get(path, []):
         inner = message
         for number in numbers:
             inner = _field(inner, number)

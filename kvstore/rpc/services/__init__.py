@@ -1,4 +1,4 @@
-"""etcd's gRPC services. Each service has a `methods()` that returns its routes.
+"""etcd's gRPC services. `rpc.service.handler_of` finds their handlers by name.
 
 - `kv`, `range_stream`: reads, writes, transactions and compaction. `watch`: watch streams.
 - `lease`: the Lease service; `member_leases` connects it to the member.

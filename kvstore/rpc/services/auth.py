@@ -13,14 +13,8 @@ from google.protobuf.message import Message
 
 from kvstore.apply import Outcome, Reply
 from kvstore.apply.command import OperationKind
-from kvstore.auth import Identity
-from kvstore.auth.passwords import (
-    PasswordTooLong,
-    VerifiedPasswords,
-    encode_hash,
-    hashed,
-    matches,
-)
+from kvstore.auth import AuthStore, Identity
+from kvstore.auth.passwords import PasswordTooLong, VerifiedPasswords, encode_hash, hashed, matches
 from kvstore.auth.simple_tokens import digest_of
 from kvstore.base.errors import (
     AuthenticationFailed,
@@ -29,15 +23,13 @@ from kvstore.base.errors import (
     RpcError,
     TooManyRequests,
 )
-from kvstore.member import Member
 from kvstore.member.fair_worker import FairWorker
 from kvstore.member.interfaces import Worker
-from kvstore.rpc.access import AccessControl
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.list_reply import fail_call
-from kvstore.rpc.pipeline import Pipeline, decoded
-from kvstore.rpc.steps import run_step
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Context, Service
+from kvstore.rpc.steps import after_read, fail_call, resume_call, run_step
+from kvstore.rpc.throttle.methods import Throttle
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import bytes_field
@@ -47,78 +39,25 @@ PASSWORDS_PENDING_MAX = 100
 _TOKEN_FIELD = 2
 
 _Result = TypeVar("_Result")
-_Request = TypeVar("_Request", bound=Message)
-
-_CHANGES: dict[str, tuple[OperationKind, type[Message]]] = {
-    "AuthEnable": (OperationKind.AUTH_ENABLE, rpc_pb2.AuthEnableRequest),
-    "AuthDisable": (OperationKind.AUTH_DISABLE, rpc_pb2.AuthDisableRequest),
-    "UserDelete": (OperationKind.AUTH_USER_DELETE, rpc_pb2.AuthUserDeleteRequest),
-    "UserGrantRole": (OperationKind.AUTH_USER_GRANT_ROLE, rpc_pb2.AuthUserGrantRoleRequest),
-    "UserRevokeRole": (OperationKind.AUTH_USER_REVOKE_ROLE, rpc_pb2.AuthUserRevokeRoleRequest),
-    "RoleAdd": (OperationKind.AUTH_ROLE_ADD, rpc_pb2.AuthRoleAddRequest),
-    "RoleDelete": (OperationKind.AUTH_ROLE_DELETE, rpc_pb2.AuthRoleDeleteRequest),
-    "RoleGrantPermission": (
-        OperationKind.AUTH_ROLE_GRANT_PERMISSION,
-        rpc_pb2.AuthRoleGrantPermissionRequest,
-    ),
-    "RoleRevokePermission": (
-        OperationKind.AUTH_ROLE_REVOKE_PERMISSION,
-        rpc_pb2.AuthRoleRevokePermissionRequest,
-    ),
-}
-"""Requests that are proposed unchanged."""
 
 
-class AuthService:
+class AuthService(Service):
     """The handlers of `/etcdserverpb.Auth/*`."""
 
-    def __init__(  # noqa: PLR0913  # injected dependencies
-        self,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        access: AccessControl,
-        tokens: TokenProvider,
-        *,
-        worker: Worker,
-        bcrypt_cost: int,
+    def __init__(
+        self, context: Context, tokens: TokenProvider, throttle: Throttle, worker: Worker, cost: int
     ) -> None:
-        self._member = member
-        self._headers = headers
-        self._pipeline = pipeline
-        self._access = access
+        """`cost` is bcrypt's."""
+        super().__init__(context)
         self._tokens = tokens
+        self._throttle = throttle
         self._worker = FairWorker(worker)
-        self._bcrypt_cost = bcrypt_cost
+        self._bcrypt_cost = cost
         self._proven = VerifiedPasswords()
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        unary = self._pipeline.unary
-        handlers: dict[str, Callable[[UnaryCall, bytes], None]] = {
-            name: partial(self._change, kind, request) for name, (kind, request) in _CHANGES.items()
-        }
-        handlers |= {
-            "Authenticate": self._authenticate,
-            "AuthStatus": self._reader(rpc_pb2.AuthStatusRequest, self._status),
-            "UserAdd": self._user_add,
-            "UserChangePassword": self._change_password,
-            "UserGet": self._reader(rpc_pb2.AuthUserGetRequest, self._user_get),
-            "UserList": self._reader(rpc_pb2.AuthUserListRequest, self._user_list),
-            "RoleGet": self._reader(rpc_pb2.AuthRoleGetRequest, self._role_get),
-            "RoleList": self._reader(rpc_pb2.AuthRoleListRequest, self._role_list),
-        }
-        return {f"/etcdserverpb.Auth/{name}": unary(handle) for name, handle in handlers.items()}
+    # --- changes; those without a password are proposed unchanged
 
-    # --- changes
-
-    def _change(
-        self, kind: OperationKind, request: type[Message], call: UnaryCall, raw: bytes
-    ) -> None:
-        decoded(request, raw)
-        self._propose(call, kind, raw)
-
-    def _user_add(self, call: UnaryCall, raw: bytes) -> None:
+    def on_user_add(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.AuthUserAddRequest, raw)
         if request.options.no_password:
             request.ClearField("password")
@@ -127,7 +66,7 @@ class AuthService:
         else:
             self._propose_hashed(call, OperationKind.AUTH_USER_ADD, request)
 
-    def _change_password(self, call: UnaryCall, raw: bytes) -> None:
+    def on_user_change_password(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.AuthUserChangePasswordRequest, raw)
         if request.password:
             self._propose_hashed(call, OperationKind.AUTH_USER_CHANGE_PASSWORD, request)
@@ -151,40 +90,29 @@ class AuthService:
                 raise result
             else:
                 request.hashedPassword = encode_hash(result)
-                try:
-                    self._propose(call, kind, request.SerializeToString())
-                except RpcError as refusal:
-                    fail_call(call, refusal)
+                self._propose(call, kind, request.SerializeToString())
 
         self._off_loop(call, partial(hashed, password, cost=self._bcrypt_cost), done)
 
-    def _propose(self, call: UnaryCall, kind: OperationKind, payload: bytes) -> None:
-        self._access.check_size(call, payload)
-        self._access.propose(call, kind, payload, partial(self._finish, call))
-
-    def _finish(self, call: UnaryCall, outcome: Outcome) -> None:
-        if isinstance(outcome, Reply):
-            header = self._headers.field(outcome.revision, self._member.consensus.term)
-            call.reply(header + outcome.body)
-        else:
-            fail_call(call, outcome)
-
     # --- tokens
 
-    def _authenticate(self, call: UnaryCall, raw: bytes) -> None:
+    def on_authenticate(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.AuthenticateRequest, raw)
 
-        def confirmed(error: RpcError | None) -> None:
-            if error is not None:
-                fail_call(call, error)
-                return
+        def check() -> None:
+            name, password = request.name, request.password
             try:
-                self._check_password(call, request.name, request.password)
+                stored = self._access.store.password_hash(name)
             except RpcError as refusal:
-                self._access.refusals.login(call.origin, request.name, refusal)
-                fail_call(call, refusal)
+                self._access.refusals.login(call.origin, name, refusal)
+                raise
+            issue = partial(self._check_password, call, name, password)
+            if self._proven.has(password, stored):
+                self._throttle.admit_login(name, call, issue)
+            else:  # or anybody could use up a user's logins
+                issue()
 
-        self._member.read(confirmed)
+        after_read(self._member, call, check)
 
     def _check_password(self, call: UnaryCall, name: str, password: str) -> None:
         store = self._access.store
@@ -207,8 +135,6 @@ class AuthService:
             if token is None:
                 self._access.refusals.login(call.origin, name, AuthenticationFailed())
                 fail_call(call, AuthenticationFailed())
-            elif isinstance(token, RpcError):
-                fail_call(call, token)
             elif isinstance(token, BaseException):
                 raise token
             else:
@@ -221,7 +147,7 @@ class AuthService:
         self._off_loop(call, verify, done)
 
     def _signed_reply(self, token: str) -> Reply:
-        return Reply(self._revision, bytes_field(_TOKEN_FIELD, token.encode()))
+        return Reply(self._member.keyspace.revision, bytes_field(_TOKEN_FIELD, token.encode()))
 
     def _assign(self, call: UnaryCall, checked: Identity, password: str, prefix: str) -> None:
         user, revision = checked
@@ -260,11 +186,8 @@ class AuthService:
         is_stale = isinstance(outcome, Reply) and self._access.store.revision != checked.revision
         if not is_stale and not isinstance(outcome, AuthRevisionOld):
             self._finish(call, outcome)
-            return
-        try:
-            self._check_password(call, checked.name, password)
-        except RpcError as refusal:
-            fail_call(call, refusal)
+        else:
+            resume_call(call, partial(self._check_password, call, checked.name, password), None)
 
     def _off_loop(
         self,
@@ -290,65 +213,51 @@ class AuthService:
 
     # --- reads
 
-    @property
-    def _revision(self) -> int:
-        return self._member.keyspace.revision
+    def _read(
+        self,
+        call: UnaryCall,
+        build: Callable[[AuthStore], Message],
+        is_own: Callable[[str], bool] = lambda _: False,
+    ) -> None:
+        """Respond after a ReadIndex round: to root, or to a user for whom `is_own` holds."""
 
-    def _reader(
-        self, request: type[_Request], build: Callable[[Identity, _Request], Message]
-    ) -> Callable[[UnaryCall, bytes], None]:
-        """Return the handler of a read, which calls `build` after a ReadIndex round."""
+        def reply() -> None:
+            store = self._access.store
+            if store.is_enabled and not is_own((caller := self._access.identity(call)).name):
+                store.check_root(caller)
+            self._reply(call, build(store))
 
-        def handle(call: UnaryCall, raw: bytes) -> None:
-            self._member.read(partial(confirmed, call, decoded(request, raw)))
+        after_read(self._member, call, reply)
 
-        def confirmed(call: UnaryCall, parsed: _Request, error: RpcError | None) -> None:
-            try:
-                if error is not None:
-                    raise error
-                identity = self._access.identity(call) if self._access.is_on else _NO_IDENTITY
-                body = build(identity, parsed)
-            except RpcError as refusal:
-                fail_call(call, refusal)
-                return
-            header = self._headers.field(self._revision, self._member.consensus.term)
-            call.reply(header + body.SerializeToString())
-
-        return handle
-
-    def _status(self, _: Identity, __: rpc_pb2.AuthStatusRequest) -> rpc_pb2.AuthStatusResponse:
+    def on_auth_status(self, call: UnaryCall, raw: bytes) -> None:
         """Requires no permission: a client that cannot log in must be able to find out why."""
-        store = self._access.store
-        return rpc_pb2.AuthStatusResponse(enabled=store.is_enabled, authRevision=store.revision)
+        decoded(rpc_pb2.AuthStatusRequest, raw)
 
-    def _user_get(
-        self, caller: Identity, request: rpc_pb2.AuthUserGetRequest
-    ) -> rpc_pb2.AuthUserGetResponse:
-        store = self._access.store
-        if request.name != caller.name:
-            store.check_root(caller)
-        return rpc_pb2.AuthUserGetResponse(roles=store.roles_of(request.name))
+        def status(store: AuthStore) -> Message:
+            return rpc_pb2.AuthStatusResponse(enabled=store.is_enabled, authRevision=store.revision)
 
-    def _user_list(
-        self, caller: Identity, _: rpc_pb2.AuthUserListRequest
-    ) -> rpc_pb2.AuthUserListResponse:
-        self._access.store.check_root(caller)
-        return rpc_pb2.AuthUserListResponse(users=self._access.store.users())
+        self._read(call, status, is_own=lambda _: True)
 
-    def _role_get(
-        self, caller: Identity, request: rpc_pb2.AuthRoleGetRequest
-    ) -> rpc_pb2.AuthRoleGetResponse:
-        store = self._access.store
-        if not store.has_role(caller.name, request.role):
-            store.check_root(caller)
-        return rpc_pb2.AuthRoleGetResponse(perm=store.permissions_of(request.role))
+    def on_user_get(self, call: UnaryCall, raw: bytes) -> None:
+        name = decoded(rpc_pb2.AuthUserGetRequest, raw).name
+        self._read(
+            call,
+            lambda store: rpc_pb2.AuthUserGetResponse(roles=store.roles_of(name)),
+            is_own=lambda user: user == name,
+        )
 
-    def _role_list(
-        self, caller: Identity, _: rpc_pb2.AuthRoleListRequest
-    ) -> rpc_pb2.AuthRoleListResponse:
-        self._access.store.check_root(caller)
-        return rpc_pb2.AuthRoleListResponse(roles=self._access.store.roles())
+    def on_user_list(self, call: UnaryCall, raw: bytes) -> None:
+        decoded(rpc_pb2.AuthUserListRequest, raw)
+        self._read(call, lambda store: rpc_pb2.AuthUserListResponse(users=store.users()))
 
+    def on_role_get(self, call: UnaryCall, raw: bytes) -> None:
+        role = decoded(rpc_pb2.AuthRoleGetRequest, raw).role
+        self._read(
+            call,
+            lambda store: rpc_pb2.AuthRoleGetResponse(perm=store.permissions_of(role)),
+            is_own=lambda user: self._access.store.has_role(user, role),
+        )
 
-_NO_IDENTITY = Identity("", 0)
-"""The identity used for reads while authentication is disabled."""
+    def on_role_list(self, call: UnaryCall, raw: bytes) -> None:
+        decoded(rpc_pb2.AuthRoleListRequest, raw)
+        self._read(call, lambda store: rpc_pb2.AuthRoleListResponse(roles=store.roles()))

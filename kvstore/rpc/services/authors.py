@@ -4,19 +4,15 @@ from collections import deque
 from functools import partial
 from typing import Final
 
-from kvstore.base.errors import RpcError, TooManyChanges
+from kvstore.base.errors import TooManyChanges
 from kvstore.base.fair_queue import Requester
 from kvstore.base.key_range import KeyRange
-from kvstore.member import Member
 from kvstore.mvcc import authors
 from kvstore.mvcc.author_search import AuthorSearch
-from kvstore.rpc.access import AccessControl, Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.list_reply import fail_call
-from kvstore.rpc.pipeline import Pipeline, decoded
-from kvstore.rpc.step_queue import StepQueue
-from kvstore.rpc.steps import Step, run_step
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Service
+from kvstore.rpc.steps import Step, after_read, fail_call
 from kvstore.wire.pb import revisions_pb2
 
 _CHANGES_MAX: Final = 1000
@@ -45,45 +41,20 @@ class _Lookup:
         self.response = revisions_pb2.AuthorsResponse()
 
 
-class AuthorsService:
+class AuthorsService(Service):
     """The handler of `/kvstorepb.Revisions/Authors`."""
 
-    def __init__(
-        self,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        access: AccessControl,
-        queue: StepQueue,
-    ) -> None:
-        self._member = member
-        self._headers = headers
-        self._pipeline = pipeline
-        self._access = access
-        self._queue = queue
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        method = self._pipeline.unary(self._authors, on_learner=True, needs=Need.IDENTITY)
-        return {"/kvstorepb.Revisions/Authors": method}
-
-    def _authors(self, call: UnaryCall, raw: bytes) -> None:
+    def on_authors(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(revisions_pb2.AuthorsRequest, raw)
         if len(request.changes) > _CHANGES_MAX:
             raise TooManyChanges
         lookup = _Lookup(call, self._access.requester(call), request)
         newest = max((change.revision for change in request.changes), default=0)
+        start = partial(self._queue.start, lookup.requester, self._next_step(lookup), lookup.failed)
         if newest <= self._member.keyspace.revision:
-            self._start(lookup, None)
+            start()
         else:  # the client may have seen it on another member
-            self._member.read(
-                lambda error: run_step(partial(self._start, lookup, error), lookup.failed)
-            )
-
-    def _start(self, lookup: _Lookup, read_error: RpcError | None) -> None:
-        if read_error is not None:
-            raise read_error
-        self._queue.start(lookup.requester, self._next_step(lookup), lookup.failed)
+            after_read(self._member, call, start)
 
     def _next_step(self, lookup: _Lookup) -> Step:
         return self._queue.paid_by(lookup.call, partial(self._step, lookup))
@@ -102,6 +73,5 @@ class AuthorsService:
             lookup.response.authors.add(kind=_KINDS[author[:1]], name=author[1:])
         if pending:
             self._queue.soon(lookup.requester, self._next_step(lookup), lookup.failed)
-            return
-        header = self._headers.field(keyspace.revision, self._member.consensus.term)
-        call.reply(header + lookup.response.SerializeToString())
+        else:
+            self._reply(call, lookup.response)

@@ -17,13 +17,11 @@ from google.protobuf.message import DecodeError
 from kvstore.base.cluster_version import CLIENT_LOAD
 from kvstore.base.errors import ProtocolError, RpcError, TooManyRequests
 from kvstore.base.ids import MemberId
-from kvstore.member import Member
 from kvstore.member.loop.proposals import first_number
-from kvstore.rpc.access import Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.load.report import Report
-from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Context, Service
 from kvstore.rpc.steps import run_step
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import client_load_pb2
@@ -52,33 +50,20 @@ class _Round:
         """Has every member. The text is empty once it has responded."""
 
 
-class ClientLoadService:
+class ClientLoadService(Service):
     """The handler of `/kvstorepb.ClientLoad/Top`, and of the peers' queries."""
 
-    def __init__(
-        self,
-        member: Member,
-        report: Callable[[], Report],
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-    ) -> None:
+    def __init__(self, context: Context, report: Callable[[], Report]) -> None:
         """`report` returns the load of this member's own clients."""
-        self._member = member
-        self._report = report
-        self._headers = headers
-        self._pipeline = pipeline
+        super().__init__(context)
+        self._report, member = report, self._member
         self._next_number = first_number(member.incarnation)
         self._waiting: list[UnaryCall] = []
         self._round: _Round | None = None
         self._is_pausing = False
         member.register(receivers={Channel.LOAD: self._receive})
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        top = self._pipeline.unary(self._top, on_learner=True, needs=Need.ROOT)
-        return {"/kvstorepb.ClientLoad/Top": top}
-
-    def _top(self, call: UnaryCall, raw: bytes) -> None:
+    def on_top(self, call: UnaryCall, raw: bytes) -> None:
         decoded(client_load_pb2.TopRequest, raw)
         if len(self._waiting) >= _WAITING_MAX:
             raise TooManyRequests
@@ -135,13 +120,13 @@ class ClientLoadService:
         round_.responses.append(response)
         round_.problems[sender] = ""
         if _SILENT not in round_.problems.values():
-            self._reply(round_)
+            self._reply_all(round_)
 
     def _time_out(self, number: int) -> None:
         if self._round is not None and self._round.number == number:
-            run_step(partial(self._reply, self._round), self._fail)
+            run_step(partial(self._reply_all, self._round), self._fail)
 
-    def _reply(self, round_: _Round) -> None:
+    def _reply_all(self, round_: _Round) -> None:
         member, merged = self._member, Report()
         for response in round_.responses:
             merged.add_response(response)
@@ -149,8 +134,7 @@ class ClientLoadService:
         for member_id, problem in sorted(round_.problems.items()):
             name = published[member_id].name if member_id in published else ""
             body.members.add(ID=member_id, name=name, problem=problem)
-        header = self._headers.field(member.keyspace.revision, member.consensus.term)
-        message = header + body.SerializeToString()
+        message = self._header(member.keyspace.revision) + body.SerializeToString()
         for call in self._end_round():
             call.reply(message)
 

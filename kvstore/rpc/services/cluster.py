@@ -9,59 +9,33 @@ from kvstore.base.ids import MemberId
 from kvstore.base.urls import url, url_texts
 from kvstore.member import Member
 from kvstore.member.changes import Change, ChangeKind, shown_learners
-from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.rpc.access import Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Service
 from kvstore.wire.pb import replicas_pb2, rpc_pb2
 
 _Body = Callable[[list[rpc_pb2.Member]], bytes]
 
 
-class ClusterService:
+class ClusterService(Service):
     """The handlers of `/etcdserverpb.Cluster/*` and `/kvstorepb.ReadReplicas/*`."""
 
-    def __init__(
-        self,
-        member: Member,
-        reconfiguration: Reconfiguration,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-    ) -> None:
-        self._member = member
-        self._reconfiguration = reconfiguration
-        self._headers = headers
-        self._pipeline = pipeline
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        unary = self._pipeline.unary
-        return {
-            "/etcdserverpb.Cluster/MemberList": unary(self._list, needs=Need.IDENTITY),
-            "/etcdserverpb.Cluster/MemberAdd": unary(self._add),
-            "/etcdserverpb.Cluster/MemberRemove": unary(self._remove, needs=Need.ROOT),
-            "/etcdserverpb.Cluster/MemberUpdate": unary(self._update, needs=Need.ROOT),
-            "/etcdserverpb.Cluster/MemberPromote": unary(self._promote, needs=Need.ROOT),
-            "/kvstorepb.ReadReplicas/Add": unary(self._add_read_replica, needs=Need.ROOT),
-            "/kvstorepb.ReadReplicas/Demote": unary(self._demote, needs=Need.ROOT),
-        }
-
-    def _list(self, call: UnaryCall, raw: bytes) -> None:
+    def on_member_list(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.MemberListRequest, raw)
-        reply = partial(self._reply, call, _list_body)
+        reply = partial(self._reply_members, call, _list_body)
         if request.linearizable:
             self._member.read(reply)
         else:
             reply(None)
 
-    def _add(self, call: UnaryCall, raw: bytes) -> None:
+    def on_member_add(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.MemberAddRequest, raw)
         peer_urls = _peer_urls(request.peerURLs)
-        self._pipeline.require(call, Need.ROOT)  # after the URLs: etcd's order
+        self._access.require(call, Need.ROOT)  # after the URLs: etcd's order
         self._add_as(call, ChangeKind.ADD, peer_urls, is_learner=request.isLearner)
 
-    def _add_read_replica(self, call: UnaryCall, raw: bytes) -> None:
+    def on_add(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(replicas_pb2.ReadReplicaAddRequest, raw)
         self._add_as(call, ChangeKind.ADD_READ_REPLICA, _peer_urls(request.peerURLs))
 
@@ -81,14 +55,14 @@ class ClusterService:
             added = next((entry for entry in listed if new == entry.ID), None)
             return rpc_pb2.MemberAddResponse(member=added, members=listed).SerializeToString()
 
-        self._reconfiguration.change(change, partial(self._reply, call, body))
+        self._node.reconfiguration.change(change, partial(self._reply_members, call, body))
 
-    def _remove(self, call: UnaryCall, raw: bytes) -> None:
+    def on_member_remove(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.MemberRemoveRequest, raw)
         change = Change(kind=ChangeKind.REMOVE, member=MemberId(request.ID))
-        self._reconfiguration.change(change, partial(self._reply, call, _list_body))
+        self._node.reconfiguration.change(change, partial(self._reply_members, call, _list_body))
 
-    def _update(self, call: UnaryCall, raw: bytes) -> None:
+    def on_member_update(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.MemberUpdateRequest, raw)
         member = MemberId(request.ID)
         if member not in self._member.cluster.applied.members:
@@ -98,17 +72,17 @@ class ClusterService:
             member=member,
             peer_urls=_peer_urls(request.peerURLs),
         )
-        self._reconfiguration.change(change, partial(self._reply, call, _list_body))
+        self._node.reconfiguration.change(change, partial(self._reply_members, call, _list_body))
 
-    def _promote(self, call: UnaryCall, raw: bytes) -> None:
+    def on_member_promote(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.MemberPromoteRequest, raw)
         change = Change(kind=ChangeKind.PROMOTE, member=MemberId(request.ID))
-        self._reconfiguration.change(change, partial(self._promoted, call))
+        self._node.reconfiguration.change(change, partial(self._promoted, call))
 
-    def _demote(self, call: UnaryCall, raw: bytes) -> None:
+    def on_demote(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(replicas_pb2.DemoteRequest, raw)
         change = Change(kind=ChangeKind.DEMOTE, member=MemberId(request.ID))
-        self._reconfiguration.change(change, partial(self._reply, call, _list_body))
+        self._node.reconfiguration.change(change, partial(self._reply_members, call, _list_body))
 
     def _promoted(self, call: UnaryCall, error: RpcError | None) -> None:
         metrics = self._member.metrics
@@ -116,15 +90,14 @@ class ClusterService:
             metrics.promotions += 1
         else:
             metrics.refused_promotions[error.message] += 1
-        self._reply(call, _list_body, error)
+        self._reply_members(call, _list_body, error)
 
-    def _reply(self, call: UnaryCall, body: _Body, error: RpcError | None) -> None:
+    def _reply_members(self, call: UnaryCall, body: _Body, error: RpcError | None) -> None:
         if error is not None:
             call.fail(error.code, error.message)
             return
         # Members are not stored in the keyspace, so the header has no revision.
-        header = self._headers.field(0, self._member.consensus.term)
-        call.reply(header + body(members(self._member)))
+        call.reply(self._header(0) + body(members(self._member)))
 
 
 def _list_body(listed: list[rpc_pb2.Member]) -> bytes:

@@ -3,13 +3,11 @@
 from collections.abc import Callable
 from functools import partial
 
-from google.protobuf.message import DecodeError
-
 from kvstore.base.errors import InvalidMessage, RpcError
 from kvstore.base.key_range import prefix_end
-from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
-from kvstore.rpc.local_calls import UNSENT_BYTES_MAX, Client
-from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.call import Call, IgnoredStream, StreamCall, StreamHandler, UnaryCall
+from kvstore.rpc.local_calls import UNSENT_BYTES_MAX
+from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.services.recipes import (
     RecipeFailed,
     Recipes,
@@ -32,24 +30,11 @@ _NO_LEADER = "election: no leader"
 class ElectionService:
     """The handlers of `/v3electionpb.Election/*`."""
 
-    def __init__(self, recipes: Recipes, pipeline: Pipeline, register: RegisterStream) -> None:
+    def __init__(self, recipes: Recipes, register: RegisterStream) -> None:
         self._recipes = recipes
-        self._pipeline = pipeline
         self._register = register
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        unary = self._pipeline.unary
-        prefix = "/v3electionpb.Election/"
-        return {
-            prefix + "Campaign": unary(self._campaign),
-            prefix + "Proclaim": unary(self._proclaim),
-            prefix + "Leader": unary(self._leader),
-            prefix + "Observe": self._pipeline.stream(self._observe),
-            prefix + "Resign": unary(self._resign),
-        }
-
-    def _campaign(self, call: UnaryCall, raw: bytes) -> None:
+    def on_campaign(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3election_pb2.CampaignRequest, raw)
 
         def with_lease(lease: int | RpcError) -> None:
@@ -60,7 +45,7 @@ class ElectionService:
 
         self._recipes.session(call, request.lease, with_lease)
 
-    def _proclaim(self, call: UnaryCall, raw: bytes) -> None:
+    def on_proclaim(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3election_pb2.ProclaimRequest, raw)
         leader = request.leader
 
@@ -85,7 +70,7 @@ class ElectionService:
         else:
             self._recipes.session(call, leader.lease, with_lease)
 
-    def _leader(self, call: UnaryCall, raw: bytes) -> None:
+    def on_leader(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3election_pb2.LeaderRequest, raw)
 
         def found(reply: rpc_pb2.RangeResponse | RpcError) -> None:
@@ -99,7 +84,7 @@ class ElectionService:
 
         self._recipes.oldest(call, request.name + b"/", found)
 
-    def _resign(self, call: UnaryCall, raw: bytes) -> None:
+    def on_resign(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3election_pb2.ResignRequest, raw)
         leader = request.leader
 
@@ -122,7 +107,7 @@ class ElectionService:
         else:
             self._recipes.session(call, leader.lease, with_lease)
 
-    def _observe(self, call: StreamCall) -> StreamHandler:
+    def open_observe(self, call: StreamCall) -> StreamHandler:
         return _Observer(call, self._recipes, self._register)
 
 
@@ -203,7 +188,7 @@ class _Campaign:
         _if_leader(self._recipes, self._call, self._key, self._revision, operation, then)
 
 
-class _Observer:
+class _Observer(IgnoredStream):
     """One Observe stream: sends the leader's value whenever the leader or its value changes."""
 
     def __init__(self, call: StreamCall, recipes: Recipes, register: RegisterStream) -> None:
@@ -218,16 +203,9 @@ class _Observer:
     def message_received(self, message: bytes) -> None:
         if not self._lifecycle.is_open or self._prefix:
             return
-        try:
-            request = v3election_pb2.LeaderRequest.FromString(message)
-        except DecodeError as error:
-            self._lifecycle.fail(InvalidMessage(str(error)))
-            return
+        request = decoded(v3election_pb2.LeaderRequest, message, InvalidMessage)
         self._prefix = request.name + b"/"
         self._find_leader()
-
-    def half_closed(self) -> None:
-        """Do nothing: the stream stays open after the request."""
 
     def drained(self) -> None:
         resume, self._resume = self._resume, None
@@ -310,7 +288,7 @@ class _Observer:
 
 def _if_leader(  # noqa: PLR0913, PLR0917  # the parts of a transaction
     recipes: Recipes,
-    client: Client,
+    client: Call,
     key: bytes,
     revision: int,
     operation: rpc_pb2.RequestOp,

@@ -13,81 +13,58 @@ from kvstore.apply.reply import KVS_FIELD, DeferredRead, range_body
 from kvstore.apply.requests import decode_put, range_query
 from kvstore.apply.slicing import Sliced
 from kvstore.apply.txn import read_txn
-from kvstore.base.errors import RpcError, TooManyRequests
+from kvstore.base.errors import LearnerRefused, RpcError, TooManyRequests
 from kvstore.lease.standby import SESSION_HEADER
-from kvstore.member import Housekeeping, Member
 from kvstore.mvcc import RangeQuery, RangeResult
 from kvstore.rpc import kv_checks
-from kvstore.rpc.access import AccessControl, Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.list_reply import (
     FEW_SLICES,
     SHORT_BYTES_MAX,
     SHORT_SLICES,
     ListReplies,
-    fail_call,
     known_reply,
 )
-from kvstore.rpc.pipeline import Pipeline, malformed
-from kvstore.rpc.quota import Quota
-from kvstore.rpc.step_queue import StepQueue
-from kvstore.rpc.steps import run_step
+from kvstore.rpc.pipeline import decoded, malformed
+from kvstore.rpc.service import Context
+from kvstore.rpc.steps import fail_call, run_step
 from kvstore.wire.pb import rpc_pb2
 
 
 class KvService:
     """The handlers of `/etcdserverpb.KV/*`."""
 
-    def __init__(  # noqa: PLR0913  # injected dependencies
-        self,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        quota: Quota,
-        housekeeping: Housekeeping,
-        *,
-        access: AccessControl,
-    ) -> None:
-        self._member = member
+    def __init__(self, context: Context) -> None:
+        self._member = member = context.node.member
         self._keyspace = member.keyspace
-        self._access = access
-        self._headers = headers
-        self._pipeline = pipeline
-        self._quota = quota
-        self._housekeeping = housekeeping
+        self._access = context.access
+        self._headers = context.headers
+        self._quota = context.quota
+        self._queue = context.queue
+        self._housekeeping = context.node.housekeeping
         self._limits = member.config.limits
         self._counts = member.metrics.counts
         self._read_times = member.metrics.ranges
         self._monotonic = member.clock.monotonic
-        self.queue = StepQueue(member)
-        """Shared by all KV requests that take several steps."""
-        self._lists = ListReplies(member, headers, self.queue, access)
+        self._lists = ListReplies(member, self._headers, self._queue, self._access)
         self._checking_bytes = 0
         """The total size of the large transactions that are being validated."""
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        unary = self._pipeline.unary
-        return {
-            # A learner serves only serializable ranges; `_range` checks that itself.
-            "/etcdserverpb.KV/Range": unary(self._range, on_learner=True),
-            "/etcdserverpb.KV/Put": unary(self._put),
-            "/etcdserverpb.KV/DeleteRange": unary(self._delete_range),
-            "/etcdserverpb.KV/Txn": unary(self._txn),
-            "/etcdserverpb.KV/Compact": unary(self._compact, needs=Need.ROOT),
-        }
-
     # --- reads
 
-    def _range(self, call: UnaryCall, raw: bytes) -> None:
+    def on_range(self, call: UnaryCall, raw: bytes) -> None:
         request = kv_checks.parse_range(raw)
         query = range_query(request)
         if request.serializable:
             self._reply_range(call, query, None)
             return
-        self._pipeline.check_voter()
+        self._check_voter()
         self._member.read(partial(self._reply_range, call, query))
+
+    def _check_voter(self) -> None:
+        """A learner serves only serializable ranges."""
+        if self._member.is_learner:
+            raise LearnerRefused
 
     def _reply_range(self, call: UnaryCall, query: RangeQuery, error: RpcError | None) -> None:
         if error is not None:
@@ -117,7 +94,7 @@ class KvService:
 
     # --- writes
 
-    def _put(self, call: UnaryCall, raw: bytes) -> None:
+    def on_put(self, call: UnaryCall, raw: bytes) -> None:
         try:
             request = decode_put(raw)
         except DecodeError as error:
@@ -126,11 +103,11 @@ class KvService:
         kv_checks.check_put(request)
         self._propose(OperationKind.PUT, call, raw)
 
-    def _delete_range(self, call: UnaryCall, raw: bytes) -> None:
+    def on_delete_range(self, call: UnaryCall, raw: bytes) -> None:
         kv_checks.parse_delete_range(raw)
         self._propose(OperationKind.DELETE_RANGE, call, raw)
 
-    def _txn(self, call: UnaryCall, raw: bytes) -> None:
+    def on_txn(self, call: UnaryCall, raw: bytes) -> None:
         steps = self._take_txn(call, raw)
         for _ in steps:  # only a transaction with hundreds of operations needs a second step
             if self._checking_bytes > self._limits.forwarded_bytes_max:
@@ -140,9 +117,9 @@ class KvService:
             return
 
     def _continue_txn(self, call: UnaryCall, steps: Sliced[None], size_bytes: int) -> None:
-        self.queue.soon(
+        self._queue.soon(
             self._access.requester(call),
-            self.queue.paid_by(call, partial(self._step_txn, call, steps, size_bytes)),
+            self._queue.paid_by(call, partial(self._step_txn, call, steps, size_bytes)),
             partial(self._fail_txn, call, size_bytes),
         )
 
@@ -201,12 +178,8 @@ class KvService:
         except RpcError as refusal:
             call.fail(refusal.code, refusal.message)
 
-    def _compact(self, call: UnaryCall, raw: bytes) -> None:
-        try:
-            request = rpc_pb2.CompactionRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
-        if request.physical:
+    def on_compact(self, call: UnaryCall, raw: bytes) -> None:
+        if decoded(rpc_pb2.CompactionRequest, raw).physical:
             self._propose(OperationKind.COMPACT, call, raw, finish=self._finish_when_removed)
         else:
             self._propose(OperationKind.COMPACT, call, raw)
@@ -225,7 +198,7 @@ class KvService:
         if not isinstance(outcome, Reply):
             fail_call(call, outcome)
         elif outcome.parts:
-            step = self.queue.paid_by(call, partial(self._lists.finish_write, call, outcome))
+            step = self._queue.paid_by(call, partial(self._lists.finish_write, call, outcome))
             run_step(step, partial(fail_call, call))
         else:
             header = self._headers.field(outcome.revision, self._member.consensus.term)

@@ -5,21 +5,13 @@ from collections.abc import Callable, Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple, Protocol
 
-from google.protobuf.message import DecodeError
-
 from kvstore.base.entropy import Entropy
-from kvstore.base.errors import (
-    InvalidMessage,
-    LeaseNotFound,
-    LeaseTtlTooLarge,
-    RpcError,
-)
+from kvstore.base.errors import InvalidMessage, LeaseNotFound, LeaseTtlTooLarge, RpcError
 from kvstore.base.ids import LeaseId
 from kvstore.base.limits import MIB
 from kvstore.lease import TTL_MAX_S, TimeToLive
-from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
-from kvstore.rpc.clients import Caller
-from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.call import Caller, StreamCall, StreamHandler, UnaryCall
+from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field, varint_field
@@ -102,11 +94,10 @@ class LeaseService:
     proposal, so that applying it is deterministic.
     """
 
-    def __init__(  # noqa: PLR0913  # injected dependencies
+    def __init__(  # injected dependencies
         self,
         operations_for: Callable[[Caller], LeaseOperations],
         header: Callable[[int], bytes],
-        pipeline: Pipeline,
         register: RegisterStream,
         entropy: Entropy,
         *,
@@ -114,24 +105,11 @@ class LeaseService:
     ) -> None:
         self._operations_for = operations_for
         self._header = header
-        self._pipeline = pipeline
         self._register = register
         self._entropy = entropy
         self._ttl_min_s = ttl_min_s
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        prefix = "/etcdserverpb.Lease/Lease"
-        unary = self._pipeline.unary
-        return {
-            prefix + "Grant": unary(self._grant),
-            prefix + "Revoke": unary(self._revoke),
-            prefix + "KeepAlive": self._pipeline.stream(self._keep_alive),
-            prefix + "TimeToLive": unary(self._time_to_live),
-            prefix + "Leases": unary(self._leases),
-        }
-
-    def _grant(self, call: UnaryCall, raw: bytes) -> None:
+    def on_lease_grant(self, call: UnaryCall, raw: bytes) -> None:
         """Grant a lease, with a random id if none is given and at least the minimum TTL."""
         request = decoded(rpc_pb2.LeaseGrantRequest, raw)
         operations = self._operations_for(call)
@@ -155,7 +133,7 @@ class LeaseService:
             return int.from_bytes(sha256(request_id).digest()) % (1 << _ID_BITS)
         return self._entropy.bits(_ID_BITS)
 
-    def _revoke(self, call: UnaryCall, raw: bytes) -> None:
+    def on_lease_revoke(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.LeaseRevokeRequest, raw)
 
         def done(outcome: int | RpcError) -> None:
@@ -166,10 +144,10 @@ class LeaseService:
 
         self._operations_for(call).propose_revoke(LeaseId(request.ID), id_of(raw), done)
 
-    def _keep_alive(self, call: StreamCall) -> StreamHandler:
+    def open_lease_keep_alive(self, call: StreamCall) -> StreamHandler:
         return _KeepAliveHandler(call, self._operations_for(call), self._header, self._register)
 
-    def _time_to_live(self, call: UnaryCall, raw: bytes) -> None:
+    def on_lease_time_to_live(self, call: UnaryCall, raw: bytes) -> None:
         """Respond with a lease's TTL; for an unknown or expired lease it is -1, not an error."""
         request = decoded(rpc_pb2.LeaseTimeToLiveRequest, raw)
         operations = self._operations_for(call)
@@ -192,7 +170,7 @@ class LeaseService:
 
         operations.time_to_live(LeaseId(request.ID), done, keys=request.keys)
 
-    def _leases(self, call: UnaryCall, raw: bytes) -> None:
+    def on_lease_leases(self, call: UnaryCall, raw: bytes) -> None:
         """Respond with the leases that this member has applied."""
         decoded(rpc_pb2.LeaseLeasesRequest, raw)
         operations = self._operations_for(call)
@@ -237,11 +215,7 @@ class _KeepAliveHandler:
     def message_received(self, message: bytes) -> None:
         if not self._lifecycle.is_open:
             return
-        try:
-            request = rpc_pb2.LeaseKeepAliveRequest.FromString(message)
-        except DecodeError as error:
-            self._lifecycle.fail(InvalidMessage(str(error)))
-            return
+        request = decoded(rpc_pb2.LeaseKeepAliveRequest, message, InvalidMessage)
         self._queued.append(LeaseId(request.ID))
         self._advance()
 

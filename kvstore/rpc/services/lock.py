@@ -1,8 +1,8 @@
 """The Lock service (v3lock.proto): etcd's mutex recipe, run on the server."""
 
 from kvstore.base.errors import KeyNotProvided, RpcError
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.services.recipes import (
     RecipeFailed,
     Recipes,
@@ -19,19 +19,10 @@ from kvstore.wire.pb import rpc_pb2, v3lock_pb2
 class LockService:
     """The handlers of `/v3lockpb.Lock/*`."""
 
-    def __init__(self, recipes: Recipes, pipeline: Pipeline) -> None:
+    def __init__(self, recipes: Recipes) -> None:
         self._recipes = recipes
-        self._pipeline = pipeline
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        unary = self._pipeline.unary
-        return {
-            "/v3lockpb.Lock/Lock": unary(self._lock),
-            "/v3lockpb.Lock/Unlock": unary(self._unlock),
-        }
-
-    def _lock(self, call: UnaryCall, raw: bytes) -> None:
+    def on_lock(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3lock_pb2.LockRequest, raw)
 
         def with_lease(lease: int | RpcError) -> None:
@@ -42,7 +33,7 @@ class LockService:
 
         self._recipes.session(call, request.lease, with_lease)
 
-    def _unlock(self, call: UnaryCall, raw: bytes) -> None:
+    def on_unlock(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(v3lock_pb2.UnlockRequest, raw)
         if not request.key:
             fail(call, KeyNotProvided())

@@ -4,14 +4,12 @@ import re
 from collections.abc import Generator
 from functools import partial
 
-from kvstore.apply import Outcome, Reply
 from kvstore.apply.alarms import CORRUPT, NOSPACE
 from kvstore.apply.command import OperationKind
 from kvstore.base.errors import (
     InvalidDowngradeTarget,
     NoLeader,
     NotLeader,
-    RpcError,
     TransferTimedOut,
     UnknownMethod,
     WrongDowngradeFormat,
@@ -20,14 +18,13 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import MIB
 from kvstore.base.version import ETCD_SERIES, ETCD_VERSION, STORAGE_VERSION
 from kvstore.member import Member
-from kvstore.member.maintenance.defragmentation import Defragmentation
 from kvstore.mvcc import Handoff, HashResult, ReadView
-from kvstore.rpc.access import AccessControl, Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.pipeline import Pipeline, decoded, malformed
-from kvstore.rpc.steps import step_later
-from kvstore.rpc.view_job import ViewJobs
+from kvstore.rpc.access import Need
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded, malformed
+from kvstore.rpc.service import Service
+from kvstore.rpc.steps import after_read, fail_call, resume_call, step_later
+from kvstore.rpc.view_job import ViewJob
 from kvstore.wire.pb import rpc_pb2
 
 _TRANSFER_ELECTIONS = 3
@@ -38,50 +35,14 @@ _HEADROOM_BYTES = MIB
 ALARM_NAMES = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 
 
-class MaintenanceService:
+class MaintenanceService(Service):
     """The handlers of `/etcdserverpb.Maintenance/*`, except Snapshot."""
 
-    def __init__(  # noqa: PLR0913  # injected dependencies
-        self,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        access: AccessControl,
-        defragmentation: Defragmentation,
-        *,
-        jobs: ViewJobs,
-    ) -> None:
-        self._jobs = jobs
-        self._defragmentation = defragmentation
-        self._member = member
-        self._headers = headers
-        self._pipeline = pipeline
-        self._access = access
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        unary = self._pipeline.unary
-        return {
-            "/etcdserverpb.Maintenance/Status": unary(
-                self._status, on_learner=True, needs=Need.IDENTITY
-            ),
-            "/etcdserverpb.Maintenance/HashKV": unary(self._hash_kv, needs=Need.ROOT),
-            "/etcdserverpb.Maintenance/Hash": unary(self._hash, needs=Need.ROOT),
-            "/etcdserverpb.Maintenance/Alarm": unary(self._alarm),
-            "/etcdserverpb.Maintenance/Defragment": unary(self._defragment, needs=Need.ROOT),
-            "/etcdserverpb.Maintenance/MoveLeader": unary(self._move_leader, needs=Need.ROOT),
-            "/etcdserverpb.Maintenance/Downgrade": unary(self._downgrade, needs=Need.ROOT),
-        }
-
-    def _header(self) -> bytes:
-        member = self._member
-        return self._headers.field(member.keyspace.revision, member.consensus.term)
-
-    def _status(self, call: UnaryCall, raw: bytes) -> None:
+    def on_status(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.StatusRequest, raw)
-        call.reply(self._header() + status(self._member).SerializeToString())
+        self._reply(call, status(self._member))
 
-    def _hash_kv(self, call: UnaryCall, raw: bytes) -> None:
+    def on_hash_kv(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.HashKVRequest, raw)
 
         def done(result: HashResult, seconds: float) -> None:
@@ -91,34 +52,28 @@ class MaintenanceService:
                 compact_revision=result.compact_revision,
                 hash_revision=result.hash_revision,
             )
-            call.reply(self._header() + body.SerializeToString())
+            self._reply(call, body)
 
         def slices(view: ReadView, handoff: Handoff) -> Generator[None, None, HashResult]:
             return view.hash_kv(request.revision, handoff)
 
-        self._jobs.begin(call, slices, done)
+        ViewJob(self._context, call, slices, done).begin()
 
-    def _hash(self, call: UnaryCall, raw: bytes) -> None:
+    def on_hash(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.HashRequest, raw)
 
         def done(crc: int, seconds: float) -> None:
             self._member.metrics.hash.observe(seconds)
-            call.reply(self._header() + rpc_pb2.HashResponse(hash=crc).SerializeToString())
+            self._reply(call, rpc_pb2.HashResponse(hash=crc))
 
-        self._jobs.begin(call, lambda view, _handoff: view.hash_all(), done)
+        ViewJob(self._context, call, lambda view, _handoff: view.hash_all(), done).begin()
 
-    def _defragment(self, call: UnaryCall, raw: bytes) -> None:
+    def on_defragment(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.DefragmentRequest, raw)
+        reply = partial(call.reply, b"")  # no header, as in etcd
+        self._node.defragmentation.start(partial(resume_call, call, reply))
 
-        def done(error: RpcError | None) -> None:
-            if error is None:
-                call.reply(b"")  # no header, as in etcd
-            else:
-                call.fail(error.code, error.message)
-
-        self._defragmentation.start(done)
-
-    def _move_leader(self, call: UnaryCall, raw: bytes) -> None:
+    def on_move_leader(self, call: UnaryCall, raw: bytes) -> None:
         target = MemberId(decoded(rpc_pb2.MoveLeaderRequest, raw).targetID)
         member = self._member
         if not member.is_leader:
@@ -136,14 +91,11 @@ class MaintenanceService:
             elif member.clock.monotonic() >= deadline:
                 call.fail(TransferTimedOut.code, TransferTimedOut.message)
             else:
-                step_later(member.scheduler, _TRANSFER_POLL_S, poll, failed)
-
-        def failed(error: RpcError) -> None:
-            call.fail(error.code, error.message)
+                step_later(member.scheduler, _TRANSFER_POLL_S, poll, partial(fail_call, call))
 
         poll()
 
-    def _downgrade(self, call: UnaryCall, raw: bytes) -> None:
+    def on_downgrade(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.DowngradeRequest, raw)
         if request.action not in rpc_pb2.DowngradeRequest.DowngradeAction.values():
             raise UnknownMethod
@@ -151,33 +103,19 @@ class MaintenanceService:
             _check_downgrade(request.version)
             if request.action == rpc_pb2.DowngradeRequest.ENABLE:
                 raise InvalidDowngradeTarget  # there is no older version to downgrade to
+        body = rpc_pb2.DowngradeResponse(version=ETCD_SERIES)
+        after_read(self._member, call, partial(self._reply, call, body))
 
-        def ready(error: RpcError | None) -> None:
-            if error is not None:
-                call.fail(error.code, error.message)
-                return
-            body = rpc_pb2.DowngradeResponse(version=ETCD_SERIES)
-            call.reply(self._header() + body.SerializeToString())
-
-        self._member.read(ready)
-
-    def _alarm(self, call: UnaryCall, raw: bytes) -> None:
+    def on_alarm(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.AlarmRequest, raw)
         is_read = request.action == rpc_pb2.AlarmRequest.GET
         self._access.require(call, Need.IDENTITY if is_read else Need.ROOT)
         _check_alarm(request)
-        finish = partial(self._finish_alarm, call)
+        finish = partial(self._finish, call)
         if request.action == rpc_pb2.AlarmRequest.DEACTIVATE:  # the log names who cleared it
             self._access.propose(call, OperationKind.ALARM, raw, finish)
         else:
             self._member.propose(OperationKind.ALARM, raw, finish)
-
-    def _finish_alarm(self, call: UnaryCall, outcome: Outcome) -> None:
-        if isinstance(outcome, Reply):
-            header = self._headers.field(outcome.revision, self._member.consensus.term)
-            call.reply(header + outcome.body)
-        else:
-            call.fail(outcome.code, outcome.message)
 
 
 _VERSION_PART = re.compile(r"[0-9]{1,18}")

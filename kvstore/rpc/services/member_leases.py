@@ -12,11 +12,10 @@ from kvstore.auth import Access
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LeaseId
 from kvstore.lease import TimeToLive
-from kvstore.member import LeaseKeeper, Member
-from kvstore.rpc.access import AccessControl, Need
-from kvstore.rpc.clients import Caller
+from kvstore.rpc.access import Need
+from kvstore.rpc.call import Caller
 from kvstore.rpc.kv_checks import LEASE_COST_BYTES
-from kvstore.rpc.quota import Quota
+from kvstore.rpc.service import Context
 from kvstore.rpc.services.lease import LeaseStatus
 from kvstore.wire.pb import rpc_pb2
 
@@ -26,18 +25,9 @@ class MemberLeases:
 
     __slots__ = ("_access", "_caller", "_keeper", "_member", "_quota")
 
-    def __init__(
-        self,
-        member: Member,
-        keeper: LeaseKeeper,
-        quota: Quota,
-        access: AccessControl,
-        caller: Caller,
-    ) -> None:
-        self._member = member
-        self._keeper = keeper
-        self._quota = quota
-        self._access = access
+    def __init__(self, context: Context, caller: Caller) -> None:
+        self._member, self._keeper = context.node.member, context.node.keeper
+        self._quota, self._access = context.quota, context.access
         self._caller = caller
 
     @property
@@ -65,11 +55,6 @@ class MemberLeases:
         self, lease_id: LeaseId, request_id: bytes, done: Callable[[int | RpcError], None]
     ) -> None:
         """Propose a revocation; permissions on the keys are checked when it is applied."""
-        try:
-            self._access.require(self._caller, Need.IDENTITY)
-        except RpcError as refusal:
-            done(refusal)
-            return
         request = rpc_pb2.LeaseRevokeRequest(ID=lease_id)
         self._propose(OperationKind.LEASE_REVOKE, request_id + request.SerializeToString(), done)
 
@@ -107,13 +92,8 @@ class MemberLeases:
             else:
                 done(LeaseStatus(result, ()))
 
-        try:
-            self._access.require(self._caller, Need.IDENTITY)
-            if keys:
-                self._access.check_leases(self._caller, Access.READ, lease_id)
-        except RpcError as refusal:
-            done(refusal)
-            return
+        if keys:
+            self._access.check_leases(self._caller, Access.READ, lease_id)
         self._keeper.time_to_live(lease_id, finished)
 
     def leases(self) -> Sequence[LeaseId]:
@@ -136,7 +116,4 @@ class MemberLeases:
         def finished(outcome: Outcome) -> None:
             done(outcome.revision if isinstance(outcome, Reply) else outcome)
 
-        try:
-            self._access.propose(self._caller, kind, payload, finished)
-        except RpcError as refusal:
-            done(refusal)
+        self._access.propose(self._caller, kind, payload, finished)

@@ -6,24 +6,14 @@ that Range would have returned.
 
 from kvstore.apply.reply import range_body, range_kvs
 from kvstore.apply.requests import range_query
-from kvstore.base.errors import (
-    InvalidMessage,
-    InvalidRequest,
-    RpcError,
-    Stopped,
-    TooManyRequests,
-    Unimplemented,
-)
+from kvstore.base.errors import InvalidMessage, RpcError, Stopped, TooManyRequests, Unimplemented
 from kvstore.base.limits import MIB
-from kvstore.member import Member
 from kvstore.mvcc import RangeQuery, RangeResult, RangeSlices, ReadView
 from kvstore.rpc import kv_checks
-from kvstore.rpc.access import AccessControl
-from kvstore.rpc.call import Method, StreamCall, StreamHandler
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.call import IgnoredStream, StreamCall, StreamHandler
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Context, Service
 from kvstore.rpc.slow_clients import ClientStalled, StallDetector
-from kvstore.rpc.step_queue import StepQueue
 from kvstore.rpc.steps import Step, step_later
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field
@@ -32,65 +22,24 @@ _FIRST_KEYS = 10
 """The first message is small, to reduce the time to the first key."""
 _UNSENT_BYTES_MAX = 2 * MIB
 _DRAIN_POLL_S = 0.01
-
-
 _ASCEND = rpc_pb2.RangeRequest.ASCEND
 
 
-def _parse(message: bytes) -> rpc_pb2.RangeRequest:
-    try:
-        return kv_checks.parse_range(message)
-    except InvalidRequest as refusal:
-        raise InvalidMessage from refusal
-
-
-class RangeStreamService:
+class RangeStreamService(Service):
     """Opens the streams of `/etcdserverpb.KV/RangeStream`."""
 
-    def __init__(
-        self,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        access: AccessControl,
-        queue: StepQueue,
-    ) -> None:
-        self._queue = queue
-        self._member = member
-        self._headers = headers
-        self._pipeline = pipeline
-        self._access = access
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        return {"/etcdserverpb.KV/RangeStream": self._pipeline.stream(self._open)}
-
-    def _open(self, call: StreamCall) -> StreamHandler:
-        return _RangeStream(
-            call, self._member, self._headers, self._pipeline, self._access, queue=self._queue
-        )
+    def open_range_stream(self, call: StreamCall) -> StreamHandler:
+        return _RangeStream(self._context, call)
 
 
-class _RangeStream:
+class _RangeStream(IgnoredStream):
     """One RangeStream call; its view stays open until the stream closes."""
 
-    def __init__(  # noqa: PLR0913  # the call and injected dependencies
-        self,
-        call: StreamCall,
-        member: Member,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-        access: AccessControl,
-        *,
-        queue: StepQueue,
-    ) -> None:
+    def __init__(self, context: Context, call: StreamCall) -> None:
         self._call = call
-        self._queue = queue
-        self._member = member
-        self._headers = headers
-        self._pipeline = pipeline
-        self._access = access
-        self._requester = access.requester(call)
+        self._member = member = context.node.member
+        self._headers, self._access, self._queue = context.headers, context.access, context.queue
+        self._requester = self._access.requester(call)
         self._query: RangeQuery | None = None
         self._view: ReadView | None = None
         self._slices: RangeSlices | None = None
@@ -105,28 +54,18 @@ class _RangeStream:
         """Validate the request and start reading, after a ReadIndex round unless serializable."""
         if self._query is not None or self._is_closed:
             return
-        try:
-            self._pipeline.check(self._call.metadata)
-            request = _parse(message)
-            if request.sort_order and (request.sort_order != _ASCEND or request.sort_target):
-                raise Unimplemented("RangeStream does not support custom sort orders")
-            request.ClearField("sort_target")  # meaningless without a sort order
-            self._query = query = range_query(request)
-            if query.has_filters:
-                raise Unimplemented("RangeStream does not support revision filters")
-        except RpcError as refusal:
-            self._fail(refusal)
-            return
+        request = decoded(rpc_pb2.RangeRequest, message, InvalidMessage)
+        kv_checks.check_range(request)
+        if request.sort_order and (request.sort_order != _ASCEND or request.sort_target):
+            raise Unimplemented("RangeStream does not support custom sort orders")
+        request.ClearField("sort_target")  # meaningless without a sort order
+        self._query = query = range_query(request)
+        if query.has_filters:
+            raise Unimplemented("RangeStream does not support revision filters")
         if request.serializable:
             self._begin(None)
         else:
             self._member.read(self._begin)
-
-    def half_closed(self) -> None:
-        """Do nothing: the stream stays open after the request."""
-
-    def drained(self) -> None:
-        """Do nothing: each step polls `unsent_bytes`."""
 
     def closed(self) -> None:
         """Release the view because the client has disconnected."""

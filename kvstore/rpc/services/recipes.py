@@ -9,8 +9,8 @@ from collections.abc import Callable
 from kvstore.base.errors import Code, RequestRefused, RpcError
 from kvstore.base.key_range import prefix_end
 from kvstore.member.failures import deliver_result
-from kvstore.rpc.call import UnaryCall
-from kvstore.rpc.local_calls import Client, LocalCalls
+from kvstore.rpc.call import Call, UnaryCall
+from kvstore.rpc.local_calls import LocalCalls
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 SESSION_TTL_S = 60
@@ -87,7 +87,7 @@ class Recipes:
             if not wait.client.is_open:
                 wait.end(RecipeFailed("context canceled"))
 
-    def session(self, client: Client, lease: int, then: Callable[[int | RpcError], None]) -> None:
+    def session(self, client: Call, lease: int, then: Callable[[int | RpcError], None]) -> None:
         """Call `then` with the lease to use: the client's own, or a new one if `lease` is 0."""
         if lease:
             then(lease)
@@ -101,21 +101,21 @@ class Recipes:
             "/etcdserverpb.Lease/LeaseGrant", request, rpc_pb2.LeaseGrantResponse, client, granted
         )
 
-    def txn(self, client: Client, request: rpc_pb2.TxnRequest, then: TxnCallback) -> None:
+    def txn(self, client: Call, request: rpc_pb2.TxnRequest, then: TxnCallback) -> None:
         """Run a transaction."""
         self._calls.unary("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse, client, then)
 
-    def get(self, client: Client, key: bytes, then: RangeCallback) -> None:
+    def get(self, client: Call, key: bytes, then: RangeCallback) -> None:
         """Read one key."""
         self._range(client, rpc_pb2.RangeRequest(key=key), then)
 
-    def oldest(self, client: Client, prefix: bytes, then: RangeCallback) -> None:
+    def oldest(self, client: Call, prefix: bytes, then: RangeCallback) -> None:
         """Read the key under `prefix` that has the lowest create revision."""
         self._edge(client, prefix, rpc_pb2.RangeRequest.ASCEND, 0, then)
 
     def delete(
         self,
-        client: Client,
+        client: Call,
         key: bytes,
         then: Callable[[rpc_pb2.DeleteRangeResponse | RpcError], None],
     ) -> None:
@@ -126,7 +126,7 @@ class Recipes:
         )
 
     def wait_for_predecessors(
-        self, client: Client, prefix: bytes, revision: int, then: WaitCallback
+        self, client: Call, prefix: bytes, revision: int, then: WaitCallback
     ) -> None:
         """Wait until no key under `prefix` was created before `revision`, or the client leaves."""
 
@@ -148,7 +148,7 @@ class Recipes:
 
     def watch(
         self,
-        client: Client,
+        client: Call,
         create: rpc_pb2.WatchCreateRequest,
         received: Callable[[rpc_pb2.WatchResponse], None],
         ended: WaitCallback,
@@ -178,12 +178,12 @@ class Recipes:
         """Stop tracking a wait."""
         self._waits.remove(wait)
 
-    def _range(self, client: Client, request: rpc_pb2.RangeRequest, then: RangeCallback) -> None:
+    def _range(self, client: Call, request: rpc_pb2.RangeRequest, then: RangeCallback) -> None:
         self._calls.unary("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse, client, then)
 
     def _edge(
         self,
-        client: Client,
+        client: Call,
         prefix: bytes,
         order: "rpc_pb2.RangeRequest.SortOrder.ValueType",
         create_revision_max: int,
@@ -209,7 +209,7 @@ class _Wait:
     """A client that waits for a key to be deleted."""
 
     def __init__(
-        self, recipes: Recipes, client: Client, key: bytes, revision: int, then: WaitCallback
+        self, recipes: Recipes, client: Call, key: bytes, revision: int, then: WaitCallback
     ) -> None:
         self.client = client
         self._recipes = recipes

@@ -5,22 +5,17 @@ same for every cluster, and a client needs it to call Authenticate.
 """
 
 from collections.abc import Iterable
-from functools import cached_property, partial
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from kvstore.base.errors import Code, RequestRefused
 from kvstore.base.limits import MIB
-from kvstore.rpc.call import Method, StreamCall, StreamHandler, StreamMethod
-from kvstore.rpc.pipeline import GuardedStream
+from kvstore.rpc.call import IgnoredStream, StreamCall, StreamHandler
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 
 if TYPE_CHECKING:
     from kvstore.rpc.services.descriptors import Descriptors
 
-_PATHS: Final = (
-    "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
-    "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
-)
 UNSENT_BYTES_MAX: Final = 16 * MIB
 """A stream fails above this many unsent bytes.
 
@@ -37,15 +32,11 @@ class ResponsesUnread(RequestRefused):
 
 
 class ReflectionService:
-    """Describes the services that `paths` belong to, and itself."""
+    """Describes the services that `paths` belong to."""
 
     def __init__(self, paths: Iterable[str], register: RegisterStream) -> None:
-        self._paths = (*paths, *_PATHS)
+        self._paths = tuple(paths)
         self._register = register
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        return dict.fromkeys(_PATHS, StreamMethod(partial(GuardedStream, open_=self._open)))
 
     @cached_property
     def _descriptors(self) -> "Descriptors":
@@ -54,11 +45,11 @@ class ReflectionService:
 
         return Descriptors({path.split("/")[1] for path in self._paths})
 
-    def _open(self, call: StreamCall) -> StreamHandler:
+    def open_server_reflection_info(self, call: StreamCall) -> StreamHandler:
         return _ReflectionHandler(call, self._descriptors, self._register)
 
 
-class _ReflectionHandler:
+class _ReflectionHandler(IgnoredStream):
     """One reflection stream."""
 
     def __init__(
@@ -78,9 +69,6 @@ class _ReflectionHandler:
 
     def half_closed(self) -> None:
         self._lifecycle.finish()
-
-    def drained(self) -> None:
-        """Do nothing: this stream never pauses."""
 
     def closed(self) -> None:
         self._lifecycle.close()

@@ -1,44 +1,24 @@
 """The Revisions service, an extension of etcd's API: maps revisions to times and back."""
 
 from kvstore.base.errors import TooManyTimes
-from kvstore.member import Member
 from kvstore.member.maintenance.revision_times import Sample
-from kvstore.member.maintenance.timekeeper import Timekeeper
-from kvstore.rpc.access import Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Service
 from kvstore.wire.pb import revisions_pb2
 
 _LOOKUPS_MAX = 1000
 """The most lookups per request: a few milliseconds of work. The error message states it too."""
 
 
-class RevisionsService:
+class RevisionsService(Service):
     """The handlers of `/kvstorepb.Revisions/*`."""
 
-    def __init__(
-        self,
-        member: Member,
-        timekeeper: Timekeeper,
-        headers: ResponseHeaders,
-        pipeline: Pipeline,
-    ) -> None:
-        self._member = member
-        self._timekeeper = timekeeper
-        self._headers = headers
-        self._pipeline = pipeline
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        times = self._pipeline.unary(self._times, on_learner=True, needs=Need.IDENTITY)
-        return {"/kvstorepb.Revisions/Times": times}
-
-    def _times(self, call: UnaryCall, raw: bytes) -> None:
+    def on_times(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(revisions_pb2.TimesRequest, raw)
         if len(request.moments) + len(request.revisions) > _LOOKUPS_MAX:
             raise TooManyTimes
-        keyspace, timekeeper = self._member.keyspace, self._timekeeper
+        keyspace, timekeeper = self._member.keyspace, self._node.timekeeper
         compact_revision = max(keyspace.compact_revision, 0)
         oldest = timekeeper.oldest(compact_revision)
         body = revisions_pb2.TimesResponse(
@@ -54,8 +34,7 @@ class RevisionsService:
                 )
             ],
         )
-        header = self._headers.field(keyspace.revision, self._member.consensus.term)
-        call.reply(header + body.SerializeToString())
+        self._reply(call, body)
 
 
 def _revision_time(timestamp: Sample | None) -> revisions_pb2.RevisionTime:

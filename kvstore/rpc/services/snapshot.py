@@ -3,8 +3,6 @@
 from collections.abc import Iterator
 from functools import partial
 
-from google.protobuf.message import DecodeError
-
 from kvstore.apply import meta
 from kvstore.apply.backup_file import DIGEST_BYTES, framed
 from kvstore.apply.snapshot import head_of, snapshot_chunks
@@ -12,9 +10,9 @@ from kvstore.base.errors import InvalidMessage, RpcError, Stopped
 from kvstore.base.limits import KIB, MIB
 from kvstore.base.version import STORAGE_VERSION
 from kvstore.member import Member
-from kvstore.rpc.access import Need
-from kvstore.rpc.call import Method, StreamCall, StreamHandler
-from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.call import IgnoredStream, StreamCall, StreamHandler
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Service
 from kvstore.rpc.slow_clients import ClientStalled, StallDetector
 from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.pb import rpc_pb2
@@ -35,23 +33,14 @@ _IDLE_PAUSE_S = 0.001
 _DRAIN_POLL_S = 0.05
 
 
-class SnapshotService:
+class SnapshotService(Service):
     """Opens the streams of `/etcdserverpb.Maintenance/Snapshot`."""
 
-    def __init__(self, member: Member, pipeline: Pipeline) -> None:
-        self._member = member
-        self._pipeline = pipeline
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service; learners serve it too."""
-        open_ = self._pipeline.stream(self._open, needs=Need.ROOT)
-        return {"/etcdserverpb.Maintenance/Snapshot": open_}
-
-    def _open(self, call: StreamCall) -> StreamHandler:
+    def open_snapshot(self, call: StreamCall) -> StreamHandler:
         return _Backup(self._member, call)
 
 
-class _Backup:
+class _Backup(IgnoredStream):
     """One Snapshot stream; its read transaction stays open until the stream closes."""
 
     def __init__(self, member: Member, call: StreamCall) -> None:
@@ -68,10 +57,7 @@ class _Backup:
 
     def message_received(self, message: bytes) -> None:
         """Begin the backup; the request has no fields, but must be valid."""
-        try:
-            rpc_pb2.SnapshotRequest.FromString(message)
-        except DecodeError as error:
-            raise InvalidMessage(str(error)) from error
+        decoded(rpc_pb2.SnapshotRequest, message, InvalidMessage)
         if not self._has_begun and not self._is_closed:
             self._has_begun = True
             self._member.read_best_effort(partial(run_step, self._begin, self._fail))
@@ -90,12 +76,6 @@ class _Backup:
         self._expected = member.keyspace.live_bytes + member.keyspace.index_bytes
         self._send_slice()
 
-    def half_closed(self) -> None:
-        """Do nothing: the stream stays open after the request."""
-
-    def drained(self) -> None:
-        """Do nothing: each slice polls `unsent_bytes`."""
-
     def closed(self) -> None:
         """Release the read transaction because the client has disconnected."""
         self._end()
@@ -106,9 +86,7 @@ class _Backup:
         member, call = self._member, self._call
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
             if self._stall_detector.has_timed_out(call.unsent_bytes):
-                self._end()
-                call.finish(ClientStalled.code, ClientStalled.message)
-                return
+                raise ClientStalled
             step_later(member.scheduler, _DRAIN_POLL_S, self._send_slice, self._fail)
             return
         deadline = member.clock.monotonic() + _SLICE_S

@@ -2,14 +2,12 @@
 
 from collections.abc import Generator
 
-from kvstore.member import Member
 from kvstore.mvcc import Handoff, ReadView
 from kvstore.mvcc.usage import Largest, Rows
-from kvstore.rpc.access import Need
-from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.pipeline import Pipeline, decoded
-from kvstore.rpc.view_job import ViewJobs
+from kvstore.rpc.call import UnaryCall
+from kvstore.rpc.pipeline import decoded
+from kvstore.rpc.service import Service
+from kvstore.rpc.view_job import ViewJob
 from kvstore.wire.pb import usage_pb2
 
 _DEPTH_MAX = 32
@@ -17,22 +15,10 @@ _LIMIT, _LIMIT_MAX = 20, 1000
 _SHARE_MIN = 0.01
 
 
-class UsageService:
+class UsageService(Service):
     """The handlers of `/kvstorepb.Usage/*`."""
 
-    def __init__(
-        self, member: Member, headers: ResponseHeaders, pipeline: Pipeline, jobs: ViewJobs
-    ) -> None:
-        self._jobs = jobs
-        self._member = member
-        self._headers = headers
-        self._pipeline = pipeline
-
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        return {"/kvstorepb.Usage/Largest": self._pipeline.unary(self._largest, needs=Need.ROOT)}
-
-    def _largest(self, call: UnaryCall, raw: bytes) -> None:
+    def on_largest(self, call: UnaryCall, raw: bytes) -> None:
         request, member = decoded(usage_pb2.UsageRequest, raw), self._member
         largest = Largest(
             request.prefix,
@@ -63,7 +49,6 @@ class UsageService:
                     history_versions=usage.history_versions,
                     history_bytes=usage.history_bytes,
                 )
-            header = self._headers.field(revision, member.consensus.term)
-            call.reply(header + body.SerializeToString())
+            call.reply(self._header(revision) + body.SerializeToString())
 
-        self._jobs.begin(call, slices, done)
+        ViewJob(self._context, call, slices, done).begin()

@@ -3,17 +3,14 @@
 from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
-from google.protobuf.message import DecodeError
-
 from kvstore.base.errors import Code, InvalidMessage, RpcError
 from kvstore.base.fair_queue import Requester
 from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
 from kvstore.member.failures import request_failed
-from kvstore.rpc.call import Method, StreamCall, StreamHandler
-from kvstore.rpc.clients import Caller
-from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.call import Caller, StreamCall, StreamHandler
+from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.watch import WatchHub, WatchSpec
 from kvstore.watch.stream import WatchStream
@@ -51,7 +48,6 @@ class WatchService:
         self,
         hub: WatchHub,
         register: RegisterStream,
-        pipeline: Pipeline,
         access: RangeAccess,
         client_of: Callable[[Caller], Client] = lambda caller: caller.origin.anonymous,
     ) -> None:
@@ -60,15 +56,9 @@ class WatchService:
         """The client and the address of each stream, as of its start: tokens expire."""
         self._hub = hub
         self._register = register
-        self._pipeline = pipeline
         self._access = access
 
-    def methods(self) -> dict[str, Method]:
-        """Return the routes of this service."""
-        return {"/etcdserverpb.Watch/Watch": self._pipeline.stream(self.open)}
-
-    def open(self, call: StreamCall) -> StreamHandler:
-        """Return the handler for a new stream, which may already have been rejected."""
+    def open_watch(self, call: StreamCall) -> StreamHandler:
         client = self._client_of(call)
         return _WatchHandler(call, self._hub, self._register, self._access, self._open, client)
 
@@ -100,11 +90,7 @@ class _WatchHandler:
     def message_received(self, message: bytes) -> None:
         if not self._lifecycle.is_open:
             return
-        try:
-            request = rpc_pb2.WatchRequest.FromString(message)
-        except DecodeError as error:
-            self._lifecycle.fail(InvalidMessage(str(error)))
-            return
+        request = decoded(rpc_pb2.WatchRequest, message, InvalidMessage)
         match request.WhichOneof("request_union"):
             case "create_request":
                 self._create(request.create_request)

@@ -1,18 +1,20 @@
-"""Predicts the size of a response from the keys that its request names, before it is served."""
+"""Looks up the keys of a request before it is served: what it would return, or release."""
 
 from collections.abc import Iterator
 from itertools import chain, islice
 from typing import Final
 
 from google.protobuf.message import DecodeError
+from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.apply.requests import range_query
 from kvstore.base.errors import RpcError
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB
 from kvstore.member.keyspace import Keyspace
-from kvstore.mvcc import RangeQuery
+from kvstore.mvcc import RangeQuery, decode_key_value
 from kvstore.rpc import kv_checks
+from kvstore.rpc.table import descriptor_of
 from kvstore.wire.pb import rpc_pb2
 
 RANGE_STREAM: Final = "/etcdserverpb.KV/RangeStream"
@@ -40,6 +42,28 @@ def expected_bytes(keyspace: Keyspace, path: str, raw: bytes) -> int | None:
         # The handler decides: it can decode deeper transactions, and may see a later revision.
         return None
     return total
+
+
+def deletes_leased_key(keyspace: Keyspace, path: str, raw: bytes) -> bool:
+    """Whether a request deletes one key that has a lease, and otherwise only compares that key."""
+    try:
+        request = GetMessageClass(descriptor_of(path).input_type).FromString(raw)
+    except DecodeError:
+        return False  # the handler reports it
+    compared: list[rpc_pb2.Compare] = []
+    if (
+        isinstance(request, rpc_pb2.TxnRequest)
+        and len(request.success) == 1
+        and not request.failure
+    ):
+        compared, request = list(request.compare), request.success[0].request_delete_range
+    if not isinstance(request, rpc_pb2.DeleteRangeRequest) or request.range_end or request.prev_kv:
+        return False
+    key = request.key
+    if not key or any(compare.range_end or compare.key != key for compare in compared):
+        return False
+    stored = keyspace.view().key_value(key)
+    return stored is not None and decode_key_value(stored).lease != 0
 
 
 class _Unmeasured(Exception):

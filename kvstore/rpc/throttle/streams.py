@@ -1,24 +1,21 @@
 """Applies a user's limit to both directions of a stream, including one that was opened before."""
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 from kvstore.base.errors import RateLimited, RpcError
 from kvstore.base.limits import MIB
 from kvstore.member.keyspace import Keyspace
-from kvstore.rpc.access import IGNORED_STREAM
-from kvstore.rpc.call import StreamCall, StreamHandler
+from kvstore.rpc.call import IGNORED_STREAM, StreamCall, StreamHandler
 from kvstore.rpc.load.accounting import Accounting
+from kvstore.rpc.table import RPCS, Scope
 from kvstore.rpc.throttle.budget import Budget, Waiter
 from kvstore.rpc.throttle.response_sizes import RANGE_STREAM, expected_bytes
-from kvstore.wire.origin import Origin
 
 _FULL_BYTES: Final = 8 * MIB
 """With this much unsent, every handler stops sending until `drained`."""
-_WATCH: Final = "/etcdserverpb.Watch/Watch"
-"""Its messages wait for any length of time, because an error would end all its watchers."""
 
 
 class ThrottledStream:
@@ -39,10 +36,12 @@ class ThrottledStream:
         keyspace: Keyspace,
     ) -> None:
         self._call = call
+        self.metadata, self.client_name, self.origin = call.metadata, call.client_name, call.origin
         self._user = user
         self._budgets = budgets
         self._accounting = accounting
-        self._is_patient = path == _WATCH
+        self._is_patient = RPCS[path].scope is Scope.RESUMED
+        """Whether messages wait for any length of time: an error would end all its watchers."""
         self._is_range = path == RANGE_STREAM
         """Paid for like a range, and never paused: its view keeps LMDB from reusing pages."""
         self._keyspace = keyspace
@@ -61,21 +60,6 @@ class ThrottledStream:
         self._handler = open_(self)
 
     # --- `StreamCall`
-
-    @property
-    def metadata(self) -> Mapping[str, str]:
-        """Request metadata."""
-        return self._call.metadata
-
-    @property
-    def client_name(self) -> str:
-        """The common name of the client's verified certificate."""
-        return self._call.client_name
-
-    @property
-    def origin(self) -> Origin:
-        """The connection on which the call arrived."""
-        return self._call.origin
 
     @property
     def is_open(self) -> bool:

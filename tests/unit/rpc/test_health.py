@@ -1,16 +1,13 @@
 """The gRPC health service, as used by load balancers."""
 
-from kvstore.rpc.call import UnaryMethod
 from kvstore.rpc.services import health
 from kvstore.wire.pb import health_pb2
 from tests.support.rpc.fake_calls import FakeUnaryCall
 
 
 def send(name: str, request: bytes = b"") -> FakeUnaryCall:
-    method = health.methods()[f"/grpc.health.v1.Health/{name}"]
-    assert isinstance(method, UnaryMethod)
     call = FakeUnaryCall()
-    method.handle(call, request)
+    getattr(health, f"on_{name.lower()}")(call, request)
     return call
 
 

@@ -1,4 +1,5 @@
 from collections.abc import Callable, Sequence
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,9 +14,11 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import LeaseId
 from kvstore.lease import TimeToLive
-from kvstore.rpc.call import StreamCall, StreamHandler, StreamMethod, UnaryMethod
-from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.call import StreamCall, StreamHandler, UnaryMethod
+from kvstore.rpc.pipeline import GuardedStream
+from kvstore.rpc.service import handler_of
 from kvstore.rpc.services.lease import LeaseService, LeaseStatus
+from kvstore.rpc.steps import resume_call
 from kvstore.rpc.streams import FailStream
 from kvstore.wire.pb import rpc_pb2
 from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
@@ -27,8 +30,6 @@ MALFORMED = b"\xff"
 class Member:
     """A fake member that records each request with its callback."""
 
-    is_learner = False
-
     def __init__(self) -> None:
         self.revision = 5
         self.grants: list[tuple[int, int, Callable[[int | RpcError], None]]] = []
@@ -37,9 +38,6 @@ class Member:
         self.questions: list[tuple[int, bool, Callable[[LeaseStatus | RpcError | None], None]]] = []
         self.known: list[LeaseId] = []
         self.refusal: RpcError | None = None
-
-    def seconds_without_leader(self) -> float:
-        return 0.0
 
     def check_grant(self) -> None:
         if self.refusal is not None:
@@ -83,7 +81,6 @@ class World:
         self.service = LeaseService(
             lambda _: self.member,
             header,
-            Pipeline(self.member),
             self.register,
             ManualEntropy(bits=(1 << 63) - 1),
             ttl_min_s=2,
@@ -98,10 +95,10 @@ class World:
         return release
 
     def send(self, rpc: str, message: bytes) -> FakeUnaryCall:
-        method = self.service.methods()[f"/etcdserverpb.Lease/{rpc}"]
+        method = handler_of(f"/etcdserverpb.Lease/{rpc}", [self.service], Mock())
         assert isinstance(method, UnaryMethod)
         call = FakeUnaryCall()
-        method.handle(call, message)
+        resume_call(call, lambda: method.handle(call, message), None)
         return call
 
     def grant(self, ttl_s: int, lease_id: int = 0) -> FakeUnaryCall:
@@ -109,10 +106,8 @@ class World:
         return self.send("LeaseGrant", request.SerializeToString())
 
     def keep_alive(self) -> tuple[FakeStreamCall, StreamHandler]:
-        method = self.service.methods()["/etcdserverpb.Lease/LeaseKeepAlive"]
-        assert isinstance(method, StreamMethod)
         call = FakeStreamCall()
-        return call, method.open(call)
+        return call, GuardedStream(call, self.service.open_lease_keep_alive)
 
 
 @pytest.fixture

@@ -7,8 +7,9 @@ import pytest
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from kvstore.base.errors import Code
-from kvstore.rpc.call import StreamMethod
+from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.services.reflection import UNSENT_BYTES_MAX, ReflectionService
+from kvstore.rpc.table import RPCS
 from kvstore.wire.pb import raft_pb2, v3lock_pb2
 from kvstore.wire.pb.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 from tests.support.readme import ROOT
@@ -23,10 +24,9 @@ class Stream:
     def __init__(self) -> None:
         self.call = FakeStreamCall()
         self.registered: list[object] = []
-        service = ReflectionService([f"/{LOCK}/Lock", f"/{LOCK}/Unlock"], self._register)
-        method = service.methods()["/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"]
-        assert isinstance(method, StreamMethod)
-        self.handler = method.open(self.call)
+        paths = [path for path in RPCS if LOCK in path or "Reflection" in path]
+        service = ReflectionService(paths, self._register)
+        self.handler = GuardedStream(self.call, service.open_server_reflection_info)
 
     def _register(self, call, fail):
         self.registered.append(fail)

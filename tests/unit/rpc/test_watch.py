@@ -5,9 +5,8 @@ import pytest
 from kvstore.base.errors import NoLeader, RpcError
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
-from kvstore.rpc.call import StreamCall, StreamHandler
-from kvstore.rpc.clients import Caller
-from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.call import Caller, StreamCall, StreamHandler
+from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.streams import FailStream
 from kvstore.watch import WatchHub
@@ -17,24 +16,14 @@ from tests.support.rpc.watch_world import ListHistory, ManualEntropy, catch_up_f
 
 
 class FakeRegistry:
-    """A fake stream registry; if `refusal` is set, it rejects new streams."""
+    """A fake stream registry."""
 
     def __init__(self) -> None:
-        self.refusal: RpcError | None = None
         self.open: list[FailStream] = []
 
     def __call__(self, call: StreamCall, end: FailStream) -> Callable[[], None]:
         self.open.append(end)
-        if self.refusal is not None:
-            end(self.refusal)
         return lambda: self.open.remove(end)
-
-
-class Voter:
-    is_learner = False
-
-    def seconds_without_leader(self) -> float:
-        return 0.0
 
 
 class Access:
@@ -55,8 +44,7 @@ class World:
         self.hub = WatchHub(self.history, header, Limits(), ManualEntropy(), flush=self._flush)
         self.register = FakeRegistry()
         self.access = Access()
-        self.member = Voter()
-        self.service = WatchService(self.hub, self.register, Pipeline(self.member), self.access)
+        self.service = WatchService(self.hub, self.register, self.access)
 
     def _flush(self) -> None:
         while self.deferred:
@@ -64,7 +52,7 @@ class World:
 
     def open(self) -> tuple[FakeStreamCall, StreamHandler]:
         call = FakeStreamCall()
-        return call, self.service.open(call)
+        return call, GuardedStream(call, self.service.open_watch)
 
     def put(self, key: bytes) -> None:
         self.hub.publish([self.history.put(key)])
@@ -82,10 +70,6 @@ def create(**fields: object) -> bytes:
 
 def received(call: FakeStreamCall) -> list[rpc_pb2.WatchResponse]:
     return [rpc_pb2.WatchResponse.FromString(message) for message in call.messages]
-
-
-def test_the_service_has_etcds_path(world: World) -> None:
-    assert list(world.service.methods()) == ["/etcdserverpb.Watch/Watch"]
 
 
 def test_a_new_watch_starts_after_deferred_changes(world: World) -> None:
@@ -197,17 +181,6 @@ def test_draining_resumes_a_stalled_stream(world: World) -> None:
     catch_up_fully(world.hub)
     assert len(call.messages) > stalled
     assert received(call)[-1].events[-1].kv.mod_revision == 3
-
-
-def test_a_stream_opened_without_a_leader_fails_immediately(world: World) -> None:
-    world.register.refusal = NoLeader()
-    call, handler = world.open()
-    assert call.status == (14, "etcdserver: no leader")
-    assert world.register.open == []
-    handler.message_received(create(key=b"k"))
-    handler.closed()
-    assert call.messages == []
-    assert world.hub.stream_count == 0
 
 
 def test_the_registry_can_fail_a_stream(world: World) -> None:
