@@ -69,9 +69,10 @@ class AuthStore:
         self._users: dict[str, auth_pb2.User] = {}
         self._roles: dict[str, auth_pb2.Role] = {}
         self._permissions: dict[str, UserPermissions | None] = {}
-        """Each user's `restrictions`, computed on first use after a change."""
+        """Each user's `restrictions`, looked up on first use after a change."""
+        self._merged: dict[frozenset[str], UserPermissions] = {}
+        """The same objects by their roles. Each lasts until one of these roles changes."""
         self._stamps: dict[str, str] = {}
-        """The same for `password_stamp`."""
 
     @classmethod
     def load(cls, stored: Reader) -> "AuthStore":
@@ -299,6 +300,7 @@ class AuthStore:
             raise InvalidAuthManagement
         self._user(name)
         del self._users[name]
+        self._stamps.pop(name, None)
         txn.delete(Tree.AUTH, _address(_USER, _LONG_USER, name))
         self._remove_rate_limit(txn, name)
         self.tokens.invalidate(name)
@@ -368,6 +370,7 @@ class AuthStore:
             raise InvalidAuthManagement
         self._role(name)
         del self._roles[name]
+        self._forget_merged(name)
         txn.delete(Tree.AUTH, _address(_ROLE, _LONG_ROLE, name))
         for user in [user for user in self._users if self.has_role(user, name)]:
             rest = [role for role in self._users[user].roles if role != name]
@@ -447,10 +450,15 @@ class AuthStore:
             raise PermissionDenied
         if self.has_role(user, ROOT_ROLE):
             return None
-        roles = [self._roles.get(role) for role in self._users[user].roles]
-        return UserPermissions(
-            [granted for role in roles if role is not None for granted in role.keyPermission]
-        )
+        names = frozenset(self._users[user].roles)
+        if names not in self._merged:
+            roles = [self._roles[name] for name in sorted(names) if name in self._roles]
+            permissions = [granted for role in roles for granted in role.keyPermission]
+            self._merged[names] = UserPermissions(permissions)
+        return self._merged[names]
+
+    def _forget_merged(self, role: str) -> None:
+        self._merged = {roles: self._merged[roles] for roles in self._merged if role not in roles}
 
     def _put_roles(self, txn: WriteTxn, name: str, roles: Iterable[str]) -> None:
         user = auth_pb2.User()
@@ -460,6 +468,7 @@ class AuthStore:
 
     def _put_user(self, txn: WriteTxn, name: str, user: auth_pb2.User) -> None:
         self._users[name] = user
+        self._stamps.pop(name, None)
         address = _address(_USER, _LONG_USER, name)
         txn.put(Tree.AUTH, address, user.SerializeToString(deterministic=True))
 
@@ -468,13 +477,16 @@ class AuthStore:
     ) -> None:
         role = auth_pb2.Role(name=name.encode(), keyPermission=permissions)
         self._roles[name] = role
+        self._forget_merged(name)
         address = _address(_ROLE, _LONG_ROLE, name)
         txn.put(Tree.AUTH, address, role.SerializeToString(deterministic=True))
 
     def _changed(self, txn: WriteTxn) -> None:
         self.revision += 1
         self._permissions.clear()
-        self._stamps.clear()
+        if len(self._merged) > 2 * len(self._users):
+            held = {frozenset(user.roles) for user in self._users.values()}
+            self._merged = {roles: self._merged[roles] for roles in self._merged if roles in held}
         txn.put(Tree.AUTH, _REVISION, _REVISION_STRUCT.pack(self.revision))
 
 

@@ -1,6 +1,7 @@
 """Adds a namespace's prefix to the keys of requests, and removes it from those of responses."""
 
 from collections.abc import Iterable
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -31,12 +32,16 @@ def add_prefix(request: Message, prefix: bytes) -> None:
             is_from_start = request.key == b"\x00" and request.range_end
             request.key = prefix if is_from_start else request.key and prefix + request.key
             request.range_end = _range_end(request.range_end, prefix)
-        case _:  # by the names of its fields, so that no new request escapes its namespace
-            for field, value in request.ListFields():
-                if field.name == "key":
-                    setattr(request, field.name, prefix + value)
-                elif field.name == "range_end":
-                    setattr(request, field.name, _range_end(value, prefix))
+        case _:
+            _prefix_by_name(request, prefix)
+
+
+def _prefix_by_name(request: Any, prefix: bytes) -> None:
+    """Go by the names of the fields, so that no new kind of request escapes its namespace."""
+    if getattr(request, "key", b""):
+        request.key = prefix + request.key
+    if getattr(request, "range_end", b""):
+        request.range_end = _range_end(request.range_end, prefix)
 
 
 def _range_end(range_end: bytes, prefix: bytes) -> bytes:

@@ -68,6 +68,8 @@ class Keyspace:
         self._is_auth_enabled = machine.auth.is_enabled
         self._auth_revision = machine.auth.revision
         """Both are as of the last committed transaction, like the views."""
+        self.on_auth_change: Callable[[AuthStore], None] = lambda _: None
+        """Called before watchers see what was applied with the change. It must not read keys."""
         self._committed_tables: Tables | None = None
         self._apply = apply
         self._view: ReadView | None = None
@@ -251,8 +253,10 @@ class Keyspace:
 
     def changed(self) -> None:
         """Close the shared views, so that the next read sees the entries just applied."""
-        self._is_auth_enabled = self.machine.auth.is_enabled
-        self._auth_revision = self.machine.auth.revision
+        auth = self.machine.auth
+        if auth.is_enabled != self._is_auth_enabled or auth.revision != self._auth_revision:
+            self._is_auth_enabled, self._auth_revision = auth.is_enabled, auth.revision
+            self.on_auth_change(auth)
         self._committed_tables = None
         if self._view is not None:
             self._view.close()

@@ -28,5 +28,5 @@ A read needs a handler in its service (see `service.py`); a new service is liste
   limits of users. `metered_calls`: how both learn of a response.
 - `declining`, `held_requests`: what `readiness` does with the calls of plain gRPC clients.
 - `standby`: who may write during a migration.
-- `streams`: the registry of open streams, and their shared lifecycle.
+- `streams`: the registry of open streams, and their shared lifecycle. `grants`: their rights.
 """

@@ -21,6 +21,7 @@ from kvstore.member import Member
 from kvstore.member.loop.proposals import Done
 from kvstore.rpc.call import Caller
 from kvstore.rpc.clients import Clients, token_of
+from kvstore.rpc.grants import Grant
 from kvstore.rpc.refusal_log import RefusalLog
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import rpc_pb2
@@ -135,6 +136,11 @@ class AccessControl:
         permits = self._permits(identity)
         for lease in leases:
             permits.check_lease(lease, access)
+
+    def grant(self, caller: Caller) -> Grant:
+        """Return the right of a stream that has just passed a check."""
+        user = self.identity(caller).name if self.is_on else ""
+        return Grant(self.store, user, has_token=token_of(caller.metadata) is not None)
 
     def _permits(self, identity: Identity) -> Permits:
         keyspace = self._keyspace

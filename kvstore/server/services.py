@@ -72,6 +72,7 @@ class Services:
         )
         self._streams = StreamRegistry(member, election_timeout_s=member.config.election_timeout_s)
         self._watches = WatchService(node.hub, self._streams.resumable, access, access.clients.of)
+        member.keyspace.on_auth_change = self._watches.reauthorize
         self._accounting = Accounting(member, access.clients, self._watches.watchers)
         self.meters = self._accounting.meters
         requests = RequestLog(self.meters, access.clients, slow_rpc_s)

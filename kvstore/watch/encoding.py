@@ -113,7 +113,12 @@ def compacted_fields(compact_revision: int) -> bytes:
 
 def refusal_fields(reason: str) -> bytes:
     """Return the fields that follow the watch id when a create request is rejected."""
-    return CREATED + CANCELED + message_field(6, reason.encode())
+    return CREATED + canceled_fields(reason)
+
+
+def canceled_fields(reason: str) -> bytes:
+    """Return the fields that follow the watch id when the server cancels a watcher."""
+    return CANCELED + message_field(6, reason.encode())
 
 
 def fragments(head: bytes, events: Sequence[bytes], bytes_max: int) -> list[bytes]:

@@ -17,6 +17,7 @@ from kvstore.watch.encoding import (
     NO_PUT,
     NO_WATCHER,
     WITH_PREVIOUS,
+    canceled_fields,
     compacted_fields,
     refusal_fields,
     watch_id_field,
@@ -208,6 +209,13 @@ class WatchStream:
         fields = compacted_fields(compact_revision)
         self.send(self._hub.header(0) + watcher.id_field + fields)
 
+    def keep_only(self, is_allowed: Callable[[KeyRange], bool], reason: str) -> None:
+        """Cancel the watchers of other keys. It publishes nothing, so apply may call it."""
+        for watcher in list(self._watchers.values()):
+            if not is_allowed(watcher.keys):
+                self._remove(watcher)
+                self.send(self._hub.header(0) + watcher.id_field + canceled_fields(reason))
+
     def progress(self) -> None:
         """Handle a progress request: send the current revision if all watchers are synced to it.
 
@@ -216,7 +224,9 @@ class WatchStream:
         if not self._watchers or not self.can_send():
             return
         revision = self._hub.flush()
-        if all(_is_synced_at(watcher, revision) for watcher in self._watchers.values()):
+        if self._watchers and all(
+            _is_synced_at(watcher, revision) for watcher in self._watchers.values()
+        ):
             self.send(self._hub.header(revision) + _NO_WATCHER_FIELD)
 
     def notify_progress(self) -> bool:

@@ -89,6 +89,7 @@ class _RangeStream(IgnoredStream):
             return
         assert self._query is not None
         self._access.check_range(self._call, self._query.keys)
+        self._grant = self._access.grant(self._call)
         try:
             self._view = self._queue.readers.open(self._requester)
         except TooManyRequests:
@@ -108,6 +109,8 @@ class _RangeStream(IgnoredStream):
         if member.failure is not None:
             self._fail(Stopped())
             return
+        assert self._query is not None
+        self._grant.check(member.keyspace.applied_auth, self._query.keys)
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
             if self._stall_detector.has_timed_out(call.unsent_bytes):
                 raise ClientStalled

@@ -11,6 +11,7 @@ from kvstore.base.limits import KIB, MIB
 from kvstore.base.version import STORAGE_VERSION
 from kvstore.member import Member
 from kvstore.rpc.call import IgnoredStream, StreamCall, StreamHandler
+from kvstore.rpc.grants import Grant
 from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.service import Service
 from kvstore.rpc.slow_clients import ClientStalled, StallDetector
@@ -37,13 +38,14 @@ class SnapshotService(Service):
     """Opens the streams of `/etcdserverpb.Maintenance/Snapshot`."""
 
     def open_snapshot(self, call: StreamCall) -> StreamHandler:
-        return _Backup(self._member, call)
+        return _Backup(self._member, call, self._access.grant(call))
 
 
 class _Backup(IgnoredStream):
     """One Snapshot stream; its read transaction stays open until the stream closes."""
 
-    def __init__(self, member: Member, call: StreamCall) -> None:
+    def __init__(self, member: Member, call: StreamCall, grant: Grant) -> None:
+        self._grant = grant
         self._member = member
         self._call = call
         self._has_begun = False
@@ -84,6 +86,7 @@ class _Backup(IgnoredStream):
         if self._is_closed or self._pieces is None:
             return
         member, call = self._member, self._call
+        self._grant.check(member.keyspace.applied_auth, None)
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
             if self._stall_detector.has_timed_out(call.unsent_bytes):
                 raise ClientStalled

@@ -3,17 +3,18 @@
 from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
-from kvstore.base.errors import Code, InvalidMessage, RpcError
+from kvstore.auth import AuthStore
+from kvstore.base.errors import Code, InvalidMessage, PermissionDenied, RpcError
 from kvstore.base.fair_queue import Requester
 from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
 from kvstore.member.failures import request_failed
 from kvstore.rpc.call import Caller, StreamCall, StreamHandler
+from kvstore.rpc.grants import Grant
 from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.watch import WatchHub, WatchSpec
-from kvstore.watch.stream import WatchStream
 from kvstore.wire.origin import Client
 from kvstore.wire.pb import rpc_pb2
 
@@ -40,6 +41,8 @@ class RangeAccess(Protocol):
 
     def check_range(self, caller: Caller, keys: KeyRange) -> None: ...
 
+    def grant(self, caller: Caller) -> Grant: ...
+
 
 class WatchService:
     """Opens the streams of `/etcdserverpb.Watch/Watch`."""
@@ -52,7 +55,7 @@ class WatchService:
         client_of: Callable[[Caller], Client] = lambda caller: caller.origin.anonymous,
     ) -> None:
         self._client_of = client_of
-        self._open: dict[WatchStream, tuple[Client, str]] = {}
+        self._open: dict[_WatchHandler, tuple[Client, str]] = {}
         """The client and the address of each stream, as of its start: tokens expire."""
         self._hub = hub
         self._register = register
@@ -64,8 +67,13 @@ class WatchService:
 
     def watchers(self) -> Iterator[tuple[Client, str, int]]:
         """Yield the client, the address and the number of watchers of each stream."""
-        for stream, (client, address) in self._open.items():
-            yield client, address, stream.watcher_count
+        for handler, (client, address) in self._open.items():
+            yield client, address, handler.stream.watcher_count
+
+    def reauthorize(self, store: AuthStore) -> None:
+        """End the watchers that have lost their right, before any later change is published."""
+        for handler in list(self._open):
+            handler.reauthorize(store)
 
 
 class _WatchHandler:
@@ -77,14 +85,15 @@ class _WatchHandler:
         hub: WatchHub,
         register: RegisterStream,
         access: RangeAccess,
-        open_streams: dict[WatchStream, tuple[Client, str]],
+        open_streams: dict["_WatchHandler", tuple[Client, str]],
         client: Client,
     ) -> None:
         self._call = call
         self._open_streams = open_streams
         self._access = access
-        self._stream = hub.open(call, self._fail, Requester(client, call.origin))
-        open_streams[self._stream] = (client, call.origin.address)
+        self.stream = hub.open(call, self._fail, Requester(client, call.origin))
+        self._grant: Grant | None = None
+        open_streams[self] = (client, call.origin.address)
         self._lifecycle = StreamLifecycle(call, register, self._release)
 
     def message_received(self, message: bytes) -> None:
@@ -95,9 +104,9 @@ class _WatchHandler:
             case "create_request":
                 self._create(request.create_request)
             case "cancel_request":
-                self._stream.cancel(WatchId(request.cancel_request.watch_id))
+                self.stream.cancel(WatchId(request.cancel_request.watch_id))
             case "progress_request":
-                self._stream.progress()
+                self.stream.progress()
             case None:
                 # A request type from a newer etcd; etcd ignores unknown types too.
                 pass
@@ -110,14 +119,21 @@ class _WatchHandler:
 
     def drained(self) -> None:
         self._call.resume_reading()
-        self._stream.drained()
+        self.stream.drained()
 
     def closed(self) -> None:
         self._lifecycle.close()
 
+    def reauthorize(self, store: AuthStore) -> None:
+        try:
+            if self._grant is not None and self._grant.refresh(store):
+                self.stream.keep_only(self._grant.allows, _go_text(PermissionDenied()))
+        except RpcError as refusal:
+            self._lifecycle.fail(refusal)
+
     def _release(self) -> None:
-        del self._open_streams[self._stream]
-        self._stream.close()
+        del self._open_streams[self]
+        self.stream.close()
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         filters = request.filters
@@ -126,10 +142,11 @@ class _WatchHandler:
         if request.start_revision >= 0:
             try:
                 self._access.check_range(self._call, keys)
+                self._grant = self._grant or self._access.grant(self._call)
             except RpcError as refusal:
-                self._stream.refuse(_go_text(refusal))
+                self.stream.refuse(_go_text(refusal))
                 return
-        self._stream.create(
+        self.stream.create(
             WatchSpec(
                 keys=keys,
                 start_revision=request.start_revision,

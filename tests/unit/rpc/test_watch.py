@@ -2,10 +2,12 @@ from collections.abc import Callable
 
 import pytest
 
+from kvstore.auth import AuthStore
 from kvstore.base.errors import NoLeader, RpcError
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import Caller, StreamCall, StreamHandler
+from kvstore.rpc.grants import Grant
 from kvstore.rpc.pipeline import GuardedStream
 from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.streams import FailStream
@@ -35,6 +37,9 @@ class Access:
     def check_range(self, caller: Caller, keys: KeyRange) -> None:
         if self.refusal is not None:
             raise self.refusal
+
+    def grant(self, caller: Caller) -> Grant:
+        return Grant(AuthStore(), "", has_token=False)
 
 
 class World:
