@@ -25,7 +25,7 @@ from tools.waiting import exclusively, say
 STAMP = "made-of"
 MODULES = {
     "apply": "alarms attribution command deferred demand meta operations reply requests slicing"
-    " receipts state_machine txn",
+    " receipts state_machine stopwatch txn",
     "apply/fast": "operations planning replies runs short",
     "auth": "permissions store",
     "backend": "budget checked_copy checked_file checked_tree checks file_space footprint freelist"
@@ -52,7 +52,7 @@ MODULES = {
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
     "watch": "catch_up encoding hub range_index stream",
     "wire": "meters origin protobuf request_id",
-    "wire/grpc": "calls dispatch fast framing metadata replies tallies",
+    "wire/grpc": "calls dispatch fast framing metadata replies tallies turns",
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
     " request_head sender stream stream_ids",
 }

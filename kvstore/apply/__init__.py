@@ -8,7 +8,8 @@ Internal: not part of the public API.
 * **KV requests:** `operations` applies single requests and `txn` transactions; this is the slow
   path, and the model for the batch path in `fast`. `requests` and `deep_txn` decode requests, and
   `mapped_txn` handles the transaction format of version 0.1.0. `reply` encodes responses, whose
-  ranges are read after the commit (`deferred`). `slicing` decides when long work yields.
+  ranges are read after the commit (`deferred`). `slicing` decides when long work yields,
+  and `stopwatch` times it.
 * **Request IDs:** `receipts` stores outcomes, and `duplicates` rebuilds responses from them.
 * **Other state:** `alarms`; `auth_operations` for users and roles; `meta` for the applied index,
   the membership and the cluster version; `stored_times` for revision times; `attribution` for their

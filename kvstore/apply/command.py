@@ -358,8 +358,8 @@ def batch_id_of(encoded: bytes) -> BatchId:
 
 def count_operations(entry: bytes) -> int:
     """Return the number of operations in an entry, reading only the batch headers."""
-    position, total = len(ENTRY_FORMAT), 0
-    while position < len(entry):
+    position, end, total = 1, len(entry), 0
+    while position < end:
         _, _, _, count, body_bytes = _unpack_batch(entry, position)
         total += count
         position += BATCH_OVERHEAD_BYTES + body_bytes

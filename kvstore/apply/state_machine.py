@@ -37,6 +37,7 @@ from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
 from kvstore.apply.receipts import CHANGED, UNCHANGED, Receipts
 from kvstore.apply.reply import Outcome, Reply
+from kvstore.apply.stopwatch import Stopwatch
 from kvstore.apply.term_marks import Mark, TermMarks, load_marks, store_marks
 from kvstore.apply.txn import apply_txn
 from kvstore.auth import ANONYMOUS, AuthStore, Identity
@@ -62,6 +63,8 @@ from kvstore.wire.request_id import ID_BYTES, id_of
 
 _MEMBER_ID: Final = Struct("<Q")
 _AS_USER: Final = int(OperationKind.AS_USER)
+_UNTIMED: Final = Stopwatch(float, lambda _sequence, _seconds: None)
+"""Never started, so it has no state."""
 
 
 @dataclass(slots=True)
@@ -149,6 +152,8 @@ class ApplyTxn:
             if machine.has_fast_paths
             else None
         )
+        self.stopwatch = _UNTIMED
+        """A serving member sets its own."""
         self._attribution = Attribution(machine.authors, self._txn)
         self._result = ApplyResult()
         self._applied = machine.applied
@@ -229,7 +234,9 @@ class ApplyTxn:
 
     def _begin_batch(self, batch: Batch) -> list[Sequence[Outcome]]:
         """Return the list that collects the outcomes of the batch."""
-        self._operations.is_awaited = self._is_awaited(batch.id)
+        self._operations.is_awaited = is_awaited = self._is_awaited(batch.id)
+        if self.stopwatch is not _UNTIMED:
+            self.stopwatch.begin_batch(batch.id.sequence if is_awaited else -1)
         # The only client of a standby is the migration, which repeats the changes of others.
         is_known = self._cluster_version >= AUTHORS and not self._machine.lessor.is_standby
         self._attribution.begin_batch(batch.addresses, is_known=is_known)
@@ -253,6 +260,7 @@ class ApplyTxn:
                 if self.revision != before:
                     self._attribution.add_request(user.name, inner_kind, len(outcomes), before + 1)
                 outcomes.append(outcome)
+                self.stopwatch.finished([request])
 
     def _apply_runs(
         self, fast: FastOperations, batch: Batch, runs: Iterable[Run]
@@ -263,7 +271,7 @@ class ApplyTxn:
             if parts:
                 yield
             before = self._writer.revision
-            outcomes = yield from fast.apply(run, self._apply_operation)
+            outcomes = yield from fast.apply(run, self._apply_operation, self.stopwatch)
             after = self._writer.revision
             if after != before:
                 self._attribution.add_run(run, position, outcomes, before, after)

@@ -6,6 +6,7 @@ does not know the token yet. The entry holds only a digest of the prefix, so tha
 backups of it hold no usable token.
 """
 
+from collections import OrderedDict
 from dataclasses import dataclass
 from hashlib import sha256
 
@@ -13,7 +14,7 @@ from kvstore.base.entropy import Entropy
 
 PREFIX_LETTERS = 16
 TOKENS_MAX = 100_000
-"""Each login costs a password check, so only a misconfigured client comes close to this limit."""
+"""Beyond this many, a user who has more than an equal share replaces its own oldest tokens."""
 
 _LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 _INDEX_DIGITS_MAX = 20
@@ -38,7 +39,7 @@ def index_of(token: str) -> int | None:
     return int(index)
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Login:
     digest: bytes
     index: int
@@ -54,9 +55,11 @@ class SimpleTokens:
 
     def __init__(self) -> None:
         self._logins: dict[tuple[bytes, str], _Login] = {}
-        """By digest and index, oldest first. The index is text, so a token has one spelling."""
+        """By digest and index. The index is text, so a token has one spelling."""
         self._presented: dict[str, _Login] = {}
         """Some of the same by token, so that each is hashed once."""
+        self._by_user: dict[str, OrderedDict[_Login, None]] = {}
+        """The same by user, oldest first."""
         self._lost_up_to = -1
 
     def lose(self, up_to: int) -> None:
@@ -71,12 +74,14 @@ class SimpleTokens:
         return len(self._logins)
 
     def assign(self, digest: bytes, index: int, user: str) -> None:
-        """Assign a token to `user`. Beyond `TOKENS_MAX` the oldest token is evicted."""
-        if index <= self._lost_up_to:
+        """Assign a token to `user`, which never evicts one of another user."""
+        if index <= self._lost_up_to or (digest, str(index)) in self._logins:
             return
-        self._logins.setdefault((digest, str(index)), _Login(digest, index, user))
-        if len(self._logins) > TOKENS_MAX:
-            self._forget(next(iter(self._logins.values())))
+        login = self._logins[digest, str(index)] = _Login(digest, index, user)
+        own = self._by_user.setdefault(user, OrderedDict())
+        own[login] = None
+        if len(self._logins) > TOKENS_MAX and len(own) > max(TOKENS_MAX // len(self._by_user), 1):
+            self._forget(next(iter(own)))
 
     def user_of(self, token: str, *, now: float, ttl_s: float) -> str | None:
         """Return the token's user and refresh its TTL; return None for an unknown token."""
@@ -99,13 +104,14 @@ class SimpleTokens:
 
     def invalidate(self, user: str) -> None:
         """Remove every token of `user`."""
-        for login in [login for login in self._logins.values() if login.user == user]:
+        for login in list(self._by_user.get(user, ())):
             self._forget(login)
 
     def clear(self) -> None:
         """Remove all tokens."""
         self._logins.clear()
         self._presented.clear()
+        self._by_user.clear()
 
     def _present(self, token: str) -> _Login | None:
         if not token.isascii():
@@ -119,5 +125,8 @@ class SimpleTokens:
 
     def _forget(self, login: _Login) -> None:
         del self._logins[login.digest, str(login.index)]
+        del self._by_user[login.user][login]
+        if not self._by_user[login.user]:
+            del self._by_user[login.user]
         if login.token is not None:
             del self._presented[login.token]

@@ -33,7 +33,7 @@ from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop.admission import Admission
 from kvstore.member.loop.applier import Applier
 from kvstore.member.loop.commit_announcer import CommitAnnouncer
-from kvstore.member.loop.proposals import Done, DoneEach, Proposals
+from kvstore.member.loop.proposals import Done, DoneEach, Payer, Proposals
 from kvstore.member.loop.proposer import Proposer
 from kvstore.member.loop.publisher import Publisher
 from kvstore.member.loop.quorum_space import QuorumSpace
@@ -124,6 +124,7 @@ class Member(ConsensusHost):
             scheduler=self.scheduler,
             metrics=self.metrics,
             is_awaited=self._proposals.is_own,
+            charge=self._proposals.charge,
             applied=self._applied,
             ended=self.schedule_iteration,
         )
@@ -280,20 +281,14 @@ class Member(ConsensusHost):
         """Whether this member considers itself the leader. Reads must still confirm that."""
         return self.consensus.is_leader
 
-    def propose(
-        self, kind: int, payload: bytes, done: Done, *, leader_only: bool = False, address: str = ""
-    ) -> None:
+    def propose(self, kind: int, payload: bytes, done: Done, *, leader_only: bool = False) -> None:
         """Propose a request. `done` gets the outcome once, possibly before this returns.
 
         `leader_only`: the request depends on this leader's local state, and must not be forwarded
-        to its successor. `address` is that of a client without a user name, and becomes the author.
+        to its successor.
         """
         self.propose_each(
-            kind,
-            [payload],
-            lambda _, outcomes: done(outcomes[0]),
-            leader_only=leader_only,
-            addresses=[address] if address else None,
+            kind, [payload], lambda _, outcomes: done(outcomes[0]), leader_only=leader_only
         )
 
     def propose_each(  # noqa: PLR0913
@@ -305,9 +300,11 @@ class Member(ConsensusHost):
         leader_only: bool = False,
         changes: int | None = None,
         addresses: list[str] | None = None,
+        payer: Payer | None = None,
     ) -> None:
-        """Propose requests that arrived together, each with its address; see `propose`.
+        """Propose requests that arrived together; see `propose`.
 
+        `addresses` are those of clients without a user name, and become the authors.
         `changes` bounds the number of keys changed. Pass it only if the requests name all of these
         keys and carry their values: admission then does not decode them.
         """
@@ -331,6 +328,7 @@ class Member(ConsensusHost):
                 deadline=deadline,
                 leader_only=leader_only,
                 addresses=addresses,
+                payer=payer,
             )
         except (TooManyRequests, SpaceExceeded) as refusal:
             if len(payloads) == 1 or isinstance(refusal, TooManyRequests):

@@ -60,8 +60,8 @@ class MemberMetrics:
     apply_started_at: float = 0.0
     """When the latest one began, on the monotonic clock."""
     slow_applies: int = 0
-    applied_operations: int = 0
-    applied_bytes: int = 0
+    apply_s: float = 0.0
+    """The loop time of all of them, without the pauses between their slices."""
     watch_s: float = 0.0
     """The loop time spent on sending changes to watchers."""
     ranges: Histogram = field(default_factory=lambda: Histogram(CALL_BOUNDS_S))
@@ -96,4 +96,4 @@ class MemberMetrics:
 
     def shared_s(self) -> float:
         """Return the loop time so far of apply and watchers, which any read may trigger."""
-        return self.apply.sum + self.watch_s
+        return self.apply_s + self.watch_s

@@ -19,7 +19,7 @@ from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.member import Member
 from kvstore.member.loop.proposals import Done
-from kvstore.rpc.call import Caller
+from kvstore.rpc.call import Call, Caller
 from kvstore.rpc.clients import Clients, token_of
 from kvstore.rpc.grants import Grant
 from kvstore.rpc.refusal_log import RefusalLog
@@ -161,7 +161,7 @@ class AccessControl:
                 self.identity(caller)
             raise RequestTooLarge
 
-    def propose(self, caller: Caller, kind: OperationKind, payload: bytes, done: Done) -> None:
+    def propose(self, caller: Call, kind: OperationKind, payload: bytes, done: Done) -> None:
         """Propose a request on behalf of its caller.
 
         Raises:
@@ -171,9 +171,13 @@ class AccessControl:
         is_on = self.is_on  # first, because it applies deferred entries
         if id_of(payload) and not self.takes_request_ids:
             raise UnknownRequestId
-        if is_on:
-            identity = self.identity(caller)
-            if identity is not ANONYMOUS:
-                self._member.propose(OperationKind.AS_USER, as_user(identity, kind, payload), done)
-                return
-        self._member.propose(kind, payload, done, address=caller.origin.address)
+        identity = self.identity(caller) if is_on else ANONYMOUS
+        if identity is not ANONYMOUS:
+            kind, payload = OperationKind.AS_USER, as_user(identity, kind, payload)
+        self._member.propose_each(
+            kind,
+            [payload],
+            lambda _, outcomes: done(outcomes[0]),
+            addresses=[caller.origin.address] if identity is ANONYMOUS else None,
+            payer=lambda _, seconds: caller.charge(seconds[0]),
+        )

@@ -125,6 +125,10 @@ class UnaryCalls(Protocol):
         """Return one call of the batch, so that it can be handled separately."""
         ...
 
+    def charge_each(self, first: int, seconds: list[float]) -> None:
+        """Count loop time for consecutive calls, starting at index `first`."""
+        ...
+
     def reply_each(self, first: int, messages: list[bytes]) -> None:
         """Complete consecutive calls with status OK, starting at index `first`."""
         ...

@@ -13,6 +13,8 @@ from kvstore.member.keyspace import Keyspace
 if TYPE_CHECKING:
     from kvstore.auth.jwt_tokens import JwtKeys
 
+_SWEPT_PER_S_MAX = 20_000
+
 
 class TokenProvider(Protocol):
     """Issues auth tokens and resolves them to users."""
@@ -53,6 +55,7 @@ class SimpleTokenProvider:
         self._clock = clock
         self._entropy = entropy
         self._ttl_s = ttl_s
+        self._swept_at = clock.monotonic()
 
     def identity_of(self, token: str, store: AuthStore) -> Identity | None:
         """Return the token's user at the current auth revision; role changes do not revoke it."""
@@ -72,8 +75,11 @@ class SimpleTokenProvider:
         raise TokensNotIssued
 
     def tick(self, store: AuthStore) -> None:
-        """Remove expired tokens."""
-        store.tokens.sweep(now=self._clock.monotonic(), ttl_s=self._ttl_s)
+        """Remove expired tokens; less often if there are many, because that visits each."""
+        now = self._clock.monotonic()
+        if (now - self._swept_at) * _SWEPT_PER_S_MAX >= len(store.tokens):
+            self._swept_at = now
+            store.tokens.sweep(now=now, ttl_s=self._ttl_s)
 
 
 class JwtProvider:

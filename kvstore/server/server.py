@@ -316,8 +316,7 @@ class Server:
             self._tallies,
             member.scheduler,
             trusts_certificates=config.auth.trusts_certificates,
-            message_bytes_max=config.limits.request_bytes_max
-            + config.limits.request_overhead_bytes,
+            limits=services.body_limits,
             meters=services.meters,
         )
         http = HttpRoutes(

@@ -13,6 +13,7 @@ from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method
 from kvstore.rpc.fast.kv import FastKvService
 from kvstore.rpc.gate import Gate
+from kvstore.rpc.gateway.requests import BodyLimits
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.load.accounting import Accounting
 from kvstore.rpc.load.request_log import RequestLog
@@ -77,7 +78,7 @@ class Services:
         self.meters = self._accounting.meters
         requests = RequestLog(self.meters, access.clients, slow_rpc_s)
         self._log_limits = (requests.limit, access.refusals.limit)
-        self.throttle = Throttle(member, access.clients, self._accounting)
+        self._throttle = Throttle(member, access.clients, self._accounting)
         self.recovery_gate = RecoveryGate(member, node.recovery)
         self.readiness = Readiness(
             member, self.recovery_gate, is_receiving_snapshot=lambda: node.is_receiving_snapshot
@@ -85,11 +86,11 @@ class Services:
         if member.is_recovering:
             node.recovery.when_done(self.readiness.recovered)
         self._gate = Gate(
-            member, access, self.readiness, self.throttle, traced or (lambda _, method: method)
+            member, access, self.readiness, self._throttle, traced or (lambda _, method: method)
         )
         self._recipes = Recipes(LocalCalls(self._gate.local_methods, member.scheduler))
         context = Context(node, headers, access, StepQueue(member), Quota(member))
-        users = AuthService(context, self._tokens, self.throttle, auth_worker, auth.bcrypt_cost)
+        users = AuthService(context, self._tokens, self._throttle, auth_worker, auth.bcrypt_cost)
         services = self._services(context, entropy, users)
         for path in RPCS:
             name = path.split("/")[1].rpartition(".")[2]
@@ -128,6 +129,13 @@ class Services:
             "ServerReflection": [ReflectionService(RPCS, self._streams)],
         }
 
+    @property
+    def body_limits(self) -> BodyLimits:
+        """The limits for the JSON gateway."""
+        limits = self._member.config.limits
+        message_bytes_max = limits.request_bytes_max + limits.request_overhead_bytes
+        return BodyLimits(message_bytes_max, limits.txn_ops_max, self._throttle.admit_body)
+
     def tick(self) -> None:
         """Run periodic work, such as ending leaderless streams and expiring tokens."""
         self.readiness.tick()
@@ -138,7 +146,7 @@ class Services:
         self._accounting.tick()
         for limit in self._log_limits:
             limit.tick()
-        self.throttle.tick()
+        self._throttle.tick()
         self._gate.large_writes.tick()
         self._tokens.tick(self._member.keyspace.tables.auth)
 
@@ -148,5 +156,5 @@ class Services:
         self.readiness.stop()
         for limit in self._log_limits:
             limit.summarize()
-        self.throttle.fail_held(Stopped())
+        self._throttle.fail_held(Stopped())
         self._gate.large_writes.fail_held(Stopped())

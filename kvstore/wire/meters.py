@@ -123,7 +123,7 @@ class Meter:
         self.loop_s += seconds
         self._unsampled_s += seconds
         if message:
-            self._message = start_of(message)
+            self._message = message[:_KEPT_BYTES_MAX]
             if self._unsampled_s >= SAMPLE_INTERVAL_S:
                 self.sample()
 
@@ -187,4 +187,4 @@ class Meter:
 
 def start_of(message: bytes) -> bytes:
     """Return as much of a message as includes its first key, to keep instead of the whole."""
-    return message if len(message) <= _KEPT_BYTES_MAX else message[:_KEPT_BYTES_MAX]
+    return message[:_KEPT_BYTES_MAX]

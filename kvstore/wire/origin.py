@@ -17,7 +17,7 @@ class Client(NamedTuple):
 class Origin:
     """One client connection. All its calls share this object, which compares by identity."""
 
-    __slots__ = ("address", "anonymous", "host", "last_credentials", "last_user")
+    __slots__ = ("address", "anonymous", "host", "last_credentials", "last_login", "last_user")
 
     def __init__(self, host: str, port: int = 0) -> None:
         """`host` is an IP address, or `unix:PID` for a process at a Unix socket."""
@@ -30,6 +30,8 @@ class Origin:
         self.last_credentials: tuple[str, int] | None = None
         """The latest valid token, and the auth revision at which it stood for `last_user`."""
         self.last_user = self.anonymous
+        self.last_login = self.anonymous
+        """To whom logins are booked: the user of the latest, unless its password was wrong."""
 
 
 NO_CONNECTION: Final = Origin("local")

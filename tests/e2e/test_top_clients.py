@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import os
+import re
 import socket
 import sys
 
@@ -84,7 +85,7 @@ def test_a_user_is_one_client_on_all_members_connections_and_tokens(cluster):
     noisy = load_of(cluster, NOISY)
 
     assert (noisy.host, len(noisy.connections)) == ("127.0.0.1", 4)
-    assert (noisy.load.total_requests, noisy.load.method) == (20, "Range")
+    assert (noisy.load.total_requests, noisy.load.method) == (24, "Range"), "with four logins"
     assert noisy.load.prefix == FOLDER.encode()
     assert noisy.load.total_loop_s > 0
     assert noisy.load.total_sent_bytes == pytest.approx(20 * 20 * 7000 * len(VALUE), rel=0.01)
@@ -129,17 +130,15 @@ def test_a_gateway_client_has_its_own_address_and_pays_for_its_lock(cluster):
     with contextlib.closing(http.client.HTTPConnection(cluster.endpoints[0])) as connection:
         login = {"name": "json", "password": PASSWORD}
         token = post(connection, "/v3/auth/authenticate", login)["token"]
+        connection.close()  # the next request opens another
         assert "key" in post(connection, "/v3/lock/lock", {"name": "L2xvY2s="}, token)
         port = connection.sock.getsockname()[1]
 
     found = load_of(cluster, "json")
 
-    assert list(found.connections) == [f"127.0.0.1:{port}"]
-    assert (found.load.total_requests, found.load.method, found.load.prefix) == (
-        1,
-        "Lock",
-        b"/lock",
-    )
+    locking = found.connections[f"127.0.0.1:{port}"]
+    assert (locking.total_requests, locking.method, locking.prefix) == (1, "Lock", b"/lock")
+    assert sorted(load.method for load in found.connections.values()) == ["Authenticate", "Lock"]
 
 
 def test_the_command_prints_text_and_json(cluster):
@@ -148,7 +147,7 @@ def test_the_command_prints_text_and_json(cluster):
 
     (row,) = [line for line in table.splitlines() if line.startswith("<img")]
     assert row.startswith("<img src=x onerror=alert(1)>\\x1b[2J\\xe2\\x80\\xae\t127.0.0.1\t")
-    assert "\t20\tRange 100%\t/<b>shop\\x1b[0m/ " in row
+    assert re.search(r"\t24\tRange \d+%\t/<b>shop\\x1b\[0m/ ", row)
     assert "↳ 127.0.0.1:" in table
     assert document.strip().isprintable()
     assert json.loads(document)["members"] == ["m0", "m1", "m2"]

@@ -211,6 +211,7 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
         puts = [member.requests(PUT.path, [PUT.message]) for _ in range(2)]
         for put in puts:
             await member.round(put)
+        member.services.readiness.tick()  # a slow start leaves it in doubt about its followers
         rounds, writes = [], member.socket.writes
         for _ in range(ROUNDS):
             requests = member.requests(shape.path, [shape.message] * shape.batch)

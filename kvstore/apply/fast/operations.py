@@ -15,6 +15,7 @@ from kvstore.apply.operations import Operations
 from kvstore.apply.receipts import CHANGED, UNCHANGED, Receipts
 from kvstore.apply.reply import Outcome, PutReplies
 from kvstore.apply.requests import split_simple_puts
+from kvstore.apply.stopwatch import Stopwatch
 from kvstore.auth import AuthStore, Identity
 from kvstore.auth.permissions import UserPermissions
 from kvstore.backend.backend import SLICE, Reader
@@ -44,7 +45,9 @@ class FastOperations:
         self._alarms = alarms
         self._auth = auth
 
-    def apply(self, run: Run, slow_path: SlowPath) -> Generator[None, None, Sequence[Outcome]]:
+    def apply(
+        self, run: Run, slow_path: SlowPath, stopwatch: Stopwatch
+    ) -> Generator[None, None, Sequence[Outcome]]:
         """Apply a run: in batches where possible, otherwise through `slow_path`."""
         # Puts and transactions change neither alarms nor roles, so one check holds for the run.
         try:
@@ -57,7 +60,9 @@ class FastOperations:
         if can_batch and run.are_simple_puts:
             puts = split_simple_puts(run.requests)
             if granted is None or all(granted.writable.holds(key) for key, _ in puts):
-                return self._put_each(run, puts)
+                put_replies = self._put_each(run, puts)
+                stopwatch.finished(run.requests)
+                return put_replies
         outcomes: list[Outcome] = []
         while len(outcomes) < len(run.requests):
             start = len(outcomes)
@@ -65,9 +70,11 @@ class FastOperations:
             if not results:
                 outcome = yield from slow_path(run.user, run.kind, run.payloads[start])
                 outcomes.append(outcome)
+                stopwatch.finished([run.requests[start]])
                 continue
             if run.has_ids:
                 self._add_receipts(run, start, results)
+            stopwatch.finished(run.requests[start : start + len(results)])
             replies = PlanReplies(results, are_txns=run.kind == OperationKind.TXN)
             if len(results) == len(run.requests):
                 return replies

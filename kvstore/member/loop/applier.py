@@ -7,6 +7,7 @@ from typing import Final
 from kvstore.apply import ApplyResult, ApplyTxn, StateMachine
 from kvstore.apply.command import BatchId, count_operations
 from kvstore.apply.fast.short import ShortEntry, read_short, short_demand
+from kvstore.apply.stopwatch import Charge, Stopwatch
 from kvstore.backend.backend import Backend
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
@@ -42,6 +43,7 @@ class Applier:
         scheduler: Scheduler,
         metrics: MemberMetrics,
         is_awaited: Callable[[BatchId], bool],
+        charge: Charge,
         applied: Callable[[ApplyResult, Membership | None], None],
         ended: Callable[[], None],
     ) -> None:
@@ -61,6 +63,8 @@ class Applier:
         self._scheduler = scheduler
         self._metrics = metrics
         self._is_awaited = is_awaited
+        self._stopwatch = Stopwatch(clock.monotonic, charge)
+        self._resumed_at = 0.0
         self._is_logged = False
         self._applied = applied
         self._ended = ended
@@ -87,8 +91,7 @@ class Applier:
             return False
         self.is_disk_full = self._is_logged = False
         self.is_under_way = True
-        self._metrics.applied_operations += operations
-        self._metrics.applied_bytes += size
+        txn.stopwatch = self._stopwatch
         steps = self._steps(txn, entries, read or {})
         if is_one_step:
             for _ in steps:
@@ -115,10 +118,15 @@ class Applier:
 
     def _run_slice(self, steps: Iterator[bool], backend: Backend) -> None:
         """Apply for one time slice, and schedule the rest for the next loop iteration."""
-        deadline = self._clock.monotonic() + self._slice_s
+        self._resumed_at = self._clock.monotonic()
+        self._stopwatch.resume(self._resumed_at)
         for is_last in steps:
-            if not is_last and self._clock.monotonic() < deadline:
+            now = self._clock.monotonic()
+            if not is_last and now < self._resumed_at + self._slice_s:
                 continue
+            self._stopwatch.pause(now)
+            self._metrics.apply_s += now - self._resumed_at
+            self._resumed_at = now
             # Reserve between slices too: LMDB spills dirty pages of a large transaction early.
             if not self._reserve_written(steps, backend):
                 return
@@ -156,7 +164,7 @@ class Applier:
             )
 
     def _report_slow(self, entries: Sequence[Entry], seconds: float) -> None:
-        """Log etcd's message. The requests of a transaction are not timed one by one."""
+        """Log etcd's message. It is about a whole transaction."""
         self._metrics.slow_applies += 1
         size, operations = _measure(entries)
         logger.warning(
@@ -176,7 +184,8 @@ class Applier:
         """Yield False between steps, and True once just before the commit."""
         membership = None
         clock, metrics = self._clock.monotonic, self._metrics
-        metrics.apply_started_at = started = clock()
+        metrics.apply_started_at = self._resumed_at = started = clock()
+        earlier_s = metrics.apply_s
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
                 for _ in txn.apply(entry.index, entry.term, entry.data, read.get(entry.index)):
@@ -191,6 +200,9 @@ class Applier:
         committing = clock()
         applied = txn.commit()
         now = clock()
+        requests_s = metrics.apply_s - earlier_s + committing - self._resumed_at
+        metrics.apply_s += now - self._resumed_at
+        self._stopwatch.settle((now - committing) / requests_s if requests_s > 0 else 0.0)
         metrics.backend_commit.observe(now - committing)
         metrics.apply.observe(now - started)
         if now - started > self._slow_s:

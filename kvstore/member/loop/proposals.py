@@ -42,6 +42,8 @@ DoneEach = Callable[[int, Sequence[Outcome]], None]
 
 If it raises an unexpected exception, it is called again with the resulting error.
 """
+Payer = Callable[[int, list[float]], None]
+"""Called with the position of a request, and the time that apply took for each from there on."""
 
 
 class BatchObserver(Protocol):
@@ -58,7 +60,8 @@ class _Requests:
     """Requests of one kind that arrived together. They may be split across batches."""
 
     __slots__ = (
-        "addresses", "bytes", "deadline", "done", "first", "kind", "leader_only", "payloads",
+        "addresses", "bytes", "deadline", "done", "first", "kind", "leader_only", "payer",
+        "payloads",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0913, PLR0917
@@ -70,11 +73,13 @@ class _Requests:
         deadline: float,
         leader_only: bool,  # noqa: FBT001
         addresses: list[str] | None,
+        payer: Payer | None,
     ) -> None:
         """`first` is the position of `payloads[0]` among the requests that share `done`."""
         self.kind = kind
         self.payloads = payloads
         self.done = done
+        self.payer = payer
         self.first = first
         self.deadline = deadline
         self.leader_only = leader_only
@@ -103,7 +108,14 @@ class _Requests:
 
     def _part(self, payloads: list[bytes], first: int) -> "_Requests":
         return _Requests(
-            self.kind, payloads, self.done, first, self.deadline, self.leader_only, self.addresses
+            self.kind,
+            payloads,
+            self.done,
+            first,
+            self.deadline,
+            self.leader_only,
+            self.addresses,
+            self.payer,
         )
 
 
@@ -166,6 +178,7 @@ class Proposals:
         deadline: float,
         leader_only: bool = False,
         addresses: list[str] | None = None,
+        payer: Payer | None = None,
     ) -> None:
         """Queue requests. `done` gets one outcome for each, by `deadline` at the latest.
 
@@ -174,7 +187,7 @@ class Proposals:
         """
         if self.waiting_bytes > self._limits.forwarded_bytes_max:
             raise TooManyRequests
-        requests = _Requests(kind, payloads, done, 0, deadline, leader_only, addresses)
+        requests = _Requests(kind, payloads, done, 0, deadline, leader_only, addresses, payer)
         self._waiting.append(requests)
         self.waiting_bytes += requests.bytes
 
@@ -221,6 +234,16 @@ class Proposals:
     def is_own(self, batch_id: BatchId) -> bool:
         """Whether this incarnation of this member created the batch."""
         return batch_id.origin == self._member and batch_id.incarnation == self._incarnation
+
+    def charge(self, sequence: int, seconds: list[float]) -> None:
+        """Pass on the time that the leading requests of a pending batch took to apply."""
+        if sequence not in self._sent:
+            return
+        end = 0
+        for requests in self._sent[sequence].requests:
+            start, end = end, end + len(requests.payloads)
+            if requests.payer is not None and (own := seconds[start:end]):
+                requests.payer(requests.first, own)
 
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
         """Respond to the requests of an applied batch, if it is this member's and still pending."""

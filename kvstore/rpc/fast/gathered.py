@@ -35,6 +35,11 @@ class GatheredCalls:
         """Return one call of the batch."""
         return self._calls[index]
 
+    def charge_each(self, first: int, seconds: list[float]) -> None:
+        """Count loop time for consecutive calls, starting at index `first`."""
+        for index, own_s in enumerate(seconds):
+            self._calls[first + index].charge(own_s)
+
     def reply_each(self, first: int, messages: list[bytes]) -> None:
         """Complete consecutive calls with status OK, starting at index `first`."""
         for index, message in enumerate(messages):

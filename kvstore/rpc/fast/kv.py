@@ -184,7 +184,11 @@ class FastKvService(KvService):
 
     def on_txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle transactions that arrived together; a plan needs no further validation."""
-        plans = [self._plan_of(request) for request in self._without_ids(raw)]
+        if not self._fits(max(map(len, raw))):
+            _one_by_one(calls, raw, self.on_txn)
+            return
+        ops_max = self._limits.txn_ops_max
+        plans = [requests.checked_txn_plan(request, ops_max) for request in self._without_ids(raw)]
         checked = requests.cost_of_txns(plans)
         if checked is None:
             for index, plan in enumerate(plans):
@@ -230,7 +234,9 @@ class FastKvService(KvService):
         addresses: list[str] | None,
     ) -> None:
         done = partial(self._finish_each, calls)
-        self._member.propose_each(kind, raw, done, changes=changes, addresses=addresses)
+        self._member.propose_each(
+            kind, raw, done, changes=changes, addresses=addresses, payer=calls.charge_each
+        )
 
     def _finish_each(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
         if isinstance(outcomes, PutReplies):

@@ -20,7 +20,7 @@ from kvstore.rpc.gateway.calls import (
     MeteredScheduler,
     error_response,
 )
-from kvstore.rpc.gateway.requests import RequestParser
+from kvstore.rpc.gateway.requests import BodyLimits, RequestParser
 from kvstore.rpc.gateway.routes import ROUTES, GatewayRoute
 from kvstore.rpc.gateway.websocket import WebSocketExchange, with_token
 from kvstore.wire.grpc.tallies import UNKNOWN, Tallies
@@ -48,11 +48,10 @@ class Gateway:
         scheduler: Scheduler,
         *,
         trusts_certificates: bool,
-        message_bytes_max: int = 2**31 - 1,
+        limits: BodyLimits | None = None,
         meters: Meters | None = None,
     ) -> None:
-        """`message_bytes_max` limits the size of a request after conversion to protobuf."""
-        self._parser = RequestParser(scheduler, message_bytes_max)
+        self._parser = RequestParser(scheduler, limits or BodyLimits())
         self._methods = methods
         self._access = access
         self._tallies = tallies

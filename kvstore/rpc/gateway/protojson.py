@@ -7,6 +7,7 @@ last value of a duplicate field. Both are rejected here, before they can write o
 import binascii
 import json
 import re
+import sys
 from collections.abc import Callable, Generator, Iterator
 from decimal import Decimal, InvalidOperation
 from functools import lru_cache
@@ -16,6 +17,8 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
+from kvstore.base.errors import TooManyOperations
+from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.pb.pool import is_repeated
 
 SPACE = " \t\r\n"
@@ -36,17 +39,14 @@ class _Number(str):
     __slots__ = ()
 
 
-class _Object(list[tuple[str, object]]):
-    """The members of a JSON object, including duplicates."""
-
-
 def _no_number(name: str) -> NoReturn:
     raise ValueError(f"{name} is not a valid JSON number")
 
 
 _DECODER = json.JSONDecoder(
-    object_pairs_hook=_Object, parse_int=_Number, parse_float=_Number, parse_constant=_no_number
+    object_pairs_hook=tuple, parse_int=_Number, parse_float=_Number, parse_constant=_no_number
 )
+"""An object becomes a tuple of its members, with duplicates. A class of ours is far slower."""
 _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
@@ -55,18 +55,21 @@ def work_of(size: int) -> int:
     return 1 + size // 1024
 
 
-def read_message(text: str, position: int, message: Message) -> Generator[int, None, int]:
+def read_message(
+    text: str, position: int, message: Message, ops_max: int = sys.maxsize
+) -> Generator[int, None, int]:
     """Parse the JSON object at `position` into `message`; return the position after it.
 
     Yields the cost of the work done at each point where the caller may pause.
 
     Raises:
         ValueError: the text is not JSON, or does not match the message type.
+        TooManyOperations: a list of a transaction is longer than `ops_max`.
     """
     try:
         content, end = _DECODER.raw_decode(text, position)
         yield work_of(end - position)
-        yield from _fill(message, content)
+        yield from _fill(message, content, 1, ops_max)
     except RecursionError as problem:
         raise ValueError("exceeded max recursion depth") from problem
     except json.JSONDecodeError as problem:
@@ -91,17 +94,19 @@ def _fields(message: Descriptor) -> dict[str, FieldDescriptor]:
     return by_proto_name | {field.json_name: field for field in message.fields}
 
 
-def _fill(message: Message, content: object, depth: int = 1) -> Iterator[int]:
+def _fill(message: Message, content: object, depth: int, ops_max: int) -> Iterator[int]:
     if depth > _DEPTH_MAX:
         raise ValueError("exceeded max recursion depth")
-    if type(content) is not _Object:
+    if type(content) is not tuple:
         raise ValueError(f"unexpected token {_excerpt(content)}, an object is expected")
     for field, value in _set_fields(message, content):
-        yield from _set(message, field, value, depth)
+        yield from _set(message, field, value, depth, ops_max)
         yield work_of(len(value) if type(value) is str else 0)
 
 
-def _set_fields(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor, object]]:
+def _set_fields(
+    message: Message, content: tuple[tuple[str, object], ...]
+) -> Iterator[tuple[FieldDescriptor, object]]:
     """Yield the fields that an object sets, skipping unknown fields and null values."""
     fields = _fields(message.DESCRIPTOR)
     seen: set[str] = set()
@@ -122,21 +127,25 @@ def _set_fields(message: Message, content: _Object) -> Iterator[tuple[FieldDescr
         yield field, value
 
 
-def _set(message: Message, field: FieldDescriptor, value: object, depth: int) -> Iterator[int]:
+def _set(
+    message: Message, field: FieldDescriptor, value: object, depth: int, ops_max: int
+) -> Iterator[int]:
     if is_repeated(field):
         if type(value) is not list:
             raise ValueError(f"unexpected token {_excerpt(value)}, a list is expected")
+        if len(value) > ops_max and isinstance(message, rpc_pb2.TxnRequest):
+            raise TooManyOperations
         values = getattr(message, field.name)
         for item in value:
             if field.message_type is not None:
-                yield from _fill(values.add(), item, depth + 1)
+                yield from _fill(values.add(), item, depth + 1, ops_max)
             elif (scalar := _scalar(field, item)) is not None:
                 values.append(scalar)
             yield 1
     elif field.message_type is not None:
         part = getattr(message, field.name)
         part.SetInParent()
-        yield from _fill(part, value, depth + 1)
+        yield from _fill(part, value, depth + 1, ops_max)
     elif (scalar := _scalar(field, value)) is not None:
         setattr(message, field.name, scalar)
 

@@ -3,9 +3,10 @@
 from collections import deque
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from kvstore.base.errors import Code, RpcError
+from kvstore.base.fair_queue import FairQueue, Requester
 from kvstore.base.limits import KIB
 from kvstore.member.failures import deliver_result, request_failed
 from kvstore.member.interfaces import Scheduler
@@ -23,17 +24,41 @@ ParseCallback = Callable[[list[bytes] | RpcError], None]
 _ParseJob = Generator[int, None, list[bytes]]
 
 
-class RequestParser:
-    """Parses small bodies immediately, and large ones one at a time.
+def _by_host(meter: Meter) -> Requester:
+    return Requester(meter.origin.anonymous, meter.origin)
 
-    Parsed JSON can take thirty times the memory of its text, so large bodies are not interleaved.
+
+class BodyLimits(NamedTuple):
+    """What stops the parsing of a body."""
+
+    message_bytes_max: int = 2**31 - 1
+    """The size of a request after conversion to protobuf."""
+    txn_ops_max: int = 2**31 - 1
+    admit: Callable[[Meter], Requester] = _by_host
+    """Names the client of a long body, or raises its refusal; asked again when its turn comes."""
+
+
+class _Body(NamedTuple):
+    parsing: _ParseJob
+    done: ParseCallback
+    is_wanted: Callable[[], bool]
+    meter: Meter
+
+
+class RequestParser:
+    """Parses short bodies immediately, and long ones in turns.
+
+    Parsed JSON can take thirty times the memory of its text. So only one body of each size class
+    is under way, and each class is four times the one before. The classes take turns by step, and
+    within each the clients take turns by body.
     """
 
-    def __init__(self, scheduler: Scheduler, message_bytes_max: int) -> None:
-        """`message_bytes_max` limits the size of a request after conversion to protobuf."""
+    def __init__(self, scheduler: Scheduler, limits: BodyLimits) -> None:
         self._scheduler = scheduler
-        self._message_bytes_max = message_bytes_max
-        self._queue: deque[tuple[_ParseJob, ParseCallback, Callable[[], bool], Meter]] = deque()
+        self._limits = limits
+        self._waiting: dict[int, FairQueue[_Body]] = {}
+        """Has the size classes that are under way."""
+        self._under_way: deque[tuple[int, _Body]] = deque()
 
     def parse(
         self,
@@ -51,23 +76,42 @@ class RequestParser:
         if len(body) <= _SHORT_BODY_BYTES:
             meter.run(partial(_parse_whole, parsing, done))
             return
-        if not self._queue:
+        try:
+            requester = self._limits.admit(meter)
+        except RpcError as refusal:
+            meter.run(partial(deliver_result, done, refusal))
+            return
+        job = _Body(self._admitted(meter, parsing), done, is_wanted, meter)
+        size_class = len(body).bit_length() // 2
+        if size_class in self._waiting:
+            self._waiting[size_class].add(requester, job)
+            return
+        if not self._under_way:
             self._scheduler.soon(self._step)
-        self._queue.append((parsing, done, is_wanted, meter))
+        self._waiting[size_class] = FairQueue()
+        self._under_way.append((size_class, job))
+
+    def _admitted(self, meter: Meter, parsing: _ParseJob) -> _ParseJob:
+        self._limits.admit(meter)
+        return (yield from parsing)
 
     def _step(self) -> None:
-        self._queue[0][3].run(self._advance_first)
+        size_class, job = self._under_way.popleft()
+        job.meter.run(partial(self._take_turn, size_class, job))
 
-    def _advance_first(self) -> None:
-        parsing, done, is_wanted, _ = self._queue[0]
-        is_abandoned = not is_wanted()
-        outcome = None if is_abandoned else _advance(parsing)
-        if is_abandoned or outcome is not None:
-            self._queue.popleft()
-        if self._queue:
+    def _take_turn(self, size_class: int, job: _Body) -> None:
+        is_wanted = job.is_wanted()
+        outcome = _advance(job.parsing) if is_wanted else None
+        if is_wanted and outcome is None:
+            self._under_way.append((size_class, job))
+        elif self._waiting[size_class]:
+            self._under_way.append((size_class, self._waiting[size_class].pop()[1]))
+        else:
+            del self._waiting[size_class]
+        if self._under_way:
             self._scheduler.soon(self._step)
         if outcome is not None:
-            deliver_result(done, outcome)
+            deliver_result(job.done, outcome)
 
     def _requests(self, route: GatewayRoute, body: bytes) -> _ParseJob:
         """Parse the requests in a body: one for a unary RPC, any number for a stream.
@@ -83,8 +127,8 @@ class RequestParser:
         requests, position = [], 0
         while position < len(text):
             message = route.request()
-            position = yield from read_message(text, position, message)
-            raw, most = message.SerializeToString(), self._message_bytes_max
+            position = yield from read_message(text, position, message, self._limits.txn_ops_max)
+            raw, most = message.SerializeToString(), self._limits.message_bytes_max
             if len(raw) > most:
                 refusal = f"grpc: received message larger than max ({len(raw)} vs. {most})"
                 raise CallFailed(Code.RESOURCE_EXHAUSTED, refusal)

@@ -1,7 +1,7 @@
 """Books the wire layer's meters to their clients, once a second.
 
-Parsing, handlers and the steps of long requests are timed. Applying writes and notifying watchers
-are done for many clients at once, so their time is divided by requests and bytes.
+Parsing, handlers, apply and the steps of long requests are timed. Watchers are notified for many
+clients at once, so that time is divided by bytes.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,43 +13,21 @@ from kvstore.rpc.load.ledger import Ledger
 from kvstore.rpc.load.prefixes import add_weight, shortened
 from kvstore.rpc.load.report import Report
 from kvstore.rpc.load.request_keys import keys_of
+from kvstore.rpc.table import RPCS, Limit
 from kvstore.wire.meters import Meter, Meters
 from kvstore.wire.origin import Client, Origin
 
 _INTERVAL_S: Final = 1.0
-_BYTES_PER_OPERATION: Final = 8192
-"""Applying this many bytes takes about as long as applying one small put."""
 _WATCH: Final = "/etcdserverpb.Watch/Watch"
-_WRITES: Final = frozenset(
-    [f"/etcdserverpb.KV/{name}" for name in ("Put", "DeleteRange", "Txn")]
-    + [f"/etcdserverpb.Lease/{name}" for name in ("LeaseGrant", "LeaseRevoke")]
-    + [f"/v3lockpb.Lock/{name}" for name in ("Lock", "Unlock")]
-    + [f"/v3electionpb.Election/{name}" for name in ("Campaign", "Proclaim", "Resign")]
-)
 
 Watchers = Callable[[], Iterable[tuple[Client, str, int]]]
 """Returns the client, the address and the number of watchers of every watch stream."""
-
-
-class _Price:
-    """The loop time per unit of one kind of shared work, between the last two collections."""
-
-    def __init__(self) -> None:
-        self._seconds = 0.0
-        self._units = 0.0
-
-    def update(self, total_s: float, total_units: float, own_units: float) -> float:
-        """Return the price. Own requests that caused no such work must not inflate the sum."""
-        seconds, units = total_s - self._seconds, max(total_units - self._units, own_units)
-        self._seconds, self._units = total_s, total_units
-        return seconds / units if units else 0.0
 
 
 class Accounting:
     """Owns a member's meters and its ledger."""
 
     def __init__(self, member: Member, clients: Clients, watchers: Watchers) -> None:
-        self._member = member
         self._metrics = member.metrics
         self._clients = clients
         self._watchers = watchers
@@ -57,8 +35,9 @@ class Accounting:
         self.meters = Meters(self._monotonic, member.metrics.shared_s, self._book)
         self._ledger = Ledger(self._monotonic())
         self._due = 0.0
-        self._apply_price = _Price()
-        self._watch_price = _Price()
+        self._booked_watch_s = 0.0
+        self.on_spent: Callable[[str, float], None] = lambda _user, _seconds: None
+        """Gets a user's time for the requests that a limit can hold back."""
 
     def tick(self) -> None:
         """Collect the meters if that is due."""
@@ -90,26 +69,23 @@ class Accounting:
         self._ledger.costs_of(Client(user, origin.host), origin.address).refused += 1
 
     def _book(self, meters: list[Meter]) -> None:
-        written = watched_bytes = 0.0
+        watched_bytes = sum([meter.sent_bytes for meter in meters if meter.path == _WATCH])
+        byte_s = (self._metrics.watch_s - self._booked_watch_s) / max(watched_bytes, 1)
+        self._booked_watch_s = self._metrics.watch_s
         for meter in meters:
-            if meter.path in _WRITES:
-                written += _written(meter)
-            elif meter.path == _WATCH:
-                watched_bytes += meter.sent_bytes
-        metrics = self._metrics
-        applied = metrics.applied_operations + metrics.applied_bytes / _BYTES_PER_OPERATION
-        write_s = self._apply_price.update(metrics.apply.sum, applied, written)
-        watched_byte_s = self._watch_price.update(metrics.watch_s, 0.0, watched_bytes)
-        for meter in meters:
-            shared_s = 0.0
-            if meter.path in _WRITES:
-                shared_s = write_s * _written(meter)
-            elif meter.path == _WATCH:
-                shared_s = watched_byte_s * meter.sent_bytes
+            shared_s = byte_s * meter.sent_bytes if meter.path == _WATCH else 0.0
             self._book_one(meter, meter.loop_s + shared_s)
 
     def _book_one(self, meter: Meter, loop_s: float) -> None:
-        costs = self._ledger.costs_of(self._clients.of_meter(meter), meter.origin.address)
+        row = RPCS.get(meter.path)
+        if row is not None and row.limit is Limit.LOGIN:
+            client = meter.origin.last_login
+        else:
+            client = self._clients.of_meter(meter)
+            # A watch goes on whatever its user owes, so its time would be a debt without end.
+            if row is not None and row.limit is not Limit.EXEMPT and meter.path != _WATCH:
+                self.on_spent(client.user, loop_s)
+        costs = self._ledger.costs_of(client, meter.origin.address)
         costs.requests += meter.requests
         costs.received_bytes += meter.received_bytes
         costs.sent_bytes += meter.sent_bytes
@@ -121,7 +97,3 @@ class Accounting:
             if key:
                 share = seconds / sampled_s if sampled_s else 1 / len(meter.samples)
                 add_weight(costs.prefixes, shortened(key), share * loop_s)
-
-
-def _written(meter: Meter) -> float:
-    return meter.requests + meter.received_bytes / _BYTES_PER_OPERATION

@@ -31,6 +31,7 @@ from kvstore.rpc.service import Context, Service
 from kvstore.rpc.steps import after_read, fail_call, resume_call, run_step
 from kvstore.rpc.throttle.methods import Throttle
 from kvstore.rpc.tokens import TokenProvider
+from kvstore.wire.origin import Client
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import bytes_field
 
@@ -101,6 +102,7 @@ class AuthService(Service):
 
         def check() -> None:
             name, password = request.name, request.password
+            call.origin.last_login = call.origin.anonymous
             try:
                 stored = self._access.store.password_hash(name)
             except RpcError as refusal:
@@ -108,11 +110,12 @@ class AuthService(Service):
                 raise
             issue = partial(self._check_password, call, name, password)
             if self._proven.has(password, stored):
+                call.origin.last_login = Client(name, call.origin.host)
                 self._throttle.admit_login(name, call, issue)
             else:  # or anybody could use up a user's logins
                 issue()
 
-        after_read(self._member, call, check)
+        after_read(self._member, call, self._queue.paid_by(call, check))
 
     def _check_password(self, call: UnaryCall, name: str, password: str) -> None:
         store = self._access.store
@@ -139,6 +142,7 @@ class AuthService(Service):
                 raise token
             else:
                 self._proven.add(password, stored)
+                call.origin.last_login = Client(name, call.origin.host)
                 if prefix:
                     self._assign(call, checked, password, prefix)
                 else:
@@ -165,7 +169,12 @@ class AuthService(Service):
                 outcome = Reply(outcome.revision, bytes_field(_TOKEN_FIELD, token))
             self._finish_login(call, checked, password, outcome)
 
-        self._member.propose(OperationKind.AUTH_ASSIGN_TOKEN, request.SerializeToString(), assigned)
+        self._member.propose_each(
+            OperationKind.AUTH_ASSIGN_TOKEN,
+            [request.SerializeToString()],
+            lambda _, outcomes: assigned(outcomes[0]),
+            payer=lambda _, seconds: call.charge(seconds[0]),
+        )
 
     def _can_hash_tokens(self) -> bool:
         """Whether no member is known to run a release that needs the token itself.
@@ -206,10 +215,19 @@ class AuthService(Service):
         if worker.pending >= queued_max:
             raise TooManyRequests
 
+        clock, worked_s = self._member.clock.monotonic, 0.0
+
+        def timed() -> _Result:
+            nonlocal worked_s
+            started, result = clock(), work()
+            worked_s = clock() - started
+            return result
+
         def finished(result: _Result | BaseException) -> None:
+            call.charge(worked_s)
             run_step(partial(done, result), partial(fail_call, call))
 
-        worker.submit(requester, work, finished)
+        worker.submit(requester, timed, finished)
 
     # --- reads
 

@@ -10,7 +10,7 @@ from kvstore.base.errors import InvalidMessage, LeaseNotFound, LeaseTtlTooLarge,
 from kvstore.base.ids import LeaseId
 from kvstore.base.limits import MIB
 from kvstore.lease import TTL_MAX_S, TimeToLive
-from kvstore.rpc.call import Caller, StreamCall, StreamHandler, UnaryCall
+from kvstore.rpc.call import Call, StreamCall, StreamHandler, UnaryCall
 from kvstore.rpc.pipeline import decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import rpc_pb2
@@ -96,7 +96,7 @@ class LeaseService:
 
     def __init__(  # injected dependencies
         self,
-        operations_for: Callable[[Caller], LeaseOperations],
+        operations_for: Callable[[Call], LeaseOperations],
         header: Callable[[int], bytes],
         register: RegisterStream,
         entropy: Entropy,

@@ -13,7 +13,7 @@ from kvstore.base.errors import RpcError
 from kvstore.base.ids import LeaseId
 from kvstore.lease import TimeToLive
 from kvstore.rpc.access import Need
-from kvstore.rpc.call import Caller
+from kvstore.rpc.call import Call
 from kvstore.rpc.kv_checks import LEASE_COST_BYTES
 from kvstore.rpc.service import Context
 from kvstore.rpc.services.lease import LeaseStatus
@@ -25,7 +25,7 @@ class MemberLeases:
 
     __slots__ = ("_access", "_caller", "_keeper", "_member", "_quota")
 
-    def __init__(self, context: Context, caller: Caller) -> None:
+    def __init__(self, context: Context, caller: Call) -> None:
         self._member, self._keeper = context.node.member, context.node.keeper
         self._quota, self._access = context.quota, context.access
         self._caller = caller

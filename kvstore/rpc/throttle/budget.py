@@ -17,6 +17,10 @@ WAIT_S_MAX: Final = 3.0
 HELD_BYTES_MAX: Final = 16 * MIB
 HELD_OVERHEAD_BYTES: Final = 2 * KIB
 """What a waiting request costs besides its message."""
+REQUEST_MS: Final = 10
+"""The loop time that comes with each request of a limit: 5 requests/s are also 5% of the loop."""
+_CREDIT_MS: Final = 250.0
+"""A request may seem costly only because the process was descheduled."""
 _RELEASES_PER_STEP: Final = 64
 _TIMER_S_MIN: Final = 0.001
 
@@ -49,8 +53,8 @@ class _Bucket:
 class Budget:
     """Admits requests in the order of their arrival.
 
-    A request is admitted while no bytes are owed, whatever its size, and later ones wait for the
-    debt. So no request is too large for a limit.
+    A request is admitted while no bytes or time are owed, whatever it costs, and later ones wait
+    for the debt. So no request is too large for a limit.
     """
 
     def __init__(self, clock: Clock, scheduler: Scheduler) -> None:
@@ -59,6 +63,7 @@ class Budget:
         self._scheduler = scheduler
         self._requests = _Bucket(0)
         self._bytes = _Bucket(0)
+        self._time_ms = _Bucket(0)
         self._refilled_at = clock.monotonic()
         self._waiting: deque[tuple[float, Waiter]] = deque()
         """With their deadlines."""
@@ -71,6 +76,7 @@ class Budget:
         """Apply a limit. If it differs from the last, debts are forgiven."""
         if (requests_per_s, bytes_per_s) != (self._requests.rate, self._bytes.rate):
             self._requests, self._bytes = _Bucket(requests_per_s), _Bucket(bytes_per_s)
+            self._time_ms = _Bucket(requests_per_s * REQUEST_MS)
             self._schedule()
 
     @property
@@ -84,6 +90,11 @@ class Budget:
         return not self.has_waiters and self._delay_s() == 0
 
     @property
+    def is_exhausted(self) -> bool:
+        """Whether its debts outlast the wait of a new request."""
+        return self._delay_s() > WAIT_S_MAX
+
+    @property
     def owed_bytes(self) -> int:
         """How far the bytes are overdrawn."""
         self._refill()
@@ -94,6 +105,11 @@ class Budget:
         self._refill()
         self._requests.add(-requests)
         self._bytes.add(-size_bytes)
+
+    def spend(self, seconds: float) -> None:
+        """Charge measured time."""
+        self._refill()
+        self._time_ms.add(-1000 * seconds)
 
     def take_advance(self, expected_bytes: Callable[[], int | None]) -> int:
         """Charge the expected size of a response, and return it for `settle`.
@@ -143,10 +159,12 @@ class Budget:
         elapsed_s, self._refilled_at = now - self._refilled_at, now
         self._requests.add(elapsed_s * self._requests.rate)
         self._bytes.add(elapsed_s * self._bytes.rate)
+        self._time_ms.add(elapsed_s * self._time_ms.rate)
 
     def _delay_s(self) -> float:
         self._refill()
-        return max(self._requests.seconds_until(1.0), self._bytes.seconds_until(0.0))
+        debt_s = max(self._bytes.seconds_until(0.0), self._time_ms.seconds_until(-_CREDIT_MS))
+        return max(self._requests.seconds_until(1.0), debt_s)
 
     def _pop(self) -> Waiter:
         return self._overdue.popleft() if self._overdue else self._waiting.popleft()[1]

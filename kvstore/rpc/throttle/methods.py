@@ -4,6 +4,7 @@ from functools import partial
 from typing import Final
 
 from kvstore.base.errors import RateLimited, RpcError
+from kvstore.base.fair_queue import Requester
 from kvstore.base.limits import KIB
 from kvstore.member import Member
 from kvstore.rpc.call import StreamCall, StreamHandler, UnaryCall
@@ -12,10 +13,11 @@ from kvstore.rpc.load.accounting import Accounting
 from kvstore.rpc.metered_calls import MeteredCall
 from kvstore.rpc.pipeline import Handler, Opener
 from kvstore.rpc.steps import Step, fail_call, run_step
-from kvstore.rpc.table import RPCS, Limit
+from kvstore.rpc.table import RPCS, Limit, Scope
 from kvstore.rpc.throttle.budget import Budget, Waiter
 from kvstore.rpc.throttle.response_sizes import deletes_leased_key, expected_bytes
 from kvstore.rpc.throttle.streams import ThrottledStream
+from kvstore.wire.meters import Meter
 
 SIDE_RATE_MIN: Final = 50
 """The logins, and the releases, that pass each second under any limit."""
@@ -35,6 +37,7 @@ class Throttle:
         self._logins: dict[str, Budget] = {}
         self._releases: dict[str, Budget] = {}
         """Both are apart from `budgets`: a user in debt must keep its leases and free its locks."""
+        accounting.on_spent = self._spent
         self.tick()
 
     def tick(self) -> None:
@@ -88,6 +91,27 @@ class Throttle:
     def admit_login(self, user: str, call: UnaryCall, issue: Step) -> None:
         """Call `issue` when a user, whose password is verified, may have another token."""
         self._pass(user, self._logins.get(user), call, 0, issue)
+
+    def admit_body(self, meter: Meter) -> Requester:
+        """Return in whose turns a long JSON body is parsed.
+
+        Raises:
+            RateLimited: its request would be refused afterwards.
+        """
+        client = self._clients.of_meter(meter)
+        budget = self.budgets.get(client.user)
+        if (
+            budget is not None
+            and budget.is_exhausted
+            and RPCS[meter.path].scope is not Scope.RESUMED
+        ):
+            self._accounting.count_refused(client.user, meter.origin)
+            raise RateLimited
+        return Requester(client, meter.origin)
+
+    def _spent(self, user: str, seconds: float) -> None:
+        if user in self.budgets:
+            self.budgets[user].spend(seconds)
 
     def _is_release(self, path: str, raw: bytes) -> bool:
         limit = RPCS[path].limit if len(raw) <= _RELEASE_BYTES_MAX else Limit.COUNTED

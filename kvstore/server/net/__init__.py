@@ -2,6 +2,7 @@
 
 * `sockets` binds the ports, early in startup.
 * `acceptor` accepts connections and starts TLS.
-* `listener` moves bytes between client sockets and the protocols. `origins` names their peers.
+* `listener` moves bytes between client sockets and the protocols. `origins` names their peers,
+  and `dated` dates their HTTP responses.
 * `open_files` reserves file descriptors, and `resolver` resolves host names off the event loop.
 """

@@ -11,8 +11,6 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
-from email.utils import formatdate
 from enum import Enum
 from functools import partial
 from pathlib import Path
@@ -23,6 +21,7 @@ from kvstore.base.clock import Clock
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import Method, UnaryMethod
 from kvstore.server.net.acceptor import Acceptor, log_rejected, unix_socket
+from kvstore.server.net.dated import DatedRespond
 from kvstore.server.net.origins import origin_of
 from kvstore.server.tls.contexts import name_of
 from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
@@ -30,7 +29,8 @@ from kvstore.wire.grpc.dispatch import Dispatcher, OpenHttp, Routes
 from kvstore.wire.grpc.fast import FastDispatcher
 from kvstore.wire.grpc.replies import FREQUENT
 from kvstore.wire.grpc.tallies import Tallies
-from kvstore.wire.http import Body, BodyEvents, HttpHandler, HttpRequest, HttpResponse, Respond
+from kvstore.wire.grpc.turns import StreamTurns
+from kvstore.wire.http import HttpHandler, HttpRequest, Respond
 from kvstore.wire.http1 import Http1Connection, starts_http1
 from kvstore.wire.http2.connection import ServerConnection
 from kvstore.wire.http2.exchange import Http2Exchange
@@ -237,7 +237,7 @@ class Listener:
 
     def serve_http(self, request: HttpRequest, respond: Respond) -> None:
         """Serve a request that is not gRPC."""
-        self._http(request, _DatedRespond(respond, self.clock))
+        self._http(request, DatedRespond(respond, self.clock))
 
     def open_http(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
         """Serve a request over HTTP/2 that is not gRPC."""
@@ -271,7 +271,7 @@ class Pause(Enum):
     RAPID_RESET = "rapid reset"
     """The client resets streams faster than allowed; reading resumes at the next tick."""
     PENDING_INPUT = "pending input"
-    """Pipelined HTTP/1.1 requests or WebSocket messages are waiting to be served."""
+    """Pipelined HTTP/1.1 requests, or WebSocket or stream messages, are waiting to be served."""
 
 
 class Connection(asyncio.Protocol):
@@ -285,6 +285,7 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._http2: ServerConnection | None = None
         self._http1: Http1Connection | None = None
+        self._turns: StreamTurns | None = None
         self._first_bytes = b""
         self._handshake_timer: asyncio.TimerHandle | None = None
         self._connected_at = self._clock.monotonic()
@@ -368,7 +369,7 @@ class Connection(asyncio.Protocol):
         # Break the reference cycles through this object. Otherwise thousands of closed connections
         # would wait for the garbage collector, which would then stall the event loop.
         self._transport = None
-        self._tls = None
+        self._tls = self._turns = None
         self._http2 = None
         self._http1 = None
 
@@ -523,7 +524,7 @@ class Connection(asyncio.Protocol):
     def _start_http2(self) -> None:
         self._speaks_grpc = True
         self._http2 = _CONNECTION(
-            lambda sender: self._listener.requests_of(sender, self._open_http),
+            self._dispatcher,
             limits=self._limits,
             frequent=FREQUENT,
             wake=self._wake,
@@ -533,6 +534,25 @@ class Connection(asyncio.Protocol):
         self._http2.sender.client_name = self._client_name
         self._http2.sender.is_secure = self._tls is not None
         self._http2.sender.origin = self._origin
+
+    def _dispatcher(self, sender: Sender) -> Dispatcher:
+        dispatcher = self._listener.requests_of(sender, self._open_http)
+        self._turns = dispatcher.turns
+        self._turns.on_backlog = self._await_turn
+        return dispatcher
+
+    def _await_turn(self) -> None:
+        self._pause_reading(Pause.PENDING_INPUT)
+        asyncio.get_running_loop().call_soon(self._take_turn)
+
+    def _take_turn(self) -> None:
+        try:
+            if self._turns is not None and self._turns.take_turn():
+                self._await_turn()
+            else:
+                self._resume_reading(Pause.PENDING_INPUT)
+        except Exception as cause:  # or the connection would stay paused
+            self.fail(cause)
 
     def _open_http(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
         self._speaks_grpc = False
@@ -559,28 +579,6 @@ class Connection(asyncio.Protocol):
             self._pauses.remove(why)
             if not self._pauses and self._transport is not None:
                 self._transport.resume_reading()
-
-
-class _DatedRespond:
-    """A `Respond` that adds the Date header, which a server must send (RFC 9110, 6.6.1)."""
-
-    def __init__(self, respond: Respond, clock: Clock) -> None:
-        self._respond = respond
-        self._clock = clock
-
-    @property
-    def is_open(self) -> bool:
-        return self._respond.is_open
-
-    def __call__(self, response: HttpResponse) -> None:
-        self._respond(self._dated(response))
-
-    def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
-        return self._respond.begin(self._dated(head), events)
-
-    def _dated(self, response: HttpResponse) -> HttpResponse:
-        date = formatdate(self._clock.unix(), usegmt=True)
-        return replace(response, headers={"date": date, **response.headers})
 
 
 class _Discard(asyncio.Protocol):

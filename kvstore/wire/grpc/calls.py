@@ -244,6 +244,10 @@ class UnaryCalls:
             self._sender, self._streams[index], self._rpc, self._requests[index], self._received_at
         )
 
+    def charge_each(self, first: int, seconds: list[float]) -> None:
+        """Count loop time for consecutive calls, starting at index `first`."""
+        self._rpc.meter.charge(sum(seconds), self._requests[first])
+
     def reply_each(self, first: int, messages: list[bytes]) -> None:
         """Complete consecutive calls with status OK, starting at index `first`."""
         self._rpc.tally.sent += len(messages)

@@ -1,6 +1,7 @@
 """Routes HTTP/2 requests to gRPC methods, or rejects them with grpc-go's error messages."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 from kvstore.base.errors import Code
@@ -18,6 +19,7 @@ from kvstore.wire.grpc.framing import BadMessage, MessageReader
 from kvstore.wire.grpc.metadata import BadMetadata, metadata_of
 from kvstore.wire.grpc.replies import send_status
 from kvstore.wire.grpc.tallies import UNCOUNTED, UNKNOWN, Tallies, Tally
+from kvstore.wire.grpc.turns import StreamTurns
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
@@ -87,6 +89,7 @@ class Dispatcher:
     ) -> None:
         self.held_bytes = 0
         self.sender = sender
+        self.turns = StreamTurns(routes.meters)
         self._routes = routes
         self._open_http = open_http
         self.message_bytes_max = message_bytes_max
@@ -260,9 +263,9 @@ class _UnaryConsumer:
 
 
 class _StreamConsumer:
-    """Passes a streaming call's messages to its handler as they arrive."""
+    """Passes a streaming call's messages to its handler, in its connection's turns."""
 
-    __slots__ = ("_body", "_call", "_handler", "_is_closed", "expects_end")
+    __slots__ = ("_body", "_call", "_handler", "_is_closed", "_turns", "expects_end")
 
     def __init__(
         self,
@@ -274,10 +277,23 @@ class _StreamConsumer:
         self.expects_end = False
         self._body = _Body(dispatcher, reader)
         self._handler = handler
+        self._turns = dispatcher.turns
         self._call = call
         self._is_closed = False
 
     def data(self, payload: bytes) -> None:
+        if self._turns.must_wait():
+            self._turns.add(partial(self._deliver, payload))
+        else:
+            self._deliver(payload)
+
+    def ended(self) -> None:
+        if self._turns.must_wait():
+            self._turns.add(self._half_close)
+        else:
+            self._half_close()
+
+    def _deliver(self, payload: bytes) -> None:
         if not self._call.is_open:
             return  # we finished the call, but the response is still being sent
         try:
@@ -287,6 +303,7 @@ class _StreamConsumer:
             return
         # The stall timeout applies within a message; between messages a client may be idle.
         self.expects_end = self._body.is_unfinished
+        self._turns.messages += len(messages)
         self._call.count_received(len(messages))
         for message in messages:
             if not self._call.is_open:
@@ -295,7 +312,7 @@ class _StreamConsumer:
             self._handler.message_received(message)
         self._call.meter.handled(len(messages), len(payload), self._call.request)
 
-    def ended(self) -> None:
+    def _half_close(self) -> None:
         self.expects_end = False
         if not self._call.is_open:
             return

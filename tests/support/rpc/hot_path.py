@@ -159,6 +159,7 @@ class ClientSocket(asyncio.Transport):
     def __init__(self) -> None:
         super().__init__()
         self.writes = 0
+        self.is_paused = False
         self.cut_off: Callable[[], None] = lambda: None
         self.received = bytearray()
 
@@ -168,6 +169,12 @@ class ClientSocket(asyncio.Transport):
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         pass
+
+    def pause_reading(self) -> None:
+        self.is_paused = True
+
+    def resume_reading(self) -> None:
+        self.is_paused = False
 
     def is_closing(self) -> bool:
         return False

@@ -49,6 +49,16 @@ def test_the_oldest_token_is_evicted_beyond_the_limit(monkeypatch: pytest.Monkey
     assert tokens.user_of("t.2", now=0.0, ttl_s=1.0) == "alice"
 
 
+def test_logins_evict_no_token_of_another_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(simple_tokens, "TOKENS_MAX", 10)
+    tokens = SimpleTokens()
+    for number in range(100):
+        tokens.assign(digest_of("t"), number, "noisy" if number % 20 else "shop")
+
+    users = [tokens.user_of(f"t.{number}", now=0.0, ttl_s=1.0) for number in range(100)]
+    assert (users.count("shop"), users.count("noisy"), users[-1]) == (5, 9, "noisy")
+
+
 def test_only_the_prefix_with_its_own_index_is_the_token() -> None:
     tokens, digest = SimpleTokens(), digest_of("t")
     tokens.assign(digest, 1, "alice")
@@ -71,7 +81,7 @@ def test_a_token_is_hashed_once_and_not_remembered_after_its_eviction(
     assert {tokens.user_of("t.1", now=0.0, ttl_s=1.0) for _ in range(3)} == {"alice"}
     assert seen == ["t"]
 
-    tokens.assign(digest_of("u"), 2, "bob")
+    tokens.assign(digest_of("u"), 2, "alice")
 
     assert tokens.user_of("t.1", now=0.0, ttl_s=1.0) is None
 

@@ -49,6 +49,9 @@ class Call:
     def one(self, index: int) -> "Call":
         return self
 
+    def charge_each(self, first: int, seconds: list[float]) -> None:
+        pass
+
     def reply_each(self, first: int, messages: list[bytes]) -> None:
         (self.response,) = messages
 

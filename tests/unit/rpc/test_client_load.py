@@ -191,7 +191,7 @@ def test_a_step_is_charged_without_the_apply_that_it_triggers():
 
     def step():
         clock.now += 5.0
-        metrics.apply.observe(3.0)
+        metrics.apply_s += 3.0
 
     StepQueue(member).paid_by(SimpleNamespace(charge=charged.append), step)()
 

@@ -13,6 +13,7 @@ from kvstore.base.fair_queue import Requester
 from kvstore.base.limits import KIB, MIB, Limits
 from kvstore.member.fair_worker import FairWorker
 from kvstore.rpc import large_writes, reader_slots
+from kvstore.wire.grpc.turns import MESSAGES_PER_TURN
 from kvstore.wire.origin import Origin
 from kvstore.wire.pb import rpc_pb2
 from tests.support.rpc.fake_calls import FakeStreamCall, FakeUnaryCall
@@ -220,5 +221,49 @@ def test_a_held_write_does_not_wait_for_the_timeout_of_those_before_it(tmp_path)
         member.services.tick()
         await until(member, lambda: member.member._proposals.outstanding == 4)
         member.peers.send = send_to_peer
+
+    run(tmp_path, test)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_long", [False, True])
+def test_apply_is_charged_to_its_cause_even_before_it_ends(tmp_path, is_long):
+    puts = [{"request_put": {"key": b"large/%d" % n}} for n in range(100)]
+    compare = {"key": b"large/", "range_end": b"large0", "target": "MOD", "result": "GREATER"}
+    costly = rpc_pb2.TxnRequest(compare=[compare] * 50 * is_long, success=puts)
+    cheap = rpc_pb2.TxnRequest(success=[{"request_put": SMALL_PUT}])
+
+    async def test(member):
+        await finished(member, send(member, FLOODER, "Txn", rpc_pb2.TxnRequest(success=puts)))
+        before_s = member.member.metrics.apply_s
+        calls = [send(member, POLITE, "Txn", request) for request in (cheap, costly, cheap)]
+        charges = [[] for _ in calls]
+        for call, charged in zip(calls, charges, strict=True):
+            call.charge = charged.append
+        await until(member, lambda: sum(charges[1]) > 0)
+        assert (calls[1].status is None) == is_long
+        await finished(member, *calls)
+
+        first_s, costly_s, last_s = map(sum, charges)
+        assert costly_s > 5 * (first_s + last_s)
+        spent_s = member.member.metrics.apply_s - before_s
+        assert first_s + costly_s + last_s == pytest.approx(spent_s, rel=0.1)
+
+    run(tmp_path, test)
+
+
+@pytest.mark.slow
+def test_a_burst_of_stream_messages_is_spread_over_iterations(tmp_path):
+    create = rpc_pb2.WatchRequest(create_request={"key": b"k"}).SerializeToString()
+
+    async def test(member):
+        count = MESSAGES_PER_TURN + 10
+        member.connection.data_received(
+            member.requests("/etcdserverpb.Watch/Watch", [create] * count)
+        )
+        assert (member.node.hub.watcher_count, member.socket.is_paused) == (MESSAGES_PER_TURN, True)
+        await asyncio.sleep(0)
+        assert (member.node.hub.watcher_count, member.socket.is_paused) == (count, False)
+        member.connection.abort()
 
     run(tmp_path, test)

@@ -10,6 +10,7 @@ from kvstore.base.errors import Code
 from kvstore.rpc.call import Method, StreamCall, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.gateway.message_text import json_of
+from kvstore.rpc.gateway.requests import BodyLimits
 from kvstore.wire.grpc.tallies import Tallies, Tally
 from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse
 from kvstore.wire.meters import Meters
@@ -72,7 +73,7 @@ class World:
             self.tallies,
             self.scheduler,
             trusts_certificates=False,
-            message_bytes_max=100,
+            limits=BodyLimits(100),
             meters=meters,
         )
 
@@ -250,7 +251,7 @@ def test_the_name_in_a_certificate_is_not_taken_for_a_user(is_auth_on, status):
         Tallies(),
         ManualScheduler(),
         trusts_certificates=True,
-        message_bytes_max=100,
+        limits=BodyLimits(100),
     )
     request = HttpRequest(
         method="POST", path="/v3/kv/put", query="", headers={}, body=b"{}", client_name="root"

@@ -11,6 +11,7 @@ from kvstore.member.keyspace import CLIENT_READERS_MAX
 from kvstore.rpc.call import StreamMethod
 from kvstore.rpc.step_queue import QUEUED_MAX
 from kvstore.rpc.throttle.budget import HELD_BYTES_MAX
+from kvstore.wire.meters import Meter
 from kvstore.wire.origin import Origin
 from kvstore.wire.pb import rate_limits_pb2, rpc_pb2, versions_pb2
 from tests.support.fast_paths import needs_fast_paths
@@ -192,3 +193,19 @@ def test_a_batch_is_limited_like_single_calls_and_what_waits_ends_with_the_membe
 
     stopped = (Stopped.code, Stopped.message)
     assert [call.status for call in [*calls, stream]] == [OK, stopped, stopped, stopped]
+
+
+def test_measured_time_is_a_debt_that_also_keeps_long_bodies_from_being_parsed():
+    user = LimitedUser()
+    services = user.machine._services
+    meter = Meter(services.meters, "/etcdserverpb.KV/Txn", FLOODER, user.metadata)
+    meter.charge(0.4, b"")
+    services.meters.collect()
+
+    with pytest.raises(RateLimited):
+        services.body_limits.admit(meter)
+    for status in ((RateLimited.code, RateLimited.message), OK):
+        call = FakeUnaryCall(user.metadata)
+        user.machine.methods[meter.path].handle(call, b"")
+        user.lab.elapse(15.0)
+        assert call.status == status

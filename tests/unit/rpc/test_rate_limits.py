@@ -3,9 +3,11 @@
 import asyncio
 
 import pytest
+from google.protobuf.empty_pb2 import Empty
 
 from kvstore.client import (
     EVERYTHING,
+    Delete,
     FutureRevision,
     Get,
     PermissionDenied,
@@ -20,8 +22,10 @@ from kvstore.client import (
     calls,
     prefix,
 )
+from kvstore.client.calls import Call
 from kvstore.rpc.throttle import budget
-from kvstore.wire.pb import rpc_pb2
+from kvstore.rpc.throttle.methods import SIDE_RATE_MIN
+from kvstore.wire.pb import rpc_pb2, v3election_pb2, v3lock_pb2
 from tests.support.simulated.virtual_store import simulate
 
 pytestmark = pytest.mark.slow
@@ -283,3 +287,46 @@ async def test_a_transaction_too_long_to_measure_is_served(root, noisy, polite):
     assert (await noisy.txn(success=nested)).succeeded
     with pytest.raises(FutureRevision):
         await noisy.get("k", revision=1000)
+
+
+@with_users
+async def test_a_user_in_debt_releases_what_it_holds(root, noisy, polite):
+    lease = (await noisy.grant(600)).lease_id
+    for key in "abcde":
+        revision = (await noisy.put(key, "v", lease=lease)).header.revision
+    resign = v3election_pb2.ResignRequest(leader={"key": b"e", "rev": revision, "lease": lease})
+    async with noisy.lock("lock"):
+        await limit(root, requests_per_s=1, bytes_per_s=100)
+        await noisy.put("k", bytes(100_000))
+
+    seconds, results = await timed(
+        noisy.delete("b"),
+        noisy.txn(success=[Delete("c")]),
+        noisy.exchange(
+            Call("/v3lockpb.Lock/Unlock", v3lock_pb2.UnlockRequest(key=b"d"), Empty, str)
+        ),
+        noisy.exchange(Call("/v3electionpb.Election/Resign", resign, Empty, str)),
+    )
+    assert (refusals(results), seconds < 0.2) == (0, True)
+    _, results = await timed(
+        noisy.delete("a", previous=True), noisy.txn(success=[Delete("a"), Put("x", "v")])
+    )
+    assert refusals(results) == 2, "nothing else passes as a release"
+    await asyncio.sleep(60)  # the client needs a new ticket
+    await noisy.revoke(lease)
+    assert [kv.key for kv in (await root.range(EVERYTHING)).kvs] == [b"k"]
+
+
+@with_users
+async def test_floods_of_releases_and_logins_are_slowed_apart_from_each_other(root, noisy, polite):
+    await limit(root, requests_per_s=1)
+    unlock = Call("/v3lockpb.Lock/Unlock", v3lock_pb2.UnlockRequest(key=b"k"), Empty, str)
+    request = rpc_pb2.AuthenticateRequest(name="noisy", password="secret")
+    login = Call("/etcdserverpb.Auth/Authenticate", request, Empty, str)
+
+    (seconds, unlocks), (_, logins) = await asyncio.gather(
+        *(timed(*map(noisy.exchange, [call] * 5 * SIDE_RATE_MIN)) for call in (unlock, login))
+    )
+
+    assert (refusals(unlocks), seconds > budget.WAIT_S_MAX) == (0, True)
+    assert refusals(logins) == pytest.approx(SIDE_RATE_MIN, abs=5)
