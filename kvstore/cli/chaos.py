@@ -11,9 +11,13 @@ from kvstore.check import Verdict
 from kvstore.testing import Cluster, FaultUnavailable, MemberDidNotStart
 from kvstore.testing.chaos import ChaosPlan, FaultKind, Workload, run_chaos
 from kvstore.testing.chaos.console import CommandRefused, Console
+from kvstore.testing.chaos.schedule import FAULTS
 from kvstore.testing.program import KVSTORED, Program, etcd
 
 EXIT_CODES = {Verdict.HOLDS: 0, Verdict.VIOLATED: 1, Verdict.UNKNOWN: 3}
+_KINDS = {
+    name: kind for kind, fault in FAULTS.items() for name in (kind.value, str(fault.name).lower())
+}
 """click uses exit code 2 for usage errors."""
 
 etcd_option = click.option(
@@ -53,7 +57,7 @@ def chaos() -> None:
     "--fault",
     "faults",
     multiple=True,
-    type=click.Choice([kind.value for kind in FaultKind]),
+    type=click.Choice(list(_KINDS)),
     help="Inject only this kind of fault; repeatable (default: all that this machine supports).",
 )
 @click.option(
@@ -101,7 +105,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
         duration_s=60 * minutes,
         members=members,
         program=program,
-        kinds=[FaultKind(name) for name in faults] or list(FaultKind),
+        kinds=[_KINDS[name] for name in faults] or list(FaultKind),
         asks_progress=asks_progress,
         directory=directory,
         workload=Workload(workload),

@@ -1,4 +1,4 @@
-"""The kinds of faults, and the plan of one run: a seed, and which fault happens when.
+"""The plan of one run: a seed, and which fault happens when.
 
 A fault is triggered by a request, not by the time: "when worker 2 sends its 5th request". So faults
 land where the code under test is active, whether it runs for milliseconds or for an hour.
@@ -7,68 +7,16 @@ land where the code under test is active, whether it runs for milliseconds or fo
 import re
 from collections.abc import Hashable
 from dataclasses import dataclass, field
-from enum import Flag, auto
 from typing import Self
 
+from kvstore.testing.faults import Fault
 
-class Fault(Flag):
-    """A kind of fault, or a set of them: `Fault.ALL & ~Fault.KILL_WORKER`."""
+__all__ = ["OF_A_WORKER", "SIMULATED", "Fault", "Plan", "PlannedFault"]
 
-    LOSE_RESPONSE = auto()
-    """The request takes effect, but the worker gets a timeout."""
-    LOSE_REQUEST = auto()
-    """The request has no effect, and the worker gets a timeout."""
-    DELAY_REQUEST = auto()
-    """The worker gets a timeout, and the request takes effect later."""
-    PAUSE_WORKER = auto()
-    """None of the worker's tasks runs, as during a VM migration. Its leases are not renewed."""
-    DISCONNECT_WORKER = auto()
-    """The worker's traffic is dropped. At the end its connections are reset."""
-    KILL_WORKER = auto()
-    """The worker dies. One that was given as a function is restarted."""
-    REVOKE_LEASE = auto()
-    """An operator revokes the leases that the worker has granted.
-
-    It is in no group, because the store itself never ends a lease early.
-    """
-    COMPACT = auto()
-    """All history is compacted, repeatedly."""
-    KILL_MEMBER = auto()
-    """A member is killed, and restarted."""
-    PARTITION = auto()
-    """A member is cut off from its peers. Clients still reach it."""
-    PAUSE_MEMBER = auto()
-    """A member's process is suspended."""
-    SLOW_DISK = auto()
-    """A member's syncs block."""
-    POWER_CUT = auto()
-    """All members lose power and their unsynced writes, and restart."""
-    STALL_WATCH = auto()
-    """The events of a worker's Kubernetes watch are held back, so its cache is stale."""
-    EXPIRE_WATCH = auto()
-    """Such a watch stalls, and then ends with 410 Gone instead of its events."""
-    KILL_API_SERVER = auto()
-    """The Kubernetes API server is killed, and restarted."""
-    CLOCK_AHEAD = auto()
-    """The worker's wall clock jumps ahead by the fault's duration, and stays so until healed."""
-    CLOCK_BEHIND = auto()
-    """The same, but backwards."""
-
-    EXPIRE_LEASE = REVOKE_LEASE
-    """An older name."""
-
-    NONE = 0
-    REQUESTS = LOSE_RESPONSE | LOSE_REQUEST | DELAY_REQUEST
-    WORKERS = PAUSE_WORKER | DISCONNECT_WORKER | KILL_WORKER
-    CLOCKS = CLOCK_AHEAD | CLOCK_BEHIND
-    MEMBERS = KILL_MEMBER | PARTITION | PAUSE_MEMBER | SLOW_DISK
-    CLUSTER = MEMBERS | POWER_CUT | COMPACT
-    WATCHES = STALL_WATCH | EXPIRE_WATCH
-    KUBERNETES = WATCHES | KILL_API_SERVER
-    ALL = REQUESTS | WORKERS | CLOCKS | CLUSTER | KUBERNETES
-    """The default: all that can happen although the store keeps its guarantees."""
-
-
+SIMULATED = ~(
+    Fault.DEAF_MEMBER | Fault.MUTE_MEMBER | Fault.BRIDGE | Fault.FULL_DISK | Fault.SKEW_MEMBER
+)
+"""The faults that a plan can have. The others test the store rather than its users."""
 OF_A_WORKER = Fault.WORKERS | Fault.CLOCKS | Fault.REVOKE_LEASE
 """The faults that hit one worker, apart from those of its requests and watches."""
 
@@ -115,8 +63,8 @@ class PlannedFault:
         """
         match = _FAULT.fullmatch(text)
         kind = Fault.__members__.get(match["kind"].upper()) if match else None
-        if match is None or kind is None or len(kind) != 1:
-            names = ", ".join(str(each.name).lower() for each in Fault)
+        if match is None or kind is None or len(kind) != 1 or kind not in SIMULATED:
+            names = ", ".join(str(each.name).lower() for each in SIMULATED)
             raise ValueError(
                 f"not a fault: {text!r}. Write kind[:leader]@worker.request[+delay][/duration],"
                 f" such as pause_worker@1.3/15. The kinds are {names}"

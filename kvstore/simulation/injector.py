@@ -20,7 +20,7 @@ from kvstore.simulation.errors import NotSimulated
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.sockets import NetworkLoop
-from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
+from kvstore.simulation.faults import OF_A_WORKER, SIMULATED, Fault, Plan, PlannedFault
 from kvstore.simulation.machine import Machine
 from kvstore.simulation.observer import Observer
 from kvstore.simulation.timeline import Entry, Kind
@@ -115,7 +115,7 @@ class Injector:
     @property
     def kinds(self) -> Fault:
         """The kinds of faults that can occur in this world."""
-        return ~Fault.NONE if self.hits else ~Fault.KUBERNETES
+        return SIMULATED if self.hits else SIMULATED & ~Fault.KUBERNETES
 
     def after_excused_time(self, action: Callable[[], None], waited_s: float = 0.0) -> None:
         """Call `action` after the planned faults, their backoff, and the leases they orphan."""

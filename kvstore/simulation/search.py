@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeVar, overload
 from kvstore.simulation import coverage, hypothesis_hooks
 from kvstore.simulation.campaign import Campaign
 from kvstore.simulation.examples import ExampleSearch
-from kvstore.simulation.faults import Fault, Plan
+from kvstore.simulation.faults import SIMULATED, Fault, Plan
 from kvstore.simulation.shrinking import shrink
 from kvstore.simulation.verdicts import REPLAY_VARIABLE, raise_if_failed, replay_plan, run_calmly
 from kvstore.simulation.world import TIME_LIMIT_S, Run, World, simulate
@@ -86,6 +86,8 @@ def simulated(  # noqa: PLR0913  # keyword-only options
     """
     if not isinstance(faults, Fault):
         raise TypeError("faults is a set such as Fault.REQUESTS | Fault.PAUSE_WORKER")
+    if faults and not faults & SIMULATED:
+        raise ValueError(f"{faults} is not simulated. Use it in a chaos run, on real members")
     _check_types(int, "a whole number", members=members, seeds=seeds, max_faults=max_faults)
     _check_types(Real, "a number of seconds", time_limit=time_limit, max_duration=max_duration or 0)
     _check_types(Iterable, "the text of a plan, such as '7 lose_response@1.3'", replay=replay)
@@ -94,7 +96,7 @@ def simulated(  # noqa: PLR0913  # keyword-only options
     if max_duration is not None and not max_duration > 0:
         raise ValueError(f"max_duration is a positive number of seconds, not {max_duration}")
     pinned = [Plan.parse(text) for text in ([replay] if isinstance(replay, str) else replay)]
-    campaign = functools.partial(Campaign, faults, max_faults, max_duration)
+    campaign = functools.partial(Campaign, faults & SIMULATED, max_faults, max_duration)
     options = _Options(members, seeds, time_limit, pinned, campaign)
 
     def decorate(test: Any) -> Any:

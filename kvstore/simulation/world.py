@@ -22,7 +22,7 @@ from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START, Simulator
 from kvstore.simulation.fakes.sockets import NetworkLoop
 from kvstore.simulation.fakes.threads import MAIN_THREAD, wait_for
-from kvstore.simulation.faults import OF_A_WORKER, Fault, Plan, PlannedFault
+from kvstore.simulation.faults import OF_A_WORKER, SIMULATED, Fault, Plan, PlannedFault
 from kvstore.simulation.forking_clients import ForkingAsyncClient, ForkingClient
 from kvstore.simulation.injector import Injector
 from kvstore.simulation.isolation import isolated
@@ -162,7 +162,7 @@ class World:
             member: the member that one of `Fault.MEMBERS` hits, from 1; by default the leader.
         """
         machines = self.injector.cluster.machines
-        if len(fault) != 1 or fault in Fault.REQUESTS:
+        if len(fault) != 1 or fault not in SIMULATED & ~Fault.REQUESTS:
             raise ValueError(f"inject one of Fault.WORKERS or Fault.CLUSTER, not {fault}")
         if fault not in self.injector.kinds:
             raise ValueError(f"{fault} needs an API server: see kvstore_kube.simulation")

@@ -38,6 +38,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from kvstore.testing.cluster import QUICK_ELECTIONS, Cluster
     from kvstore.testing.errors import FaultUnavailable, MemberDidNotStart
+    from kvstore.testing.faults import Fault
     from kvstore.testing.member import Member
     from kvstore.testing.program import KVSTORED, Program, etcd
     from kvstore.testing.recorded_watch import RecordedWatch
@@ -49,6 +50,7 @@ __all__ = [
     "QUICK_ELECTIONS",
     "AsyncRecordingClient",
     "Cluster",
+    "Fault",
     "FaultUnavailable",
     "Member",
     "MemberDidNotStart",
@@ -66,6 +68,7 @@ _LAZY_IMPORTS = {
     "QUICK_ELECTIONS": "cluster",
     "FaultUnavailable": "errors",
     "MemberDidNotStart": "errors",
+    "Fault": "faults",
     "Member": "member",
     "KVSTORED": "program",
     "Program": "program",

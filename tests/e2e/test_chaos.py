@@ -40,7 +40,7 @@ def faults(directory: Path) -> Sequence[str]:
 
 
 def test_three_members_survive_a_few_seconds_of_chaos(tmp_path: Path) -> None:
-    result = run(tmp_path, "--seed", "2", "--fault", "kill", "--fault", "isolate")
+    result = run(tmp_path, "--seed", "2", "--fault", "kill", "--fault", "partition")
     assert result.exit_code == 0, result.output
     assert "seed 2: ok" in result.output
     found = faults(tmp_path)

@@ -12,7 +12,10 @@ are not reproducible. Only the simulation in `tests/simulation` is deterministic
 
 from kvstore.testing.chaos.load import ChaosResult, Load
 from kvstore.testing.chaos.run import ChaosPlan, Workload, run_chaos
-from kvstore.testing.chaos.schedule import Fault, FaultKind, Step, schedule
+from kvstore.testing.chaos.schedule import FaultKind, ScheduledFault, Step, schedule
+
+Fault = ScheduledFault
+"""An older name. The kinds of faults are `kvstore.testing.Fault`."""
 
 __all__ = [
     "ChaosPlan",
@@ -20,6 +23,7 @@ __all__ = [
     "Fault",
     "FaultKind",
     "Load",
+    "ScheduledFault",
     "Step",
     "Workload",
     "run_chaos",

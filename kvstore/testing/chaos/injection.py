@@ -6,7 +6,7 @@ from itertools import permutations
 from pathlib import Path
 from typing import TypeVar
 
-from kvstore.testing.chaos.schedule import LEADER, Fault, FaultKind
+from kvstore.testing.chaos.schedule import LEADER, FaultKind, ScheduledFault
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.errors import FaultUnavailable
 from kvstore.testing.member import Member
@@ -36,14 +36,14 @@ def missing_faults(program: Program) -> Mapping[FaultKind, str]:
     return missing
 
 
-def target_of(cluster: Cluster, fault: Fault) -> Member:
+def target_of(cluster: Cluster, fault: ScheduledFault) -> Member:
     """Return the member that the fault targets."""
     if fault.member != LEADER:
         return cluster.members[fault.member - 1]
     return cluster.leader_now() or cluster.members[0]
 
 
-def inject(cluster: Cluster, fault: Fault, member: Member) -> None:
+def inject(cluster: Cluster, fault: ScheduledFault, member: Member) -> None:
     """Inject `fault` into `member`; `Cluster.heal` reverts it."""
     if not member.is_running and fault.kind in _WANT_A_PROCESS:
         return  # an earlier fault of the same step has killed it
@@ -81,7 +81,7 @@ def cut_directions(
             return [way for way in ways if member in way]
 
 
-def describe(fault: Fault, member: Member, *, is_leader: bool) -> str:
+def describe(fault: ScheduledFault, member: Member, *, is_leader: bool) -> str:
     """Describe the fault in one line."""
     who = "all" if fault.kind is FaultKind.KILL_ALL else member.name
     role = " (the leader)" if is_leader and fault.kind is not FaultKind.KILL_ALL else ""

@@ -10,8 +10,9 @@ from kvstore.check import Verdict
 from kvstore.testing.chaos.injection import describe, inject, missing_faults, target_of
 from kvstore.testing.chaos.load import HEAL_S, ChaosResult, Load
 from kvstore.testing.chaos.recipes.load import RecipeLoad
-from kvstore.testing.chaos.schedule import FaultKind, Step, schedule
+from kvstore.testing.chaos.schedule import FaultKind, Step, kinds_of, schedule
 from kvstore.testing.cluster import Cluster
+from kvstore.testing.faults import Fault
 from kvstore.testing.program import KVSTORED, Program
 
 _DISK_MIB = 512
@@ -36,7 +37,8 @@ class ChaosPlan:
     duration_s: float
     members: int = 3
     program: Program = KVSTORED
-    kinds: Collection[FaultKind] = tuple(FaultKind)
+    kinds: Fault | Collection[FaultKind] = tuple(FaultKind)
+    """Such as `Fault.KILL_MEMBER | Fault.PARTITION`; by default all that members can suffer."""
     key_clients: int = 5
     pause_s: float = 0.1
     """A client's mean pause between requests."""
@@ -56,10 +58,11 @@ def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
     Raises:
         MemberDidNotStart: the cluster did not start.
     """
-    missing = {k: why for k, why in missing_faults(plan.program).items() if k in plan.kinds}
+    chosen = kinds_of(plan.kinds)
+    missing = {k: why for k, why in missing_faults(plan.program).items() if k in chosen}
     for kind, why in missing.items():
         say(f"without {kind.value}: {why}")
-    kinds = [kind for kind in plan.kinds if kind not in missing]
+    kinds = [kind for kind in chosen if kind not in missing]
     cluster = Cluster(
         plan.members,
         program=plan.program,

@@ -6,33 +6,39 @@ from dataclasses import dataclass
 from enum import StrEnum
 from itertools import chain
 
+from kvstore.testing.faults import Fault
+
 LEADER = 0
 """In place of a member number: the member that is leader when the fault begins."""
 
 
 class FaultKind(StrEnum):
-    """The kinds of faults."""
+    """The name that a `Fault` of members has in histories, saved programs and the output."""
 
     KILL = "kill"
-    """SIGKILL; the member is restarted at the end of the step."""
     KILL_ALL = "kill-all"
-    """SIGKILL of all members at the same time."""
     PAUSE = "pause"
-    """SIGSTOP."""
     ISOLATE = "isolate"
-    """The member is partitioned from all others."""
     DEAF = "deaf"
-    """The member can send, but receives nothing."""
     MUTE = "mute"
-    """The member receives, but nothing that it sends arrives."""
     BRIDGE = "bridge"
-    """All other members are partitioned from each other, but stay connected to this one."""
     SLOW_DISK = "slow-disk"
     FULL_DISK = "full-disk"
     SKEW = "skew"
-    """The member's wall clock jumps."""
 
 
+FAULTS = {
+    FaultKind.KILL: Fault.KILL_MEMBER,
+    FaultKind.KILL_ALL: Fault.POWER_CUT,
+    FaultKind.PAUSE: Fault.PAUSE_MEMBER,
+    FaultKind.ISOLATE: Fault.PARTITION,
+    FaultKind.DEAF: Fault.DEAF_MEMBER,
+    FaultKind.MUTE: Fault.MUTE_MEMBER,
+    FaultKind.BRIDGE: Fault.BRIDGE,
+    FaultKind.SLOW_DISK: Fault.SLOW_DISK,
+    FaultKind.FULL_DISK: Fault.FULL_DISK,
+    FaultKind.SKEW: Fault.SKEW_MEMBER,
+}
 _WANTS_SEVERAL = frozenset({FaultKind.ISOLATE, FaultKind.DEAF, FaultKind.MUTE, FaultKind.BRIDGE})
 _SKEWS_S = (-3600.0, -30.0, -2.0, 2.0, 30.0, 86_400.0)
 _SYNC_DELAYS_S = (0.05, 0.3, 1.0)
@@ -44,7 +50,7 @@ _TWO_FAULTS_CHANCE = 0.25
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Fault:
+class ScheduledFault:
     """One fault of a step."""
 
     kind: FaultKind
@@ -61,17 +67,34 @@ class Step:
     starts_s: float
     """Seconds since the start of the run."""
     lasts_s: float
-    faults: tuple[Fault, ...]
+    faults: tuple[ScheduledFault, ...]
+
+
+def kinds_of(
+    faults: Fault | Collection[FaultKind], among: Collection[FaultKind] = tuple(FaultKind)
+) -> list[FaultKind]:
+    """Return the kinds in `among` that `faults` selects.
+
+    Raises:
+        ValueError: a `Fault` selects none, so that a run would pass without any.
+    """
+    if not isinstance(faults, Fault):
+        return [kind for kind in faults if kind in among]
+    kinds = [kind for kind in among if FAULTS[kind] in faults]
+    if faults and not kinds:
+        names = ", ".join(str(FAULTS[kind].name) for kind in among)
+        raise ValueError(f"{faults} cannot be injected into this cluster. Choose among {names}")
+    return kinds
 
 
 def schedule(
-    seed: int, *, duration_s: float, members: int, kinds: Collection[FaultKind]
+    seed: int, *, duration_s: float, members: int, kinds: Fault | Collection[FaultKind]
 ) -> Iterator[Step]:
     """Yield the steps of a run, all of which end before `duration_s`.
 
     Every kind of fault occurs once before any repeats. No member has two faults at the same time.
     """
-    possible = [kind for kind in FaultKind if kind in kinds]
+    possible = [kind for kind in FaultKind if kind in kinds_of(kinds)]
     if members == 1:
         possible = [kind for kind in possible if kind not in _WANTS_SEVERAL]
     if not possible:
@@ -85,7 +108,7 @@ def schedule(
         if members > 1 and rng.random() < _TWO_FAULTS_CHANCE and _allows_second_fault(faults[0]):
             second = next(bag)
             other = 1 + faults[0].member % members
-            if _allows_second_fault(Fault(kind=second, member=other)):
+            if _allows_second_fault(ScheduledFault(kind=second, member=other)):
                 faults.append(_fault(rng, second, other))
             else:
                 bag = chain([second], bag)
@@ -95,7 +118,7 @@ def schedule(
         now += lasts_s + rng.uniform(*_CALM_S)
 
 
-def _allows_second_fault(fault: Fault) -> bool:
+def _allows_second_fault(fault: ScheduledFault) -> bool:
     """Whether a second fault can be added that is certain to hit a different member."""
     return fault.kind is not FaultKind.KILL_ALL and fault.member != LEADER
 
@@ -111,13 +134,13 @@ def _member(rng: random.Random, members: int) -> int:
     return rng.randint(1, members)
 
 
-def _fault(rng: random.Random, kind: FaultKind, member: int) -> Fault:
+def _fault(rng: random.Random, kind: FaultKind, member: int) -> ScheduledFault:
     match kind:
         case FaultKind.SKEW:
-            return Fault(kind=kind, member=member, amount=rng.choice(_SKEWS_S))
+            return ScheduledFault(kind=kind, member=member, amount=rng.choice(_SKEWS_S))
         case FaultKind.SLOW_DISK:
-            return Fault(kind=kind, member=member, amount=rng.choice(_SYNC_DELAYS_S))
+            return ScheduledFault(kind=kind, member=member, amount=rng.choice(_SYNC_DELAYS_S))
         case FaultKind.KILL_ALL:
-            return Fault(kind=kind, member=LEADER)
+            return ScheduledFault(kind=kind, member=LEADER)
         case _:
-            return Fault(kind=kind, member=member)
+            return ScheduledFault(kind=kind, member=member)

@@ -13,7 +13,7 @@ from kvstore.check.lease_model import lease_of, ttl_of
 from kvstore.client import Watch, WatchCanceled, prefix
 from kvstore.testing.chaos.injection import inject, target_of
 from kvstore.testing.chaos.load import HEAL_S
-from kvstore.testing.chaos.schedule import Fault
+from kvstore.testing.chaos.schedule import ScheduledFault
 from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.recording import RecordingClient, SharedRecorder
 from kvstore.testing.verify.judging import CANARY, Recording
@@ -134,7 +134,7 @@ class _Execution:
                 if is_calm and failures >= _FAILURES_MAX:
                     raise
 
-    def _suffer(self, fault: Fault) -> None:
+    def _suffer(self, fault: ScheduledFault) -> None:
         cluster = self._store.cluster
         assert cluster is not None, "only a cluster gets faults"
         member = target_of(cluster, fault)

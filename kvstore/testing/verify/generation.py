@@ -7,7 +7,8 @@ from dataclasses import replace
 import hypothesis
 from hypothesis import strategies as st
 
-from kvstore.testing.chaos.schedule import LEADER, Fault, FaultKind
+from kvstore.testing.chaos.schedule import LEADER, FaultKind, ScheduledFault, kinds_of
+from kvstore.testing.faults import Fault
 from kvstore.testing.verify.scripts import CLIENTS, FAULT_KINDS, Line, Script
 from kvstore.testing.workload import KEY_COUNT, KEY_WEIGHTS, VARIANTS, Action, Kind
 
@@ -39,7 +40,7 @@ def _scripts(draw: st.DrawFn, members: int) -> Script:
     line = st.builds(Line, st.sampled_from(range(CLIENTS)), actions)
     lines = draw(st.lists(line, min_size=_LINES[0], max_size=_LINES[1]))
     member = draw(st.just(LEADER) | st.sampled_from(range(members + 1)))
-    fault = Fault(kind=FaultKind.KILL, member=member) if members else None
+    fault = ScheduledFault(kind=FaultKind.KILL, member=member) if members else None
     return Script(tuple(lines), fault, draw(st.sampled_from(range(1000))))
 
 
@@ -56,11 +57,13 @@ def _batch(seed: str, members: int) -> list[Script]:
     return drawn[1:]  # the first is always the simplest: one put, repeated
 
 
-def scripts(seed: int, *, faulty_members: int = 0) -> Iterator[Script]:
-    """Yield programs forever. Given a cluster's size, each has a fault; the kinds take turns."""
-    kinds = itertools.cycle(
-        FAULT_KINDS if faulty_members > 1 else (FaultKind.KILL, FaultKind.PAUSE)
-    )
+def scripts(seed: int, *, faulty_members: int = 0, faults: Fault = ~Fault.NONE) -> Iterator[Script]:
+    """Return endless programs. Given a cluster's size, each has a fault; the kinds take turns."""
+    possible = FAULT_KINDS if faulty_members > 1 else (FaultKind.KILL, FaultKind.PAUSE)
+    return _forever(seed, faulty_members, itertools.cycle(kinds_of(faults, possible)))
+
+
+def _forever(seed: int, faulty_members: int, kinds: Iterator[FaultKind]) -> Iterator[Script]:
     for batch in itertools.count():
         for number, script in enumerate(_batch(f"{seed}/{batch}", faulty_members)):
             # They come first, so that they are due during a fault.

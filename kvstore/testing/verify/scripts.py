@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import NamedTuple, Self
 
-from kvstore.testing.chaos.schedule import Fault, FaultKind
+from kvstore.testing.chaos.schedule import FaultKind, ScheduledFault
 from kvstore.testing.workload import Action, Kind
 
 CLIENTS = 6
@@ -40,7 +40,7 @@ class Script:
     """A program. Each client performs its lines in order, and all clients run at once."""
 
     lines: tuple[Line, ...]
-    fault: Fault | None = None
+    fault: ScheduledFault | None = None
     seed: int = 0
     """Decides the latencies and the order of threads on simulated members."""
 
@@ -66,12 +66,12 @@ class Script:
                 raise ValueError(f"its format is not {_FORMAT}")
 
 
-def _fault(fields: object) -> Fault | None:
+def _fault(fields: object) -> ScheduledFault | None:
     match fields:
         case None:
             return None
         case {"kind": str(kind), "member": int(member)} if kind in FAULT_KINDS and member >= 0:
-            return Fault(kind=FaultKind(kind), member=member)
+            return ScheduledFault(kind=FaultKind(kind), member=member)
         case _:
             raise ValueError(f"{fields} is not a fault")
 

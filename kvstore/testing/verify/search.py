@@ -15,6 +15,7 @@ from kvstore.check import Verdict, timeline, write_history
 from kvstore.client import Tls
 from kvstore.testing.chaos.load import HISTORY_FILE, TIMELINE_FILE
 from kvstore.testing.cluster import Cluster
+from kvstore.testing.faults import Fault
 from kvstore.testing.session import Target
 from kvstore.testing.simulated_target import SimulatedTarget
 from kvstore.testing.verify.execution import execute
@@ -40,7 +41,7 @@ def verify(  # noqa: PLR0913  # keyword options
     *,
     seconds: float = 30.0,
     programs: int | None = None,
-    faults: bool = False,
+    faults: bool | Fault = False,
     seed: int | None = None,
     prefix: str | None = None,
     replay: str | Path | None = None,
@@ -59,7 +60,8 @@ def verify(  # noqa: PLR0913  # keyword options
         target: endpoints, a running `Cluster`, or `SimulatedMembers`.
         seconds: no program begins after this much real time.
         programs: run this many instead, however long they take.
-        faults: kill, pause or partition members during each program. Not for endpoints.
+        faults: kill, pause or partition members during each program. A `Fault` chooses the kinds.
+            Not for endpoints.
         seed: chooses the programs; by default at random.
         prefix: an empty prefix for all keys; by default a random one.
         replay: the file of a program, to repeat instead of generated ones.
@@ -109,7 +111,7 @@ def _size(target: Target) -> int:
 
 
 def _scripts(
-    target: Target, seed: int, replay: str | Path | None, *, faults: bool
+    target: Target, seed: int, replay: str | Path | None, *, faults: bool | Fault
 ) -> Iterable[Script]:
     if faults and not _size(target):
         raise ValueError("faults need a Cluster or SimulatedMembers, not endpoints")
@@ -125,7 +127,8 @@ def _scripts(
         from kvstore.testing.verify.generation import scripts
     except ModuleNotFoundError as error:
         raise CannotVerify(f"{error}. Install the extra `test`, or run `make verify`") from error
-    return scripts(seed, faulty_members=_size(target) if faults else 0)
+    kinds = faults if isinstance(faults, Fault) else ~Fault.NONE
+    return scripts(seed, faulty_members=_size(target) if faults else 0, faults=kinds)
 
 
 def _simulate(
