@@ -12,12 +12,14 @@ few faults, determines a run completely. A search draws plans, and one that fail
 From the top down:
 - `search` has the decorator, and `verdicts` reports failures. A `campaign` runs the plans that
   `exploration` chooses and `planning` draws, and sums up their `coverage`. `shrinking` simplifies
-  one that fails. `faults` defines plans.
+  one that fails. `faults` defines plans. Earlier runs supply `routes` to requests, and `windows` in
+  which a fault can end.
 - `world` runs a test once. `isolation` keeps real clocks and I/O out of the run, the `watchdog`
   ends one that is stuck, and `divergence` explains one that does not replay.
 - `simulated_members` gives each example of a `ConsistencyTest` a world, and a `kit_cluster` in it.
 - `injector` records the requests of `workers` in the `timeline`, as `triggers` with their
-  `call_sites`, and begins faults. `task_failures` sees to it that no exception is lost.
+  `call_sites`, and begins faults, which `endings` ends. `task_failures` sees to it that no
+  exception is lost.
   `observer` and `holders` add what no request shows, and `explanation` and `page` present it.
 - `cluster` connects clients to members. Each runs on a `machine`, and an `oracle` checks that they
   agree. kvstore's own simulation tests use these two directly, with harsher faults.
@@ -26,7 +28,7 @@ From the top down:
 """
 
 from kvstore.simulation.errors import NotSimulated, SimulationFailed, TimeLimitExceeded
-from kvstore.simulation.faults import Fault, Plan, PlannedFault
+from kvstore.simulation.faults import Cue, Fault, Plan, PlannedFault
 from kvstore.simulation.planning import plans
 from kvstore.simulation.search import simulated
 from kvstore.simulation.simulated_members import SimulatedMembers
@@ -34,6 +36,7 @@ from kvstore.simulation.workers import Worker
 from kvstore.simulation.world import Run, World, simulate
 
 __all__ = [
+    "Cue",
     "Fault",
     "NotSimulated",
     "Plan",

@@ -12,9 +12,9 @@ from kvstore.simulation.faults import Fault, Plan
 from kvstore.simulation.planning import Durations
 from kvstore.simulation.world import Run
 
-_RUNS_PER_SEED_MAX = 4
-_EVENTS_PER_SEED = 5000
-"""About 0.2 CPU-seconds. Counting events instead keeps a search the same on any machine."""
+_RUNS_PER_SEED_MAX = 5
+_EVENTS_PER_SEED = 6250
+"""About 0.25 CPU-seconds. Counting events instead keeps a search the same on any machine."""
 _EVENTS_PER_START = 600
 """What starting and stopping a world costs."""
 _OUTAGE_S = 12.0

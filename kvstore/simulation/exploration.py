@@ -4,26 +4,30 @@ A target is a call site together with the kind of response that it got. Each tar
 the simplest plans that reach it. Most plans extend one of those: with the same seed and the same
 faults the run is the same up to that request, so the new fault hits it for certain, even in code
 that only runs after other faults. Targets, and the kinds of faults at each, take turns.
+
+Other plans tie a fault to what an earlier run has shown. They end one in a window, add a second in
+a situation that only the first brings about, or hit one worker just as another writes.
 """
 
 import math
 from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field, replace
 from random import Random
 
 from kvstore.simulation.call_sites import CallSite
-from kvstore.simulation.dozing import DOZING_SEED_MIN
-from kvstore.simulation.faults import Fault, Plan, PlannedFault
-from kvstore.simulation.planning import Durations, Moment, Planner, moments
+from kvstore.simulation.fakes.priorities import PRIORITIES_SEED_MIN
+from kvstore.simulation.faults import Fault, Plan
+from kvstore.simulation.planning import INTERVAL_S, Durations, Moment, Planner
+from kvstore.simulation.routes import Route, Sample, routes_of, situations
+from kvstore.simulation.windows import Windows
 from kvstore.simulation.world import Run
 
-_SEED_END = 10_000_000
-_ROUTES_MAX = 24
-_SHARES = (68, 17, 15)
-"""Of extensions, sweeps and blind plans."""
+_SEED_END = 100_000_000
+_SHARES = (46, 10, 8, 19, 14, 3)
+"""Of extensions, sweeps, blind plans, windows, second faults and faults of bystanders."""
 _SWEPT = {Fault.DELAY_REQUEST: 3, Fault.LOSE_RESPONSE: 2, Fault.KILL_WORKER: 1}
 _SWEPT_MAX = 3
-_INTERVAL_S = 0.3
 _TIME_WEIGHT = 10
 """Shared among intervals by their length: a fault in the middle of long work is a likely one."""
 _UNRIVALED = 0.1
@@ -33,26 +37,18 @@ _CALM_SHARE = 0.03
 _COMPANIONS = (0, 0, 0, 1, 1, 2)
 
 
-@dataclass(frozen=True, slots=True)
-class _Route:
-    """A plan that leads to a request, and has no fault after it."""
-
-    plan: Plan
-    moment: Moment
-    is_hit: bool
-    """Whether a fault began at the request, in the run that showed this route."""
-
-
 @dataclass(slots=True)
 class _Target:
     is_interval: bool
     """Whether it is the time after the request, in which the worker acts on the response."""
-    routes: list[_Route] = field(default_factory=list)
-    """They have equally many faults."""
-    seen: int = 0
+    sample: Sample[Route] = field(default_factory=Sample)
     time_share: float = 0.0
     """Of an interval: how much of their time the workers spend in it, without faults."""
     tries: Counter[Fault] = field(default_factory=Counter)
+
+    @property
+    def routes(self) -> list[Route]:
+        return self.sample.items
 
 
 class Explorer:
@@ -65,41 +61,53 @@ class Explorer:
         self._max_faults = max_faults
         self._rng = rng
         self._targets: dict[tuple[CallSite, bool, bool], _Target] = {}
+        self._situations: dict[Hashable, _Target] = defaultdict(lambda: _Target(is_interval=False))
+        self._windows = Windows(self._planner, max_faults, rng)
 
     def learn(self, run: Run) -> None:
         """Keep the ways in which a run has reached its call sites."""
         self._planner.learn(run)
-        before: set[PlannedFault] = {fault for fault in run.plan.faults if not fault.request}
-        routes: dict[tuple[CallSite, bool], dict[int, list[_Route]]] = {}
-        plan = _only(run.plan, before)
-        for moment in (reached := moments(run)):
-            trigger = moment.trigger
+        reached = list(routes_of(run))
+        self._windows.learn(run, reached)
+        for situation, route in situations(run, reached):
+            if (faults := len(route.plan.faults)) < self._max_faults:
+                self._situations[situation].sample.offer(route, faults, self._rng)
+        self._learn_targets(reached)
+        if not run.plan.faults:
+            self._share_time([route.moment for route in reached])
+
+    def _learn_targets(self, reached: list[Route]) -> None:
+        routes: dict[tuple[CallSite, bool], dict[int, list[Route]]] = {}
+        for route in reached:
+            trigger = route.moment.trigger
             by_worker = routes.setdefault((trigger.site, trigger.is_negative), {})
             own = by_worker.setdefault(trigger.worker, [])
-            begun = {fault for fault in run.plan.faults if trigger.begins(fault)}
-            if not own or own[0].plan is plan:
-                own.append(_Route(plan, moment, bool(begun)))
-            if begun:
-                before |= begun
-                plan = _only(run.plan, before)
+            if not own or own[0].plan is route.plan:
+                own.append(route)
         for key, by_worker in routes.items():
             for own in by_worker.values():
                 # The first and the last turn of a loop differ from the others.
                 for route in (own[0], self._rng.choice(own), self._rng.choice(own), own[-1]):
                     self._keep(key, route, is_interval=False)
-                    if route.moment.quiet_s > _INTERVAL_S and not route.moment.trigger.is_renewal:
+                    if route.moment.quiet_s > INTERVAL_S and not route.moment.trigger.is_renewal:
                         self._keep(key, route, is_interval=True)
-        if not run.plan.faults:
-            self._share_time(reached)
 
     def next_plan(self) -> Plan:
         """Return the plan to run next."""
         rng = self._rng
-        seed = rng.randrange(DOZING_SEED_MIN, _SEED_END)
+        seed = rng.randrange(PRIORITIES_SEED_MIN, _SEED_END)
         if not self._planner.kinds or not self._targets or rng.random() < _CALM_SHARE:
             return Plan(seed)
-        [draw] = rng.choices((self._extension, self._sweep, self._blind), _SHARES)
-        return draw(seed)
+        draws: tuple[Callable[[], Plan | None], ...] = (
+            self._extension,
+            lambda: self._sweep(seed),
+            lambda: self._blind(seed),
+            self._windows.next_plan,
+            self._second_fault,
+            self._bystander,
+        )
+        [draw] = rng.choices(draws, _SHARES)
+        return draw() or self._extension()
 
     def _share_time(self, calm: list[Moment]) -> None:
         requests = [moment for moment in calm if not moment.trigger.is_renewal]
@@ -115,13 +123,45 @@ class Explorer:
         """Return many faults anywhere, which find what no call site hints at."""
         return Plan(seed, self._planner.draw(self._rng))
 
-    def _extension(self, _: int) -> Plan:
-        """Return a plan that reaches a target, with a fault there, and maybe some around it."""
-        rng = self._rng
+    def _extension(self) -> Plan:
+        """Return a plan with a fault at the target whose turn it is."""
         has_timed_kinds = any(kind not in Fault.REQUESTS for kind in self._planner.kinds)
         targets = [t for t in self._targets.values() if has_timed_kinds or not t.is_interval]
-        target = min(targets, key=self._turn)
-        kind = min(self._planner.kinds, key=lambda kind: self._turn_of(kind, target))
+        return self._hit(min(targets, key=self._turn), self._planner.kinds)
+
+    def _second_fault(self) -> Plan | None:
+        """Return a plan with a fault in a situation that has not occurred without faults."""
+        targets = [target for target in self._situations.values() if target.sample.faults]
+        # There are many situations, so they get only the kinds that no client hides.
+        kinds = [kind for kind in self._planner.kinds if kind not in Fault.CLUSTER]
+        return self._hit(min(targets, key=self._turn), kinds) if targets and kinds else None
+
+    def _bystander(self) -> Plan | None:
+        """Return a plan that hits a worker just before or after it can see another's write."""
+        rng = self._rng
+        kinds = [kind for kind in self._planner.kinds if kind in Fault.WORKERS]
+        if not kinds or not (writes := self._writes()):
+            return None
+        route = rng.choice(rng.choice(writes).routes)
+        trigger = route.moment.trigger
+        if not (others := sorted({each.worker for each in route.moment.run} - {trigger.worker})):
+            return None
+        delay_s = round(rng.choice((0, 2)) * trigger.served_s, 2)
+        fault = self._planner.at(route.moment, rng.choice(kinds), rng)
+        fault = replace(fault, delay_s=delay_s, victim=rng.choice(others))
+        return Plan(route.plan.seed, (*route.plan.faults, fault))
+
+    def _writes(self) -> list[_Target]:
+        return [
+            target
+            for target in self._targets.values()
+            if target.routes[0].moment.trigger.changes_keys and not target.is_interval
+        ]
+
+    def _hit(self, target: _Target, kinds: list[Fault]) -> Plan:
+        """Return a plan that reaches a target, with a fault there, and maybe some around it."""
+        rng = self._rng
+        kind = min(kinds, key=lambda kind: self._turn_of(kind, target))
         target.tries[kind] += 1
         weights = [_UNRIVALED + route.moment.rivalry for route in target.routes]
         [route] = rng.choices(target.routes, None if kind in Fault.REQUESTS else weights)
@@ -139,11 +179,7 @@ class Explorer:
     def _sweep(self, seed: int) -> Plan:
         """Return faults at several writes. They hardly disturb each other, so they share a run."""
         rng = self._rng
-        writes = [
-            target
-            for target in self._targets.values()
-            if target.routes[0].moment.trigger.changes_keys and not target.is_interval
-        ]
+        writes = self._writes()
         if not writes or not (kinds := [k for k in self._planner.kinds if k in _SWEPT]):
             return self._blind(seed)
         first = rng.choice(rng.choice(writes).routes).plan
@@ -176,23 +212,9 @@ class Explorer:
         weight += _TIME_WEIGHT * target.time_share
         return (target.tries.total() + self._rng.random()) / weight
 
-    def _keep(self, key: tuple[CallSite, bool], route: _Route, *, is_interval: bool) -> None:
-        """Keep a uniform sample of the routes with the fewest faults."""
+    def _keep(self, key: tuple[CallSite, bool], route: Route, *, is_interval: bool) -> None:
         # An interval that a fault has caused is no time in which the worker acts.
         if len(route.plan.faults) >= self._max_faults or (is_interval and route.is_hit):
             return
         target = self._targets.setdefault((*key, is_interval), _Target(is_interval))
-        fewest = len(target.routes[0].plan.faults) if target.routes else self._max_faults
-        if len(route.plan.faults) < fewest:
-            target.routes, target.seen = [], 0
-        elif len(route.plan.faults) > fewest:
-            return
-        target.seen += 1
-        if len(target.routes) < _ROUTES_MAX:
-            target.routes.append(route)
-        elif (slot := self._rng.randrange(target.seen)) < _ROUTES_MAX:
-            target.routes[slot] = route
-
-
-def _only(plan: Plan, faults: set[PlannedFault]) -> Plan:
-    return Plan(plan.seed, tuple(fault for fault in plan.faults if fault in faults))
+        target.sample.offer(route, len(route.plan.faults), self._rng)

@@ -1,7 +1,8 @@
 """The plan of one run: a seed, and which fault happens when.
 
 A fault is triggered by a request, not by the time: "when worker 2 sends its 5th request". So faults
-land where the code under test is active, whether it runs for milliseconds or for an hour.
+land where the code under test is active, whether it runs for milliseconds or for an hour. It can
+end at a request too.
 """
 
 import re
@@ -11,7 +12,7 @@ from typing import Self
 
 from kvstore.testing.faults import Fault
 
-__all__ = ["OF_A_WORKER", "SIMULATED", "Fault", "Plan", "PlannedFault"]
+__all__ = ["OF_A_WORKER", "SIMULATED", "Cue", "Fault", "Plan", "PlannedFault"]
 
 SIMULATED = ~(
     Fault.DEAF_MEMBER | Fault.MUTE_MEMBER | Fault.BRIDGE | Fault.FULL_DISK | Fault.SKEW_MEMBER
@@ -20,12 +21,33 @@ SIMULATED = ~(
 OF_A_WORKER = Fault.WORKERS | Fault.CLOCKS | Fault.REVOKE_LEASE
 """The faults that hit one worker, apart from those of its requests and watches."""
 
-
+_WITHOUT_END = OF_A_WORKER & ~Fault.WORKERS
 _NUMBER = r"\d+(?:\.\d+)?(?:e-?\d+)?"
+_CUE = rf"(\d+)\.(r)?(\d+)(?:\+({_NUMBER}))?"
 _FAULT = re.compile(
-    rf"(?P<kind>[a-z_]+)(?P<leader>:leader)?@(?P<worker>\d+)\.(?P<renewal>r)?(?P<request>\d+)"
-    rf"(?:\+(?P<delay>{_NUMBER}))?(?:/(?P<duration>{_NUMBER}))?"
+    rf"(?P<kind>[a-z_]+)(?:(?P<leader>:leader)|:w(?P<victim>[1-9]\d*))?@(?P<start>{_CUE})"
+    rf"(?:\.\.(?P<until>{_CUE})(?=/))?(?:/(?P<duration>{_NUMBER}))?"
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Cue:
+    """The instant `delay_s` after a worker's request or lease renewal arrives."""
+
+    worker: int
+    request: int
+    delay_s: float = 0.0
+    at_renewal: bool = False
+
+    def __str__(self) -> str:
+        """Return `worker.[r]request[+delay]`."""
+        delay = f"+{self.delay_s:g}" if self.delay_s else ""
+        return f"{self.worker}.{'r' if self.at_renewal else ''}{self.request}{delay}"
+
+
+def _cue(text: str) -> Cue:
+    [(worker, renewal, request, delay)] = re.findall(_CUE, text)
+    return Cue(int(worker), int(request), float(delay or 0), bool(renewal))
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,14 +66,24 @@ class PlannedFault:
     """Whether a member fault hits the leader, instead of the member that got the request."""
     at_renewal: bool = False
     """Whether `request` counts the worker's lease renewals, which have numbers of their own."""
+    until: Cue | None = None
+    """Ends it before `duration_s` has passed, if that request arrives during the fault."""
+    victim: int | None = None
+    """The worker that it hits, instead of the request's sender."""
+
+    @property
+    def target(self) -> int:
+        """The worker that it hits, if it is a fault of a worker."""
+        return self.victim or self.worker
 
     def __str__(self) -> str:
-        """Return `kind[:leader]@worker.[r]request[+delay][/duration]`."""
+        """Return `kind[:leader|:wN]@cue[..cue][/duration]`."""
         return (
             f"{str(self.kind.name).lower()}{':leader' if self.hits_leader else ''}"
-            f"@{self.worker}.{'r' if self.at_renewal else ''}{self.request}"
-            f"{f'+{self.delay_s:g}' if self.delay_s else ''}"
-            f"{f'/{self.duration_s:g}' if self.duration_s else ''}"
+            f"{f':w{self.victim}' if self.victim else ''}"
+            f"@{Cue(self.worker, self.request, self.delay_s, self.at_renewal)}"
+            f"{f'..{self.until}' if self.until else ''}"
+            f"{f'/{self.duration_s:g}' if self.duration_s or self.until else ''}"
         )
 
     @classmethod
@@ -67,16 +99,24 @@ class PlannedFault:
             names = ", ".join(str(each.name).lower() for each in SIMULATED)
             raise ValueError(
                 f"not a fault: {text!r}. Write kind[:leader]@worker.request[+delay][/duration],"
-                f" such as pause_worker@1.3/15. The kinds are {names}"
+                " such as pause_worker@1.3/15, or pause_worker@1.3..2.5/15 to end it early at a"
+                f" request. The kinds are {names}"
             )
+        if match["victim"] and kind not in OF_A_WORKER:
+            raise ValueError(f"in {text!r}, remove :w{match['victim']}: it is no fault of a worker")
+        if match["until"] and kind in _WITHOUT_END:
+            raise ValueError(f"in {text!r}, remove ..{match['until']}: this fault has no end")
+        start = _cue(match["start"])
         return cls(
             kind,
-            int(match["worker"]),
-            int(match["request"]),
-            float(match["delay"] or 0),
+            start.worker,
+            start.request,
+            start.delay_s,
             float(match["duration"] or 0),
             hits_leader=bool(match["leader"]),
-            at_renewal=bool(match["renewal"]),
+            at_renewal=start.at_renewal,
+            until=_cue(match["until"]) if match["until"] else None,
+            victim=int(match["victim"]) if match["victim"] else None,
         )
 
 

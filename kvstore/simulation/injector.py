@@ -16,11 +16,12 @@ from kvstore.simulation.busy_polling import BusyPolling
 from kvstore.simulation.call_sites import CallSite, CallSites
 from kvstore.simulation.cluster import Cluster, DetachedCall, Undo
 from kvstore.simulation.dozing import DOZING_SEED_MIN, Dozing
+from kvstore.simulation.endings import Endings
 from kvstore.simulation.errors import NotSimulated
 from kvstore.simulation.fakes.loop import Process
 from kvstore.simulation.fakes.simulator import START
 from kvstore.simulation.fakes.sockets import NetworkLoop
-from kvstore.simulation.faults import OF_A_WORKER, SIMULATED, Fault, Plan, PlannedFault
+from kvstore.simulation.faults import OF_A_WORKER, SIMULATED, Cue, Fault, Plan, PlannedFault
 from kvstore.simulation.machine import Machine
 from kvstore.simulation.observer import Observer
 from kvstore.simulation.timeline import Entry, Kind
@@ -81,7 +82,7 @@ class Injector:
         self._requests_at: Counter[tuple[int, CallSite]] = Counter()
         self._clock_steps: list[Undo] = []
         self._leases: dict[Worker[Any], dict[int, None]] = {}
-        self._in_progress: dict[object, Undo] = {}
+        self._endings = Endings(loop.sim)
         self._lasting: list[Entry] = []
         """The faults with a duration, since the last `heal`."""
         self._member_faults: dict[tuple[Fault, Machine | None], list[float]] = {}
@@ -109,8 +110,7 @@ class Injector:
         self._lasting.clear()
         while self._clock_steps:
             self._clock_steps.pop()()
-        while self._in_progress:
-            self._end(next(iter(self._in_progress)))
+        self._endings.end_all()
 
     @property
     def kinds(self) -> Fault:
@@ -137,7 +137,7 @@ class Injector:
     @property
     def has_faults(self) -> bool:
         """Whether a fault is in progress."""
-        return bool(self._in_progress)
+        return bool(self._endings)
 
     @asynccontextmanager
     async def shielded(self) -> AsyncIterator[None]:
@@ -225,6 +225,7 @@ class Injector:
         self, trigger: Trigger, actor: str, member: Machine | None, subject: str
     ) -> PlannedFault | None:
         """Begin the faults that are planned at a request. Return the one that it suffers itself."""
+        self._endings.request_arrived(trigger)
         self._requests_at[trigger.worker, trigger.site] += 1
         for site, fault in self._aimed:
             count = self._requests_at[fault.worker, trigger.site]
@@ -239,6 +240,10 @@ class Injector:
                 self.fired.append(fault)
                 is_late = fault.kind is Fault.DELAY_REQUEST
                 late = f" by {fault.duration_s:g} s past its timeout" if is_late else ""
+                if fault.until:
+                    late = ("" if is_late else ", with no error") + _lasting(
+                        fault.duration_s, fault.until
+                    )
                 what = "in a lease renewal, " if trigger.is_renewal else ""
                 self.log(actor, what + _FATES[fault.kind] + late, is_fault=True)
         return fate
@@ -246,21 +251,25 @@ class Injector:
     def _fire(self, fault: PlannedFault, member: Machine | None, subject: str, heals: int) -> None:
         if self._shields and fault.kind in _OUTAGES:
             self._loop.sim.after(_POLL_S, self._fire, fault, member, subject, heals)
-        elif heals == self._heals and fault.kind in self.kinds:
+        elif (
+            heals == self._heals and fault.kind in self.kinds and fault.target <= len(self.workers)
+        ):
             self.fired.append(fault)
-            worker = self.workers[fault.worker - 1]
+            worker = self.workers[fault.target - 1]
             member = None if fault.hits_leader else member
-            self.begin(fault.kind, fault.duration_s, worker, member, subject)
+            self.begin(fault.kind, fault.duration_s, worker, member, subject, until=fault.until)
 
     # --- faults
 
-    def begin(
+    def begin(  # noqa: PLR0913  # a keyword-only option
         self,
         kind: Fault,
         duration_s: float,
         worker: Worker[Any] | None,
         member: Machine | None,
         subject: str = "",
+        *,
+        until: Cue | None = None,
     ) -> None:
         """Begin a fault of a worker or of the cluster. Without `member`, it hits the leader."""
         if kind in Fault.CLOCKS:
@@ -289,18 +298,21 @@ class Injector:
         else:
             actor, text, undo = "cluster", "compacts its history", self._compact_repeatedly()
         if undo is not None:
-            self.after(duration_s, self._outage(undo) if kind in _OUTAGES else undo)
-            text += f" for {duration_s:g} s" if duration_s else " for an instant"
+            self.after(duration_s, self._outage(undo) if kind in _OUTAGES else undo, until)
+            text += _lasting(duration_s, until)
         fault = self.log(actor, text, is_fault=True)
         if undo is not None:
             self._lasting.append(fault)
-            self.after(duration_s, self._observer.fault_began(fault))
+            self.after(duration_s, self._observer.fault_began(fault), until)
+            if until is not None:
+                self.after(duration_s, partial(self._log_end, fault), until)
 
-    def after(self, delay_s: float, undo: Undo) -> None:
-        """Call `undo` after `delay_s`, or earlier if all faults are healed."""
-        key = object()
-        self._in_progress[key] = undo
-        self._loop.sim.after(delay_s, self._end, key)
+    def after(self, delay_s: float, undo: Undo, until: Cue | None = None) -> None:
+        """Call `undo` after `delay_s`, or earlier at `until` or if all faults are healed."""
+        self._endings.add(delay_s, undo, until)
+
+    def _log_end(self, fault: Entry) -> None:
+        self.log(fault.actor, f"is rid of the fault from {fault.at_s:.3f}").kind = Kind.RECOVERY
 
     def _last_of(self, ends: list[float], duration_s: float, undo: Undo) -> Undo:
         """Return an `undo` that has an effect only if no overlapping fault remains."""
@@ -321,10 +333,6 @@ class Injector:
             undo()
 
         return end
-
-    def _end(self, key: object) -> None:
-        if (undo := self._in_progress.pop(key, None)) is not None:
-            undo()
 
     def _hit_worker(self, kind: Fault, worker: Worker[Any]) -> tuple[str, Undo | None]:
         if kind is Fault.PAUSE_WORKER:
@@ -415,10 +423,12 @@ class Injector:
             if fate is None:
                 call.reply(result) if isinstance(result, bytes) else call.fail(*result)
             elif fate.kind is Fault.LOSE_RESPONSE:
-                time_out_after(fate.duration_s)
+                time_out_after(fate)
 
-        def time_out_after(delay_s: float) -> None:
-            self.after(delay_s, partial(member.post, 0.0, call.fail, *_TIMED_OUT))
+        def time_out_after(fault: PlannedFault) -> None:
+            self.after(
+                fault.duration_s, partial(member.post, 0.0, call.fail, *_TIMED_OUT), fault.until
+            )
 
         def arrive() -> None:
             self.log("cluster", f"gets the delayed request {entry.actor}").kind = Kind.ARRIVAL
@@ -430,9 +440,9 @@ class Injector:
             method.handle(observed if fate else _Following(call, done), request)
         elif fate.kind is Fault.DELAY_REQUEST:
             call.fail(*_TIMED_OUT)
-            self.after(fate.duration_s, arrive)
+            self.after(fate.duration_s, arrive, fate.until)
         else:
-            time_out_after(fate.duration_s)
+            time_out_after(fate)
 
     def _track_leases(self, sender: Process, method: str, request: bytes, response: bytes) -> None:
         if method == "LeaseGrant":
@@ -457,7 +467,7 @@ class Injector:
             )
             entry.request = request
             if fate is not None:
-                self.after(fate.duration_s, partial(member.post, 0.0, end))
+                self.after(fate.duration_s, partial(member.post, 0.0, end), fate.until)
             return fate is None
 
         def end() -> None:
@@ -485,8 +495,10 @@ class Injector:
                 return True
             is_broken, is_delayed = True, fate.kind is Fault.DELAY_REQUEST
             if fate.kind is not Fault.LOSE_REQUEST:
-                self.after(fate.duration_s * is_delayed, partial(self._renew, request))
-            self.after(fate.duration_s * (not is_delayed), partial(member.post, 0.0, end))
+                self.after(fate.duration_s * is_delayed, partial(self._renew, request), fate.until)
+            self.after(
+                fate.duration_s * (not is_delayed), partial(member.post, 0.0, end), fate.until
+            )
             return False
 
         def end() -> None:
@@ -504,6 +516,12 @@ class Injector:
             leader.post(
                 0.0, leader.node.keeper.renew, lease, partial(self._observer.renewed_unseen, lease)
             )
+
+
+def _lasting(duration_s: float, until: Cue | None) -> str:
+    if until is not None:
+        return f" until request {until}, at most for {duration_s:g} s"
+    return f" for {duration_s:g} s" if duration_s else " for an instant"
 
 
 class _Following(DetachedCall):

@@ -15,6 +15,7 @@ _ROWS = {
     Kind.WATCH: "watches",
     Kind.ARRIVAL: "arrivals",
     Kind.LOG: "log",
+    Kind.RECOVERY: "notes",
     None: "notes",
 }
 

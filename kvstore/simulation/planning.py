@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import TYPE_CHECKING
 
+from kvstore.simulation.call_sites import CallSite
 from kvstore.simulation.faults import Fault, Plan, PlannedFault
 from kvstore.simulation.triggers import Trigger
 from kvstore.simulation.world import TIME_LIMIT_S, Run
@@ -17,6 +18,8 @@ from kvstore.simulation.world import TIME_LIMIT_S, Run
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
 
+INTERVAL_S = 0.3
+"""A worker that is quiet for longer is at work, or waits for something other than a response."""
 _SEED_MAX = 2**20 - 1
 _LOOKAHEAD = 12
 _SHORTEST_S = 0.005
@@ -70,6 +73,8 @@ class Moment:
     run: Sequence[Trigger]
     """All requests of the run, in order."""
     position: int
+    next_site: CallSite | None
+    """That of the worker's next request."""
 
     @property
     def occurrence(self) -> int:
@@ -100,9 +105,8 @@ def moments(run: Run) -> list[Moment]:
         if not trigger.is_renewal:
             following[trigger.worker] = trigger
         quiet_s = (after.at_s if after else run.virtual_s) - trigger.at_s
-        latest_first.append(
-            Moment(trigger, quiet_s, bool(after and after.changes_keys), triggers, position)
-        )
+        is_before_write, site = (after.changes_keys, after.site) if after else (False, None)
+        latest_first.append(Moment(trigger, quiet_s, is_before_write, triggers, position, site))
     return latest_first[::-1]
 
 

@@ -67,6 +67,10 @@ def _simpler(failed: Run, tried: dict[Plan, Run]) -> Iterator[Plan]:
 
 
 def _variants(fault: PlannedFault) -> Iterator[PlannedFault]:
-    yield from (replace(fault, duration_s=s) for s in _DURATIONS_S if s < fault.duration_s)
+    if fault.until is None:
+        yield from (replace(fault, duration_s=s) for s in _DURATIONS_S if s < fault.duration_s)
+    else:
+        yield replace(fault, until=None)
+        yield replace(fault, until=replace(fault.until, delay_s=0.0))
     if fault.delay_s:
         yield replace(fault, delay_s=0.0)

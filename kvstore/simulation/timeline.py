@@ -37,6 +37,7 @@ class Kind(Enum):
     HOLD = auto()
     ARRIVAL = auto()
     LOG = auto()
+    RECOVERY = auto()
 
 
 @dataclass(slots=True)
@@ -92,7 +93,7 @@ def excerpt(entries: list[Entry]) -> str:
     counted = [entry for entry in entries if entry.kind is not Kind.LOG]
     shown = set(range(len(counted) - _TAIL, len(counted)))
     for index, entry in enumerate(counted):
-        if entry.is_fault:
+        if entry.is_fault or entry.kind is Kind.RECOVERY:
             shown.update(range(index - _CONTEXT, index + _CONTEXT + 1))
         elif entry.kind in {Kind.EXPIRY, Kind.ARRIVAL}:
             shown.update((index, index + 1))

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from google.protobuf.message import DecodeError
 
 from kvstore.simulation.call_sites import CallSite
-from kvstore.simulation.faults import PlannedFault
+from kvstore.simulation.faults import Cue, PlannedFault
 from kvstore.simulation.timeline import Entry
 from kvstore.wire.pb import rpc_pb2
 
@@ -31,6 +31,11 @@ class Trigger:
     def changes_keys(self) -> bool:
         """Whether it is a write, other than that of a lease."""
         return self.is_write and not self.site.method.startswith("Lease")
+
+    @property
+    def served_s(self) -> float:
+        """How long the store took to respond, if that is known."""
+        return self.entry.until_s - self.at_s if self.entry and self.entry.until_s else 0.0
 
     @property
     def is_serializable(self) -> bool:
@@ -64,7 +69,7 @@ class Trigger:
             return not rpc_pb2.TxnResponse.FromString(result).succeeded
         return self.site.method == "Range" and not rpc_pb2.RangeResponse.FromString(result).count
 
-    def begins(self, fault: PlannedFault) -> bool:
+    def begins(self, fault: PlannedFault | Cue) -> bool:
         """Whether `fault` is planned at this request."""
         own = self.worker, self.is_renewal, self.request
         return own == (fault.worker, fault.at_renewal, fault.request)

@@ -86,7 +86,7 @@ class SimulatedServer(ApiServer):
         self, request: web.BaseRequest, socket: SimSocket, entry: Entry, fate: PlannedFault
     ) -> web.StreamResponse:
         is_over = asyncio.Event()
-        self._injector.after(fate.duration_s, is_over.set)
+        self._injector.after(fate.duration_s, is_over.set, fate.until)
         response = timeout_response(request)
         if fate.kind is Fault.DELAY_REQUEST:
             await answer_early(request, response)

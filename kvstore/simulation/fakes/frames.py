@@ -26,6 +26,16 @@ def _is_ours(frame: FrameType) -> bool:
     return package == "kvstore" or package in sys.stdlib_module_names
 
 
+def users_step() -> object:
+    """Return a new value, or an equal one within one call of kvstore; None outside of user code."""
+    is_in_kvstore = False
+    for frame in outward(sys._getframe(1)):  # noqa: SLF001  # documented
+        if not _is_ours(frame):
+            return (frame.f_code, frame.f_lineno) if is_in_kvstore else object()
+        is_in_kvstore |= _module(frame).startswith("kvstore.client.")
+    return None
+
+
 def describe_caller() -> str:
     """Return lines with the calling line of the user's code, and of the library that it called."""
     lines: list[str] = []

@@ -13,6 +13,7 @@ import dis
 import inspect
 import itertools
 import logging
+import math
 import signal
 import sys
 import threading
@@ -23,6 +24,7 @@ from types import FrameType, FunctionType
 from typing import Any, NoReturn, TypeVar
 
 from kvstore.simulation.fakes.loop import Process, VirtualLoop
+from kvstore.simulation.fakes.priorities import Priorities, has_priorities
 from kvstore.simulation.fakes.simulator import Simulator
 
 Result = TypeVar("Result")
@@ -138,6 +140,8 @@ class SimThread:
         self.is_guest = False
         self.is_away = False
         """Whether it has its turn, but is busy in the real world. Only a guest can be."""
+        self.due_at = 0.0
+        """From when on it could run. Infinite while it runs, or waits without a timeout."""
         self.joiners = Waiters()
         self.handle: threading.Thread | None = None
         """What `threading.current_thread()` returns in it."""
@@ -157,6 +161,9 @@ class SimThread:
         self._go.acquire()
         self._back.acquire()
         loop.threads[self] = None
+        self._priorities = loop.priorities(self.process)
+        if self._priorities is not None:
+            self._priorities.add(self)
 
     # --- called by others
 
@@ -165,12 +172,15 @@ class SimThread:
         if not self._is_parked:
             return
         self._is_parked = self._is_woken = False
+        self.due_at = math.inf
         if self.real is not None or self.process.is_alive:
             self._switch()
         else:
             self.is_done = True
         if self.is_done:
             del self.loop.threads[self]
+            if self._priorities is not None:
+                self._priorities.remove(self)
             self.joiners.wake()
             if self.process.is_alive:
                 self._ended(self)
@@ -182,7 +192,7 @@ class SimThread:
     def wake(self) -> None:
         """Resume the thread soon."""
         if self._is_parked and not self._is_woken:
-            self._is_woken = True
+            self._is_woken, self.due_at = True, 0.0
             self.loop.call_soon(self.resume, context=self._callback_context)
 
     def abandon(self) -> None:
@@ -228,6 +238,7 @@ class SimThread:
         self.loop.has_blocking_code = True
         self._switches = self._polls = 0
         timer = None if timeout_s is None else self.resume_later(timeout_s)
+        self.due_at = math.inf if timer is None else timer.when()
         self._hand_back()
         if timer is not None:
             timer.cancel()
@@ -240,17 +251,27 @@ class SimThread:
         self.park(_SPINNING_SWITCH_S if is_spinning else self.loop.switch_s(self.process))
         self._switches = switches
 
+    def sit_out(self, duration_s: float) -> None:
+        """Let other threads run for a while, even if this one is woken."""
+        deadline, switches = self.loop.time() + duration_s, self._switches
+        while self.loop.time() < deadline:
+            self.park(deadline - self.loop.time())
+        self._switches = switches
+
     def polled(self) -> None:
         """Give way now and then in a loop that polls without waiting."""
         self._polls += 1
         if self._polls > _POLLS_MAX:
             self.give_way()
 
-    def preempt(self) -> None:
+    def preempt(self, *, has_waited: bool = False) -> None:
         """Give way, if the seed says so."""
         loop = self.loop
-        may_switch = loop.has_blocking_code and self.process.is_alive
-        if may_switch and loop.scheduler(self.process).random() < _PREEMPTION:
+        if not (loop.has_blocking_code and self.process.is_alive):
+            return
+        if self._priorities is not None:
+            self._priorities.take_turn(self, has_waited=has_waited)
+        elif not has_waited and loop.scheduler(self.process).random() < _PREEMPTION:
             self.give_way()
 
     def _check_alive(self) -> None:
@@ -319,6 +340,7 @@ class ThreadLoop(VirtualLoop):
         self.clock_reads = 0
         """How often a clock has been read at the instant `clock_read_at`."""
         self._schedulers: dict[str, Random] = {}
+        self._priorities: dict[Process, Priorities] = {}
         self._origin_depth = 0
 
     @property
@@ -331,6 +353,12 @@ class ThreadLoop(VirtualLoop):
         if process.name not in self._schedulers:
             self._schedulers[process.name] = Random(f"{self.seed}/{process.name}/threads")
         return self._schedulers[process.name]
+
+    def priorities(self, process: Process) -> Priorities | None:
+        """Return what ranks a process's threads, unless the seed switches them at random."""
+        if has_priorities(self.seed) and process not in self._priorities:
+            self._priorities[process] = Priorities(self.scheduler(process), self.time)
+        return self._priorities.get(process)
 
     def switch_s(self, process: Process) -> float:
         """Draw the time for which a thread that could run does not."""
@@ -485,6 +513,7 @@ def wait_until(
     try:
         while True:
             thread.park(None if deadline is None else deadline - thread.loop.time())
+            thread.preempt(has_waited=True)
             if (result := is_ready()) or (deadline is not None and thread.loop.time() >= deadline):
                 return result
     finally:

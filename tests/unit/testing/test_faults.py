@@ -6,6 +6,7 @@ from kvstore import simulation
 from kvstore.testing import Fault
 from kvstore.testing.chaos import ChaosPlan, FaultKind, run_chaos, schedule
 from kvstore.testing.verify import verify
+from kvstore.testing.verify.generation import scripts
 
 
 def steps(kinds):
@@ -19,9 +20,9 @@ def test_a_fault_gives_the_schedule_that_its_names_do():
 
 
 @pytest.mark.slow
-def test_verify_injects_only_the_chosen_faults():
-    result = verify(simulation.SimulatedMembers(3), faults=Fault.DEAF_MEMBER, programs=1, seed=1)
-    assert result.faults == {"deaf": 1}
+def test_the_programs_of_verify_have_only_the_chosen_faults():
+    drawn = scripts(1, faulty_members=3, faults=Fault.DEAF_MEMBER | Fault.POWER_CUT)
+    assert [next(drawn).fault.kind for _ in range(3)] == ["kill-all", "deaf", "kill-all"]
 
 
 def test_each_tool_refuses_a_set_of_which_it_can_inject_nothing():
