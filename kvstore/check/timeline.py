@@ -5,8 +5,10 @@ content security policy forbids loading any other resource.
 """
 
 import re
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from html import escape
 
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome, Watch
@@ -71,14 +73,16 @@ def annotated_timeline(
 ) -> str:
     """Return the page of a history that was not checked, between two blocks of plain text.
 
-    The first line of `summary` is the heading. Times are shown as they are.
+    The first line of `summary` is the heading. Times are shown as they are, but not to scale:
+    requests of milliseconds must be told apart between waits of minutes.
     """
     heading, _, details = summary.partition("\n")
     return _page(
         heading,
-        _Picture(history, frozenset(), frozenset(), descriptions, spans),
+        _StretchedPicture(history, frozenset(), frozenset(), descriptions, spans),
         above=f"<h1>{escape(heading)}</h1>\n<pre>{escape(details.strip())}</pre>",
-        below=f"<h2>As text</h2>\n<pre>{escape(log)}</pre>",
+        below="<p>The time axis is stretched around requests.</p>\n"
+        f"<h2>As text</h2>\n<pre>{escape(log)}</pre>",
     )
 
 
@@ -201,9 +205,12 @@ class _Picture:
     def _x(self, instant: float) -> float:
         return round(min(instant / self._duration, 1) * self._width, 1)
 
+    def _instant(self, x: float) -> float:
+        return x / self._width * self._duration
+
     def _axis(self) -> Iterator[str]:
         for tick in range(0, self._width, 200):
-            instant = tick / self._width * self._duration
+            instant = self._instant(tick)
             yield f"<path class=g d='M{tick} 14V{self._height}'/>"
             yield f"<text x={tick + 2} y=10 class=s>{instant:.3f} s</text>"
 
@@ -278,6 +285,30 @@ class _Picture:
                 f"<circle class={kind} cx={self._x(response.time)} cy={y + 8} r=4>"
                 f"<title>{escape(text, quote=False)}</title></circle>"
             )
+
+
+class _StretchedPicture(_Picture):
+    """Shares half of the width by time, and half equally among the operations' starts and ends."""
+
+    @cached_property
+    def _scale(self) -> tuple[list[float], list[float]]:
+        instants = sorted({0.0, *_instants(self._history.operations), self._duration})
+        return instants, [
+            (rank / (len(instants) - 1) + instant / self._duration) / 2 * self._width
+            for rank, instant in enumerate(instants)
+        ]
+
+    def _x(self, instant: float) -> float:
+        return round(_interpolated(min(instant, self._duration), *self._scale), 1)
+
+    def _instant(self, x: float) -> float:
+        return _interpolated(x, *reversed(self._scale))
+
+
+def _interpolated(value: float, inputs: list[float], outputs: list[float]) -> float:
+    end = bisect_left(inputs, value, 1, len(inputs) - 1)
+    share = (value - inputs[end - 1]) / (inputs[end] - inputs[end - 1])
+    return outputs[end - 1] + share * (outputs[end] - outputs[end - 1])
 
 
 def _client_rows(history: History) -> Iterator[_Row]:

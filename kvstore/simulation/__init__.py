@@ -19,8 +19,8 @@ From the top down:
 - `simulated_members` gives each example of a `ConsistencyTest` a world, and a `kit_cluster` in it.
 - `injector` records the requests of `workers` in the `timeline`, as `triggers` with their
   `call_sites`, and begins faults, which `endings` ends. `task_failures` sees to it that no
-  exception is lost.
-  `observer` and `holders` add what no request shows, and `explanation` and `page` present it.
+  exception is lost. `observer`, `holders` and `lost_traffic` add what no request shows,
+  and `explanation` and `page` present it.
 - `cluster` connects clients to members. Each runs on a `machine`, and an `oracle` checks that they
   agree. kvstore's own simulation tests use these two directly, with harsher faults.
   `dozing` makes their idle time cheap, and `client_port` adds the JSON gateway.

@@ -30,6 +30,8 @@ _STREAMS = (async_channel.AsyncStream, socket_channel._Stream)  # noqa: SLF001
 _FRAMES_MAX = 12
 """So that recursion does not make ever new call sites."""
 _MESSAGES_MAX = 64
+_CONTROL_BYTES_MAX = 40
+"""A write as short as this is a ping or a cancellation, not a request."""
 
 _creator: contextvars.ContextVar[Stack] = contextvars.ContextVar("creator", default=())
 
@@ -75,16 +77,23 @@ class CallSites:
                 return CallSite(noted[1], method)
         return CallSite(self._delivered.get(sender, ()), method)
 
+    def of_data(self, socket: SimSocket, data: bytes) -> Stack:
+        """Return where the request in some recently written data comes from, if there is one."""
+        for message, stack in reversed(self._messages[socket.process]):
+            if message and message in data:
+                return stack
+        return self._written.get(socket, ()) if len(data) > _CONTROL_BYTES_MAX else ()
+
     def _noting(self, send: Callable[..., None]) -> Callable[..., None]:
         def noting(stream: object, message: bytes, **options: Any) -> None:
-            self._messages[self._loop.current_process].append((message, _stack()))
+            self._messages[self._loop.current_process].append((message, current_stack()))
             send(stream, message, **options)
 
         return noting
 
     def _on_write(self, socket: SimSocket) -> None:
         # A write from a callback, such as a flush, belongs to whatever wrote before it.
-        if socket.process.is_user_code and (stack := _stack()):
+        if socket.process.is_user_code and (stack := current_stack()):
             self._written[socket] = stack
 
     def _on_delivery(self, socket: SimSocket) -> None:
@@ -93,11 +102,12 @@ class CallSites:
 
 def _with_creator(context: contextvars.Context) -> contextvars.Context:
     """Let a task or thread that runs only library code stand for the line that created it."""
-    context.run(_creator.set, _stack())
+    context.run(_creator.set, current_stack())
     return context
 
 
-def _stack() -> Stack:
+def current_stack() -> Stack:
+    """Return the user's frames of the caller, or else those that created its task or thread."""
     frames = [
         (frame.f_code.co_filename, frame.f_lineno)
         for frame in outward(sys._getframe(1))  # noqa: SLF001  # documented

@@ -16,6 +16,7 @@ _ROWS = {
     Kind.ARRIVAL: "arrivals",
     Kind.LOG: "log",
     Kind.RECOVERY: "notes",
+    Kind.LOSS: "lost calls",
     None: "notes",
 }
 

@@ -38,6 +38,7 @@ class Kind(Enum):
     ARRIVAL = auto()
     LOG = auto()
     RECOVERY = auto()
+    LOSS = auto()
 
 
 @dataclass(slots=True)

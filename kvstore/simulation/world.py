@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from kvstore.base.key_range import KeyRange
 from kvstore.client import AsyncClient, Client, Event, Text, decoding
 from kvstore.client.keys import encoded
-from kvstore.simulation import log_records, timeline
+from kvstore.simulation import log_records, lost_traffic, timeline
 from kvstore.simulation.blocking_methods import for_caller
 from kvstore.simulation.errors import TimeLimitExceeded
 from kvstore.simulation.fakes.clock import clock_detector
@@ -313,6 +313,7 @@ def simulate(
     with isolated(loop, plan.seed), injector.cleanup:
         injector.call_sites.install(injector.cleanup)
         logs = log_records.collect(lambda: len(injector.timeline), injector.cleanup)
+        lost_traffic.report(loop, injector.call_sites, lambda: len(injector.timeline), logs)
         task = loop.create_task(run_test(), name="test", context=main.context.copy())
         sim.after(time_limit, injector.after_excused_time, time_is_up)
         try:

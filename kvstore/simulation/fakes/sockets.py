@@ -50,6 +50,9 @@ class NetworkLoop(ThreadLoop):
         self.on_write: Callable[[SimSocket], None] = lambda socket: None
         self.on_delivery: Callable[[SimSocket], None] = lambda socket: None
         """Gets a socket just before its peer's protocol gets what it wrote."""
+        self.on_drop: Callable[[SimSocket, bytes], None] = lambda socket, data: None
+        """Gets a socket whose data will never reach its peer."""
+        self.on_connect_error: Callable[[Address, OSError], None] = lambda address, error: None
         self._sockets: dict[Process, dict[SimSocket, None]] = {}
 
     # --- faults
@@ -95,6 +98,15 @@ class NetworkLoop(ThreadLoop):
         self, factory: Callable[[], Any], address: Address
     ) -> tuple[asyncio.Transport, Any]:
         """Open a connection for the current process."""
+        try:
+            return await self._connect(factory, address)
+        except OSError as error:
+            self.on_connect_error(address, error)
+            raise
+
+    async def _connect(
+        self, factory: Callable[[], Any], address: Address
+    ) -> tuple[asyncio.Transport, Any]:
         process = self.current_process
         self.check_listening(address)
         await asyncio.sleep(2 * process.rng.uniform(*self.latency_s))
@@ -283,6 +295,8 @@ class SimSocket(asyncio.Transport):
         elif not self._is_cut:
             self._unread.append(data)
             self._loop.call_soon(self._read, context=self._context)
+            return
+        self._loop.on_drop(self.peer, data)
 
     def reset_by_peer(self) -> None:
         if not self._is_closed:
