@@ -6,11 +6,10 @@ at a few random change points the running thread drops to the lowest.
 
 Two things differ from PCT on a CPU-bound program. The other threads mostly wait for the network, so
 a demoted thread also sits out a few round trips. And a run is a series of short bursts of unknown
-length, so each second has change points of its own.
+length, so each second has priorities and change points of its own.
 """
 
 import math
-from collections import deque
 from collections.abc import Callable
 from random import Random
 from typing import Protocol
@@ -19,7 +18,7 @@ from kvstore.simulation.fakes.frames import users_step
 
 PRIORITIES_SEED_MIN = 10_000_000
 """Recorded plans with lower seeds keep their schedule."""
-_CHANGE_CHANCES = (0.1, 0.25, 0.4)
+_CHANGE_CHANCES = (0.2, 0.35, 0.5)
 _CHANGES_PER_SECOND = (1, 1, 2)
 _TIME_SLICE_STEPS = 30
 _DEMOTIONS_S = (0.005, 0.03, 0.2, 0.2, 0.2)
@@ -43,21 +42,22 @@ class Thread(Protocol):
 class Priorities:
     """The scheduler of one process."""
 
-    def __init__(self, rng: Random, now: Callable[[], float]) -> None:
-        self._rng = rng
+    def __init__(self, seed: str, now: Callable[[], float]) -> None:
+        self._seed = seed
+        self._rng = Random(seed)
         self._now = now
-        self._chance = rng.choice(_CHANGE_CHANCES)
+        self._burst_began = -math.inf
+        self._chance = 0.0
+        self._changes_left = 0
         self._priorities: dict[Thread, float] = {}
         self._steps = 0
         """How many locks were taken since a thread last waited."""
         self._outranked: set[Thread] = set()
         self._positions: dict[Thread, object] = {}
         """Where each thread last was in the user's code, if it runs any."""
-        self._changes: deque[float] = deque([-math.inf] * rng.choice(_CHANGES_PER_SECOND))
-        """The times of the latest change points."""
 
     def add(self, thread: Thread) -> None:
-        """Give a new thread its priority."""
+        """Give a thread a random priority."""
         self._priorities[thread] = self._rng.random()
 
     def remove(self, thread: Thread) -> None:
@@ -74,9 +74,10 @@ class Priorities:
             thread.give_way()
         if len(self._priorities) == 1:
             return
+        if self._now() >= self._burst_began + 1:
+            self._begin_burst()
         if self._is_change_point(thread, has_waited=has_waited):
-            self._changes.popleft()
-            self._changes.append(self._now())
+            self._changes_left -= 1
             self._demote(thread)
             thread.sit_out(self._rng.choice(_DEMOTIONS_S))
         self._outranked.add(thread)
@@ -85,6 +86,15 @@ class Priorities:
                 thread.give_way()
         finally:
             self._outranked.remove(thread)
+
+    def _begin_burst(self) -> None:
+        # By the time, so that the many plans that share a seed try different orders after a fault.
+        self._burst_began = self._now()
+        self._rng.seed(f"{self._seed}/{self._burst_began:.1f}")
+        self._chance = self._rng.choice(_CHANGE_CHANCES)
+        self._changes_left = self._rng.choice(_CHANGES_PER_SECOND)
+        for thread in self._priorities:
+            self.add(thread)
 
     def _demote(self, thread: Thread) -> None:
         self._priorities[thread] = min(self._priorities.values()) - 1
@@ -96,8 +106,9 @@ class Priorities:
         is_step = has_waited or position != self._positions.get(thread)
         self._positions[thread] = position
         has_rival = len(self._positions) > 1
-        may_change = has_rival and self._now() - self._changes[0] >= 1
-        return is_step and may_change and self._rng.random() < self._chance
+        may_change = has_rival and self._changes_left > 0
+        chance = self._chance / 2 if has_waited else self._chance  # a request waits several times
+        return is_step and may_change and self._rng.random() < chance
 
     def _is_outranked(self, thread: Thread) -> bool:
         own, now = self._priorities[thread], self._now()

@@ -357,7 +357,7 @@ class ThreadLoop(VirtualLoop):
     def priorities(self, process: Process) -> Priorities | None:
         """Return what ranks a process's threads, unless the seed switches them at random."""
         if has_priorities(self.seed) and process not in self._priorities:
-            self._priorities[process] = Priorities(self.scheduler(process), self.time)
+            self._priorities[process] = Priorities(f"{self.seed}/{process.name}", self.time)
         return self._priorities.get(process)
 
     def switch_s(self, process: Process) -> float:
