@@ -71,7 +71,7 @@ def simulated(  # noqa: PLR0913  # keyword-only options
     Args:
         test: the function or class, if the decorator is used without arguments.
         members: the size of the cluster.
-        seeds: the minimum number of runs. If they are cheap, there are up to four times as many.
+        seeds: the minimum number of runs. If they are cheap, there are up to five times as many.
             KVSTORE_SEEDS overrides it.
         faults: the kinds of faults to draw from.
         max_faults: the most faults in one run.
