@@ -17,7 +17,7 @@ from kvstore.base.errors import (
     UnknownRequestId,
 )
 from kvstore.client import calls, request_ids
-from kvstore.client.async_runtime import AsyncMutex
+from kvstore.client.async_runtime import AsyncMutex, AsyncSignal
 from kvstore.client.calls import Call, Effect
 from kvstore.client.compatibility import log_warning
 from kvstore.client.endpoints import (
@@ -66,7 +66,10 @@ class AsyncBaseConnection(ConnectionState, ABC):
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
         self._login_lock = AsyncMutex()
-        self._ticket_lock = AsyncMutex()
+        self.failed_attempts = 0
+        """Grows with each failed or stalled attempt, whose request may still be on its way."""
+        self._ticket_request: dict[None, AsyncSignal] = {}
+        """Signals the end of the request in progress. A dict, because `setdefault` is atomic."""
         self._request_ids = request_ids.RequestIds()
 
     @abstractmethod
@@ -102,7 +105,7 @@ class AsyncBaseConnection(ConnectionState, ABC):
             if ids.renew_at <= began:
                 await self._renew_ticket(began, timeout_s)
             if not (ticket := ids.ticket):
-                break
+                return await self._write_without_id(call, began, timeout_s)
             request_id = ids.take(ticket)
             try:
                 return await self._retry(calls.with_id(call, request_id), began, timeout_s)
@@ -115,13 +118,24 @@ class AsyncBaseConnection(ConnectionState, ABC):
                 ids.release(request_id)
         return await self._retry(call, began, timeout_s)
 
+    async def _write_without_id(
+        self, call: Call[Reply, Result], began: float, timeout_s: float
+    ) -> Reply:
+        sent_at = self.clock.monotonic()
+        try:
+            return await self._retry(call, began, timeout_s)
+        finally:
+            self._request_ids.wrote_without_id(took_s=self.clock.monotonic() - sent_at)
+
     async def _renew_ticket(self, began: float, timeout_s: float) -> None:
-        ids, lock, now = self._request_ids, self._ticket_lock, self.clock.monotonic
+        ids, requests, now = self._request_ids, self._ticket_request, self.clock.monotonic
         timeout_s = min(timeout_s / 2, _TICKET_TIMEOUT_S)
         if not self.has_connected and self.timing.first_connect_timeout_s is not None:
             timeout_s = min(timeout_s, self.timing.first_connect_timeout_s)
-        has_lock = await lock.acquire(min(_TICKET_WAIT_S, timeout_s / 2))
+        own = AsyncSignal()
         try:
+            if (ended := requests.setdefault(None, own)) is not own:
+                await ended.wait(min(_TICKET_WAIT_S, timeout_s / 2))
             if ids.renew_at <= began:
                 call, ids.issuer = calls.ticket(), None
                 ids.renewed(call.decode(await self._retry(call, began, timeout_s)), now())
@@ -133,22 +147,25 @@ class AsyncBaseConnection(ConnectionState, ABC):
             waited_s = 0.0 if isinstance(error, ConnectionFailed) else now() - began
             ids.renewed(b"", now(), is_supported=is_supported, waited_s=waited_s)
         finally:
-            if has_lock:
-                lock.release()
+            if requests.get(None) is own:
+                del requests[None]
+                own.set()
 
     async def _retry(self, call: Call[Reply, Result], began: float, timeout_s: float) -> Reply:
         now = self.clock.monotonic
+        rotation = self.rotation_for(call.endpoint)
         attempts = Attempts(
             call.effect,
-            self.rotation_for(call.endpoint),
+            rotation,
             now=began,
             timeout_s=timeout_s,
-            needs_leader=call.needs_leader,
+            needs_leader=len(rotation.endpoints) > 1 and call.needs_leader,
         )
         while True:
             try:
                 reply = await self._attempt(call, attempts)
             except AttemptFailed as failure:
+                self.failed_attempts += 1
                 self.has_connected |= not could_not_connect(failure.text)
                 attempts.may_be_applied |= failure.was_sent_elsewhere and not attempts.is_logging_in
                 limit_s = self.timeout_after(failure.text, timeout_s)
@@ -176,11 +193,14 @@ class AsyncBaseConnection(ConnectionState, ABC):
         if attempts.needs_token:
             attempts.needs_token = False
             self.forget_token(attempts.metadata)
-        remaining_s = attempts.remaining_s(self.clock.monotonic())
-        attempts.is_logging_in = True
-        attempts.metadata = await self.metadata(
-            attempts.endpoint, attempts.extra_metadata, timeout_s=remaining_s
-        )
+        attempts.metadata = self._token
+        if self._credentials is not None and not attempts.metadata:
+            attempts.is_logging_in = True
+            attempts.metadata = await self.metadata(
+                attempts.endpoint,
+                attempts.extra_metadata,
+                timeout_s=attempts.remaining_s(self.clock.monotonic()),
+            )
         attempts.is_logging_in = False
         remaining_s = attempts.remaining_s(self.clock.monotonic())
         metadata = attempts.metadata + attempts.extra_metadata + call.metadata

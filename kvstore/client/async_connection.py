@@ -136,6 +136,7 @@ class AsyncConnection(AsyncBaseConnection):
                     try:
                         copies[other] = await self._start(call, other, left_s, metadata)
                         was_copied = True
+                        self.failed_attempts += 1
                     except (AttemptFailed, ClientClosed):  # the first copy decides the error
                         self.rotation.leave(other)
                 wait_s = min(deadline - monotonic(), CHECK_INTERVAL_S)
@@ -276,7 +277,7 @@ class AsyncConnection(AsyncBaseConnection):
         """Allow calls again after `close`."""
         if self.is_closed:
             self._closed, self._login_lock = AsyncSignal(), AsyncMutex()
-            self._ticket_lock = AsyncMutex()
+            self._ticket_request = {}
 
     def restart_in_child(self) -> None:
         """After a fork, leave the sockets and locks to the parent, and connect anew when needed."""
@@ -286,7 +287,7 @@ class AsyncConnection(AsyncBaseConnection):
         self._request_ids = RequestIds()
         if not self.is_closed:
             self._closed, self._login_lock = AsyncSignal(), AsyncMutex()
-            self._ticket_lock = AsyncMutex()
+            self._ticket_request = {}
 
 
 _CONNECTIONS: weakref.WeakSet[AsyncConnection] = weakref.WeakSet()

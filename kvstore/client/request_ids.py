@@ -13,6 +13,7 @@ from kvstore.wire.request_id import ALIASES, SEQUENCE_AT, SLOT_AT, TAG, TICKET_B
 
 _TICKET_S = 30.0
 """A ticket is replaced at this age, long before the cluster is likely to find it too old."""
+_SLOW_S = 0.1
 _RETRY_S_MIN = 0.05
 """A new cluster has no tickets in its first moments, until its version has risen."""
 
@@ -32,6 +33,8 @@ class RequestIds:
         """An endpoint that has answered the last request for a ticket, and so honors IDs."""
         self.renew_at = -math.inf
         self._retry_s = _RETRY_S_MIN
+        self._waited_s = 0.0
+        """How long the last request for a ticket took to fail."""
         self._client = b""
         self._slots = itertools.count()
         self._sequences = itertools.count()
@@ -47,6 +50,12 @@ class RequestIds:
         elif self.renew_at <= now:  # concurrent failures count once
             self.renew_at = now + (self._retry_s if is_supported else _TICKET_S)
             self._retry_s = min(max(1.5 * self._retry_s, 10 * waited_s), _TICKET_S)
+            self._waited_s = waited_s if is_supported else 0.0
+
+    def wrote_without_id(self, *, took_s: float) -> None:
+        """End the backoff if a write was slow too: then the cluster was down, not only tickets."""
+        if _SLOW_S < self._waited_s < 4 * took_s:
+            self.renew_at, self._retry_s, self._waited_s = -math.inf, _RETRY_S_MIN, 0.0
 
     def refused(self, ticket: bytes) -> None:
         """Drop the slots, and the ticket unless another call has already replaced it."""

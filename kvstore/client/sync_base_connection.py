@@ -40,7 +40,7 @@ from kvstore.client.errors import (
     authentication_is_off,
     could_not_connect,
 )
-from kvstore.client.sync_runtime import Mutex
+from kvstore.client.sync_runtime import Mutex, Signal
 from kvstore.wire.request_id import ALIASES, TICKET_METHOD
 
 Reply = TypeVar("Reply", bound=Message)
@@ -67,7 +67,10 @@ class BaseConnection(ConnectionState, ABC):
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
         self._login_lock = Mutex()
-        self._ticket_lock = Mutex()
+        self.failed_attempts = 0
+        """Grows with each failed or stalled attempt, whose request may still be on its way."""
+        self._ticket_request: dict[None, Signal] = {}
+        """Signals the end of the request in progress. A dict, because `setdefault` is atomic."""
         self._request_ids = request_ids.RequestIds()
 
     @abstractmethod
@@ -103,7 +106,7 @@ class BaseConnection(ConnectionState, ABC):
             if ids.renew_at <= began:
                 self._renew_ticket(began, timeout_s)
             if not (ticket := ids.ticket):
-                break
+                return self._write_without_id(call, began, timeout_s)
             request_id = ids.take(ticket)
             try:
                 return self._retry(calls.with_id(call, request_id), began, timeout_s)
@@ -116,13 +119,22 @@ class BaseConnection(ConnectionState, ABC):
                 ids.release(request_id)
         return self._retry(call, began, timeout_s)
 
+    def _write_without_id(self, call: Call[Reply, Result], began: float, timeout_s: float) -> Reply:
+        sent_at = self.clock.monotonic()
+        try:
+            return self._retry(call, began, timeout_s)
+        finally:
+            self._request_ids.wrote_without_id(took_s=self.clock.monotonic() - sent_at)
+
     def _renew_ticket(self, began: float, timeout_s: float) -> None:
-        ids, lock, now = self._request_ids, self._ticket_lock, self.clock.monotonic
+        ids, requests, now = self._request_ids, self._ticket_request, self.clock.monotonic
         timeout_s = min(timeout_s / 2, _TICKET_TIMEOUT_S)
         if not self.has_connected and self.timing.first_connect_timeout_s is not None:
             timeout_s = min(timeout_s, self.timing.first_connect_timeout_s)
-        has_lock = lock.acquire(min(_TICKET_WAIT_S, timeout_s / 2))
+        own = Signal()
         try:
+            if (ended := requests.setdefault(None, own)) is not own:
+                ended.wait(min(_TICKET_WAIT_S, timeout_s / 2))
             if ids.renew_at <= began:
                 call, ids.issuer = calls.ticket(), None
                 ids.renewed(call.decode(self._retry(call, began, timeout_s)), now())
@@ -134,22 +146,25 @@ class BaseConnection(ConnectionState, ABC):
             waited_s = 0.0 if isinstance(error, ConnectionFailed) else now() - began
             ids.renewed(b"", now(), is_supported=is_supported, waited_s=waited_s)
         finally:
-            if has_lock:
-                lock.release()
+            if requests.get(None) is own:
+                del requests[None]
+                own.set()
 
     def _retry(self, call: Call[Reply, Result], began: float, timeout_s: float) -> Reply:
         now = self.clock.monotonic
+        rotation = self.rotation_for(call.endpoint)
         attempts = Attempts(
             call.effect,
-            self.rotation_for(call.endpoint),
+            rotation,
             now=began,
             timeout_s=timeout_s,
-            needs_leader=call.needs_leader,
+            needs_leader=len(rotation.endpoints) > 1 and call.needs_leader,
         )
         while True:
             try:
                 reply = self._attempt(call, attempts)
             except AttemptFailed as failure:
+                self.failed_attempts += 1
                 self.has_connected |= not could_not_connect(failure.text)
                 attempts.may_be_applied |= failure.was_sent_elsewhere and not attempts.is_logging_in
                 limit_s = self.timeout_after(failure.text, timeout_s)
@@ -177,11 +192,14 @@ class BaseConnection(ConnectionState, ABC):
         if attempts.needs_token:
             attempts.needs_token = False
             self.forget_token(attempts.metadata)
-        remaining_s = attempts.remaining_s(self.clock.monotonic())
-        attempts.is_logging_in = True
-        attempts.metadata = self.metadata(
-            attempts.endpoint, attempts.extra_metadata, timeout_s=remaining_s
-        )
+        attempts.metadata = self._token
+        if self._credentials is not None and not attempts.metadata:
+            attempts.is_logging_in = True
+            attempts.metadata = self.metadata(
+                attempts.endpoint,
+                attempts.extra_metadata,
+                timeout_s=attempts.remaining_s(self.clock.monotonic()),
+            )
         attempts.is_logging_in = False
         remaining_s = attempts.remaining_s(self.clock.monotonic())
         metadata = attempts.metadata + attempts.extra_metadata + call.metadata

@@ -137,6 +137,7 @@ class Connection(BaseConnection):
                     try:
                         copies[other] = self._start(call, other, left_s, metadata)
                         was_copied = True
+                        self.failed_attempts += 1
                     except (AttemptFailed, ClientClosed):  # the first copy decides the error
                         self.rotation.leave(other)
                 wait_s = min(deadline - monotonic(), CHECK_INTERVAL_S)
@@ -277,7 +278,7 @@ class Connection(BaseConnection):
         """Allow calls again after `close`."""
         if self.is_closed:
             self._closed, self._login_lock = Signal(), Mutex()
-            self._ticket_lock = Mutex()
+            self._ticket_request = {}
 
     def restart_in_child(self) -> None:
         """After a fork, leave the sockets and locks to the parent, and connect anew when needed."""
@@ -287,7 +288,7 @@ class Connection(BaseConnection):
         self._request_ids = RequestIds()
         if not self.is_closed:
             self._closed, self._login_lock = Signal(), Mutex()
-            self._ticket_lock = Mutex()
+            self._ticket_request = {}
 
 
 _CONNECTIONS: weakref.WeakSet[Connection] = weakref.WeakSet()

@@ -19,6 +19,7 @@ from kvstore.client import (
     request_ids,
 )
 from kvstore.client.errors import Refused
+from kvstore.client.http2_calls import Http2Calls
 from kvstore.wire.request_id import ALIASED, TAG
 from tests.support.simulated.virtual_store import Fate, VirtualStore, simulate
 from tests.unit.client.test_failover import two_ways
@@ -154,6 +155,37 @@ def test_writes_pass_a_proxy_that_fails_requests_for_tickets() -> None:
             await client.put("k", "v")
             await asyncio.sleep(0.1)
         assert store.clock.monotonic() - began < 6
+
+    run(scenario)
+
+
+def test_ids_are_used_right_after_an_outage_in_which_no_ticket_came() -> None:
+    async def scenario(store, _) -> None:
+        client = store.client()
+        await client.get("k")
+        store.hold_responses(client, 7)
+        with pytest.raises(OutcomeUnknown):
+            await client.within(4).put("k", "v")
+        await client.put("k", "v")
+        async with store.faults(Fate.SERVED, Fate.RESPONSE_LOST):
+            for _ in range(2):
+                await client.put("twice", "")
+        assert (await client.get("twice")).version == 2
+
+    run(scenario)
+
+
+def test_writes_that_waited_for_a_ticket_leave_together() -> None:
+    async def scenario(store, _) -> None:
+        client, sent, flush = store.client(), [], Http2Calls.data_to_send
+
+        def noting(connection: Http2Calls) -> bytes:
+            sent.append(flush(connection))
+            return sent[-1]
+
+        with patch.object(Http2Calls, "data_to_send", noting):
+            await asyncio.gather(*(client.put("burst", "") for _ in range(20)))
+        assert max(data.count(b"burst") for data in sent) >= 19
 
     run(scenario)
 

@@ -1,6 +1,7 @@
 """How the blocking client's connection reports calls that were never sent."""
 
 import contextlib
+import math
 import socket
 import threading
 from collections.abc import Iterator
@@ -113,5 +114,5 @@ def test_a_client_closes_even_if_a_channel_hangs_after_an_interrupt(
     stuck: threading.Event,
 ) -> None:
     with pytest.raises(KeyboardInterrupt), Client("127.0.0.1:1") as client:
-        client.get("key")
+        client.within(math.inf).get("key")  # after a stall, a deadline would need a worker
     assert not stuck.is_set()
