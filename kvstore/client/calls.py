@@ -14,8 +14,8 @@ from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
-from kvstore.client import decoding, operations, values
-from kvstore.client.keys import Keys, Text
+from kvstore.client import compatibility, decoding, operations, values
+from kvstore.client.keys import Keys, Text, on_the_wire
 from kvstore.client.namespacing import add_prefix
 from kvstore.wire.pb import request_ids_pb2, rpc_pb2, versions_pb2
 from kvstore.wire.request_id import TICKET_METHOD
@@ -126,7 +126,12 @@ def ticket() -> Call[request_ids_pb2.TicketResponse, bytes]:
 def get(
     keys: Keys, *, revision: int, serializable: bool
 ) -> Call[rpc_pb2.RangeResponse, values.KeyValue | None]:
-    request = operations.get_request(operations.Get(keys, revision=revision, limit=1))
+    key, range_end = on_the_wire(keys)
+    request = rpc_pb2.RangeRequest(key=key)
+    if range_end or compatibility.is_simulated():  # a limit would miss the server's fast path
+        request.range_end, request.limit = range_end, 1
+    if number := operations.integer(revision, "revision"):
+        request.revision = number
     request.serializable = serializable
     return Call("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse, decoding.first)
 

@@ -12,6 +12,7 @@ caller does not consume them, the stream's flow-control window applies back-pres
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import unquote
 
@@ -41,6 +42,8 @@ _PREFIX_BYTES = 5
 _HEADERS_BYTES_MAX = 64 * 1024
 _TIMEOUT_MS_MAX = 10**8 - 1
 """`grpc-timeout` allows at most eight digits."""
+_BLOCKS_MAX = 64
+"""How many header blocks are cached. A client repeats a few, except for odd timeouts."""
 _ID_MAX = frames.STREAM_ID_MASK
 _OPENING = (
     frames.PREFACE
@@ -203,6 +206,55 @@ class Http2Call(Responses):
         self._connection.cancel(self, Status(code, text))
 
 
+class _RequestHeaders:
+    """Encodes header blocks, and reuses them while the HPACK table stays the same."""
+
+    def __init__(self, frequent: Sequence[RawField]) -> None:
+        self._encoder = HeaderEncoder(frequent)
+        self._frequent = frequent
+        self._uninserted = set(frequent)
+        self._is_resized = False
+        self._blocks: dict[Fields, bytes] = {}
+
+    def set_table_size(self, size: int) -> None:
+        self._encoder.set_table_size(size)
+        self._uninserted, self._is_resized = set(self._frequent), True
+        self._blocks.clear()
+
+    def encode(self, fields: Fields) -> bytes:
+        if (block := self._blocks.get(fields)) is not None:
+            return block
+        block = self._encoder.encode(fields)
+        changes_table = self._is_resized or not self._uninserted.isdisjoint(fields)
+        if changes_table or len(self._blocks) == _BLOCKS_MAX:
+            self._uninserted.difference_update(fields)
+            self._is_resized = False
+            self._blocks.clear()
+        else:
+            self._blocks[fields] = block
+        return block
+
+
+class _ResponseHeaders:
+    """Decodes header blocks, and reuses the results while the HPACK table stays the same."""
+
+    def __init__(self) -> None:
+        self._decoder = HeaderDecoder(list_bytes_max=_HEADERS_BYTES_MAX)
+        self._statuses: dict[tuple[bytes, bool], Status | None] = {}
+
+    def status(self, block: bytes, *, is_end: bool) -> Status | None:
+        if (key := (block, is_end)) in self._statuses:
+            return self._statuses[key]
+        version = self._decoder.version
+        fields = {name: value for _, name, value, _ in self._decoder.decode(block)}
+        status = _status(fields, is_end=is_end)
+        if self._decoder.version != version or len(self._statuses) == _BLOCKS_MAX:
+            self._statuses.clear()
+        else:
+            self._statuses[key] = status
+        return status
+
+
 class Http2Calls:
     """The state machine of one HTTP/2 connection and its calls."""
 
@@ -224,8 +276,8 @@ class Http2Calls:
         self._rest = b""
         self._block = b""
         self._ends_with_block = False
-        self._encoder = HeaderEncoder(frequent)
-        self._decoder = HeaderDecoder(list_bytes_max=_HEADERS_BYTES_MAX)
+        self._encoder = _RequestHeaders(frequent)
+        self._decoder = _ResponseHeaders()
 
     @property
     def is_idle(self) -> bool:
@@ -249,7 +301,7 @@ class Http2Calls:
 
     def data_to_send(self) -> bytes:
         """Return all pending output that flow control allows."""
-        if self.is_open:
+        if self.is_open and (self._waiting or self._sending):
             while self._waiting and len(self._calls) < self._calls_max and not self.is_closing:
                 self._begin(self._waiting.popleft())
             if self.is_closing and self._waiting:
@@ -384,9 +436,8 @@ class Http2Calls:
             return
         block, self._block = self._block, b""
         # Decode the blocks of finished calls too, to keep the HPACK dynamic table in sync.
-        fields = {name: value for _, name, value, _ in self._decoder.decode(block)}
+        status = self._decoder.status(block, is_end=self._ends_with_block)
         call = self._calls.get(number)
-        status = _status(fields, is_end=self._ends_with_block)
         if call is None or status is None:
             return
         if not call.has_sent_all:
@@ -448,6 +499,12 @@ def request_fields(
     path: str, endpoint: Endpoint, timeout_s: float | None, metadata: Metadata
 ) -> Fields:
     """Return the HTTP/2 request headers of a call."""
+    timeout_ms = 0 if timeout_s is None else max(round(min(timeout_s * 1000, _TIMEOUT_MS_MAX)), 1)
+    return _request_fields(path, endpoint, timeout_ms, metadata)
+
+
+@lru_cache(_BLOCKS_MAX)
+def _request_fields(path: str, endpoint: Endpoint, timeout_ms: int, metadata: Metadata) -> Fields:
     fields: list[tuple[str, str | bytes]] = [
         (":method", "POST"),
         (":scheme", "https" if endpoint.is_tls else "http"),
@@ -456,9 +513,8 @@ def request_fields(
         ("te", "trailers"),
         ("content-type", "application/grpc"),
     ]
-    if timeout_s is not None:
-        timeout_ms = round(min(timeout_s * 1000, _TIMEOUT_MS_MAX))
-        fields.append(("grpc-timeout", f"{max(timeout_ms, 1)}m"))
+    if timeout_ms:
+        fields.append(("grpc-timeout", f"{timeout_ms}m"))
     return tuple(
         (name.encode(), value.encode() if isinstance(value, str) else value)
         for name, value in (*fields, *metadata)

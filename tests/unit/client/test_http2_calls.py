@@ -1,12 +1,14 @@
 """The client's HTTP/2 state machine, fed with server frames."""
 
 from collections.abc import Iterator
+from random import Random
 
+import hpack
 import pytest
 
 from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.errors import AttemptFailed
-from kvstore.client.http2_calls import Http2Call, Http2Calls
+from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls
 from kvstore.wire.http2 import frames
 from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import Setting
@@ -234,3 +236,25 @@ def test_a_response_that_the_client_did_not_allow_is_a_protocol_error(
 ) -> None:
     with pytest.raises(ProtocolError, match=message):
         ended_by(response)
+
+
+def test_cached_header_blocks_follow_both_hpack_tables() -> None:
+    rng, decoder, encoder = Random(0), hpack.Decoder(), hpack.Encoder()
+    connection = Http2Calls(COMMON_HEADERS)
+    connection.receive_data(SETTINGS)
+    connection.data_to_send()
+    for _ in range(300):
+        if rng.random() < 0.05:
+            size = encoder.header_table_size = rng.choice((0, 100, 2000, 4096))
+            connection.receive_data(frames.settings_frame({Setting.HEADER_TABLE_SIZE: size}))
+        fields, code = (rng.choice(COMMON_HEADERS + HEADERS),), rng.randrange(4)
+        call = connection.call(fields, lambda: None)
+        (block,) = (
+            data for kind, _, data in sent(connection.data_to_send()) if kind == frames.HEADERS
+        )
+        assert tuple(decoder.decode(block, raw=True)) == fields
+        block = encoder.encode([("grpc-status", str(code))])
+        connection.receive_data(
+            frames.header_frames(call.number, block, end_stream=True, frame_bytes_max=100)
+        )
+        assert call.end == (Code(code), "")
