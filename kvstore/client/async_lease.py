@@ -53,16 +53,22 @@ class AsyncLease(BaseLease):
         """
         if self._keeper is not None:
             raise RuntimeError("a lease can be entered only once: call client.lease() again")
+        await self._grant(self._lease_id)
+        return self
+
+    async def _grant(self, lease_id: int) -> None:
         granted_at = self._clock.monotonic()
-        granted = await grant(self._connection, self._ttl_s, self._lease_id, self._timeout_s)
+        granted = await grant(self._connection, self._ttl_s, lease_id, self._timeout_s)
         self._lease_id = granted.lease_id
         self._renewal = Renewal(granted.ttl_s, granted_at=granted_at)
         self._owner = os.getpid()
         if self._renewal.wait_s(self._clock.monotonic()) == 0.0:
             await self._renew_after_slow_grant()
+        self._start_keeper()
+
+    def _start_keeper(self) -> None:
         self._keeper = AsyncBackground(self._keep_alive, name="kvstore-lease")
         self._keeper.start()
-        return self
 
     async def __aexit__(
         self,

@@ -54,16 +54,22 @@ class Lease(BaseLease):
         """
         if self._keeper is not None:
             raise RuntimeError("a lease can be entered only once: call client.lease() again")
+        self._grant(self._lease_id)
+        return self
+
+    def _grant(self, lease_id: int) -> None:
         granted_at = self._clock.monotonic()
-        granted = grant(self._connection, self._ttl_s, self._lease_id, self._timeout_s)
+        granted = grant(self._connection, self._ttl_s, lease_id, self._timeout_s)
         self._lease_id = granted.lease_id
         self._renewal = Renewal(granted.ttl_s, granted_at=granted_at)
         self._owner = os.getpid()
         if self._renewal.wait_s(self._clock.monotonic()) == 0.0:
             self._renew_after_slow_grant()
+        self._start_keeper()
+
+    def _start_keeper(self) -> None:
         self._keeper = Background(self._keep_alive, name="kvstore-lease")
         self._keeper.start()
-        return self
 
     def __exit__(
         self,

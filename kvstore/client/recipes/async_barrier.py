@@ -130,7 +130,7 @@ class AsyncBarrier:
             RecipeConflict: the barrier is in use with another number of parties.
         """
         deadline = Deadline(self._client.clock, self._timeout if timeout is None else timeout)
-        entry = AsyncQueueEntry(self._client, self._role, self._ttl, deadline)
+        entry = AsyncQueueEntry(self._client, self._role, self._client.lease(self._ttl), deadline)
         try:
             index = self._role.index_of(await self._pass_or_withdraw(entry, deadline))
         finally:

@@ -8,10 +8,13 @@ from functools import partial
 from types import TracebackType
 from typing import Literal, Self
 
+from kvstore.client import compatibility
 from kvstore.client.async_keyspace import AsyncKeyspace
+from kvstore.client.async_recipe_client import has_ordinary_leases
 from kvstore.client.async_runtime import finish
 from kvstore.client.keys import Text
 from kvstore.client.operations import Comparison
+from kvstore.client.recipes.async_quick_entry import AsyncQuickEntry
 from kvstore.client.recipes.async_wait_queue import AsyncQueueEntry
 from kvstore.client.recipes.lock_errors import LockLost
 from kvstore.client.recipes.queueing import (
@@ -56,12 +59,12 @@ class AsyncHolder:
     @property
     def key(self) -> bytes:
         """The key of the latest acquisition, `name/<lease ID in hex>`."""
-        return self._latest().own.key
+        return self._exposed().own.key
 
     @property
     def lease_id(self) -> int:
         """The lease of the latest acquisition. Keys attached to it go when it is released."""
-        return self._latest().lease.lease_id
+        return self._exposed().lease.lease_id
 
     @property
     def is_held(self) -> bool:
@@ -96,6 +99,14 @@ class AsyncHolder:
             raise RuntimeError(f"{self._role} has not been acquired yet")
         return self._acquired
 
+    def _exposed(self) -> AsyncQueueEntry:
+        entry = self._latest()
+        entry.is_exposed = True
+        return entry
+
+    def _new_entry(self, role: Role, deadline: Deadline) -> AsyncQueueEntry:
+        return AsyncQueueEntry(self._client, role, self._client.lease(self._ttl), deadline)
+
     def _occupy(self, entry: AsyncQueueEntry) -> None:
         with self._state_lock:
             if self._current is not None and not self._current.is_inherited:
@@ -107,7 +118,7 @@ class AsyncHolder:
 
     async def _acquire(self, role: Role, timeout: float | None) -> None:
         deadline = Deadline(self._client.clock, timeout)
-        entry = AsyncQueueEntry(self._client, role, self._ttl, deadline)
+        entry = self._new_entry(role, deadline)
         try:
             self._occupy(entry)
             await entry.acquire()
@@ -167,6 +178,11 @@ class AsyncLock(AsyncHolder):
     ) -> None:
         super().__init__(client, role, ttl=ttl, on_lost=on_lost)
         self._timeout = checked_timeout(timeout)
+
+    def _new_entry(self, role: Role, deadline: Deadline) -> AsyncQueueEntry:
+        if compatibility.is_simulated() or not has_ordinary_leases(self._client):
+            return super()._new_entry(role, deadline)
+        return AsyncQuickEntry(self._client, role, self._ttl, deadline)
 
     async def __aenter__(self) -> Self:
         """Acquire the lock."""

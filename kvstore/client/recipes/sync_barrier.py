@@ -129,7 +129,7 @@ class Barrier:
             RecipeConflict: the barrier is in use with another number of parties.
         """
         deadline = Deadline(self._client.clock, self._timeout if timeout is None else timeout)
-        entry = QueueEntry(self._client, self._role, self._ttl, deadline)
+        entry = QueueEntry(self._client, self._role, self._client.lease(self._ttl), deadline)
         try:
             index = self._role.index_of(self._pass_or_withdraw(entry, deadline))
         finally:

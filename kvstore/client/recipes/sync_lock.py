@@ -9,6 +9,7 @@ from functools import partial
 from types import TracebackType
 from typing import Literal, Self
 
+from kvstore.client import compatibility
 from kvstore.client.keys import Text
 from kvstore.client.operations import Comparison
 from kvstore.client.recipes.lock_errors import LockLost
@@ -21,8 +22,10 @@ from kvstore.client.recipes.queueing import (
     checked_ttl,
     still_exists,
 )
+from kvstore.client.recipes.sync_quick_entry import QuickEntry
 from kvstore.client.recipes.sync_wait_queue import QueueEntry
 from kvstore.client.sync_keyspace import Keyspace
+from kvstore.client.sync_recipe_client import has_ordinary_leases
 from kvstore.client.sync_runtime import finish
 
 
@@ -57,12 +60,12 @@ class Holder:
     @property
     def key(self) -> bytes:
         """The key of the latest acquisition, `name/<lease ID in hex>`."""
-        return self._latest().own.key
+        return self._exposed().own.key
 
     @property
     def lease_id(self) -> int:
         """The lease of the latest acquisition. Keys attached to it go when it is released."""
-        return self._latest().lease.lease_id
+        return self._exposed().lease.lease_id
 
     @property
     def is_held(self) -> bool:
@@ -97,6 +100,14 @@ class Holder:
             raise RuntimeError(f"{self._role} has not been acquired yet")
         return self._acquired
 
+    def _exposed(self) -> QueueEntry:
+        entry = self._latest()
+        entry.is_exposed = True
+        return entry
+
+    def _new_entry(self, role: Role, deadline: Deadline) -> QueueEntry:
+        return QueueEntry(self._client, role, self._client.lease(self._ttl), deadline)
+
     def _occupy(self, entry: QueueEntry) -> None:
         with self._state_lock:
             if self._current is not None and not self._current.is_inherited:
@@ -108,7 +119,7 @@ class Holder:
 
     def _acquire(self, role: Role, timeout: float | None) -> None:
         deadline = Deadline(self._client.clock, timeout)
-        entry = QueueEntry(self._client, role, self._ttl, deadline)
+        entry = self._new_entry(role, deadline)
         try:
             self._occupy(entry)
             entry.acquire()
@@ -168,6 +179,11 @@ class Lock(Holder):
     ) -> None:
         super().__init__(client, role, ttl=ttl, on_lost=on_lost)
         self._timeout = checked_timeout(timeout)
+
+    def _new_entry(self, role: Role, deadline: Deadline) -> QueueEntry:
+        if compatibility.is_simulated() or not has_ordinary_leases(self._client):
+            return super()._new_entry(role, deadline)
+        return QuickEntry(self._client, role, self._ttl, deadline)
 
     def __enter__(self) -> Self:
         """Acquire the lock."""

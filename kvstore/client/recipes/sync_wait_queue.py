@@ -5,6 +5,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Final
 
 from kvstore.base.errors import (
@@ -38,10 +39,10 @@ VIEW_GROWTH: Final = 16
 """Every query scans the whole queue, so a view that was too short grows by a large factor."""
 _RACES_MAX: Final = 8
 """A try that finds room this often, but is overtaken each time, joins the queue to get through."""
-_GUARD_DELAY_S: Final = 0.05
+GUARD_DELAY_S: Final = 0.05
 """A lock that is released sooner saves the watch on its own key."""
 _LEASE_ENDED: Final = "its lease expired or was revoked"
-_KEY_DELETED: Final = "its key was deleted, or its lease expired or was revoked"
+KEY_DELETED: Final = "its key was deleted, or its lease expired or was revoked"
 
 
 def watch_for(client: Keyspace, wait: Wait, *, after: int) -> Watch:
@@ -73,15 +74,18 @@ def next_event(watch: Watch, wait: Wait, deadline: Deadline) -> Event | None:
 class QueueEntry:
     """An entry with its lease, from `join` to `leave`, which must follow even if `join` fails.
 
-    The lease is never reused, so revoking it also disarms the requests that are still in flight.
+    Revoking the lease also disarms the requests that are still in flight.
     Only late copies of both the grant and the join can recreate the entry: at the end of the queue,
     with another create revision, and for one TTL.
     All requests are idempotent, and are retried until the deadline passes or the lease is lost.
     """
 
-    def __init__(self, client: Keyspace, role: Role, ttl: int, deadline: Deadline) -> None:
+    def __init__(self, client: Keyspace, role: Role, lease: Lease, deadline: Deadline) -> None:
         self.role = role
-        self.lease: Lease = client.lease(ttl)
+        self.lease = lease
+        self.is_exposed = False
+        """Whether the program has seen the lease's ID, and may have attached keys."""
+        self._was_alone = False
         self.ended = Signal()
         """Set when the entry is lost, canceled or left."""
         self._client = client
@@ -169,9 +173,12 @@ class QueueEntry:
     def acquire(self) -> None:
         """Join, and wait for the entry's turn."""
         self._grant()
+        self._wait_for_turn()
+
+    def _wait_for_turn(self) -> None:
         view = self._try_join() if self.deadline.has_passed else self._enqueue()
-        self._guard = Background(self._guard_key, name=f"kvstore {self.role}")
-        self._guard.start()
+        self._was_alone = view.key_count == 1
+        self._start_guard(GUARD_DELAY_S)
         while (step := self.role.decide(view)) is not Verdict.GO:
             if isinstance(step, Wait):
                 if self.deadline.has_passed:
@@ -267,7 +274,7 @@ class QueueEntry:
     def _update_own(self, result: OperationResult) -> KeyValue:
         assert isinstance(result, RangeResult)
         if not result.kvs or not self._is_own(result.kvs[0]):
-            self.lose(_KEY_DELETED)
+            self.lose(KEY_DELETED)
             raise self.lost_error()
         self._own = result.kvs[0]
         return self._own
@@ -296,14 +303,19 @@ class QueueEntry:
 
     # --- ending ---
 
-    def _guard_key(self) -> None:
+    def _start_guard(self, delay_s: float) -> None:
+        self._guard = Background(partial(self._guard_key, delay_s), name=f"kvstore {self.role}")
+        self._guard.start()
+
+    def _guard_key(self, delay_s: float) -> None:
         """Report the deletion of the entry, which the lease would notice late or not at all."""
         key, revision = self.own.key, self.own.create_revision
         deletion, forever = Wait(key, frozenset([key])), Deadline(self._client.clock, None)
         try:
-            while not self.ended.wait(_GUARD_DELAY_S):
+            while not self.ended.wait(delay_s):
+                delay_s = GUARD_DELAY_S
                 if self._wait(deletion, revision, forever) is not None:
-                    self.lose(_KEY_DELETED)
+                    self.lose(KEY_DELETED)
                 elif not self.ended.is_set():
                     revision = self._verify() or revision
         except KvstoreError as error:
@@ -318,7 +330,7 @@ class QueueEntry:
             return None
         if result.kvs and self._is_own(result.kvs[0]):
             return result.header.revision
-        self.lose(_KEY_DELETED)
+        self.lose(KEY_DELETED)
         return None
 
     def lose(self, reason: str) -> None:
@@ -385,7 +397,7 @@ class QueueEntry:
             return None  # the lease was valid a moment ago, and there is no better evidence
         except KvstoreError as error:
             return f"its key can no longer be read: {error}"
-        return None if self._is_own(kv) else _KEY_DELETED
+        return None if self._is_own(kv) else KEY_DELETED
 
     def leave(self) -> None:
         """Revoke the lease, which deletes the entry. If no member responds, it expires."""
