@@ -388,7 +388,8 @@ class BackupAgent:
                 session.unsaved_since_ms = now_ms
             session.last_full = last_full
 
-        job = Sweep(chain, self._members(), session.term, now_ms, horizon_ms)
+        fulls = int(retention_s / self._policy.full_interval_s) + 1  # both ends have one
+        job = Sweep(chain, self._members(), session.term, now_ms, horizon_ms, fulls)
         self._bulk.run(partial(sweep, self._archive.target, job), swept)
 
     # --- the member's state

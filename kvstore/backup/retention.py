@@ -28,6 +28,8 @@ class Sweep(NamedTuple):
     now_ms: int
     horizon_ms: int
     """The oldest time that must stay restorable."""
+    fulls_per_period: int = 0
+    """This many full backups stay restorable whatever their times: the clock may have stepped."""
 
 
 def sweep(target: Target, job: Sweep) -> Point | None:
@@ -37,9 +39,11 @@ def sweep(target: Target, job: Sweep) -> Point | None:
         TargetFailed: some files may remain, but all that was to be kept is intact.
     """
     current = ChainListing(target, job.chain)
+    others = _other_chains(target, current)
+    job = job._replace(horizon_ms=_horizon_ms([current, *(listing for listing, _ in others)], job))
     _prune(target, current, job)
     is_covered = _covers(current, job)
-    for listing, is_ancestor in _other_chains(target, current):
+    for listing, is_ancestor in others:
         end = listing.last_written
         if listing.writers.isdisjoint(job.members):
             continue
@@ -61,6 +65,14 @@ def sweep(target: Target, job: Sweep) -> Point | None:
         _delete_changes(target, listing, end.index)
         target.delete(list(target.files(f"{listing.chain}/origin")))
     return current.complete[-1].full.at if current.complete else None
+
+
+def _horizon_ms(newest_first: list[ChainListing], job: Sweep) -> int:
+    """Move the horizon back until a period's worth of full backups has followed it."""
+    times = [stored.full.at.unix_ms for chain in newest_first for stored in chain.complete[::-1]]
+    if len(times) < job.fulls_per_period:
+        return -1
+    return min([job.horizon_ms, *times[: job.fulls_per_period]])
 
 
 def _other_chains(target: Target, current: ChainListing) -> list[tuple[ChainListing, bool]]:

@@ -96,6 +96,15 @@ def test_a_full_backup_from_the_future_hides_no_later_changes(clock: WallClock) 
     assert len(origins(lab)) == 2  # or no full backup would be due for six hours
 
 
+def test_a_clock_that_steps_beyond_the_period_deletes_nothing(clock: WallClock) -> None:
+    lab = BackupLab(1, policy=replace(POLICY, retention_s=HOUR_S))
+    lab.write(6, pause_s=2.0)
+    write_with_offset(lab, clock, 48 * HOUR_S, 1)
+    lab.write(3, pause_s=2.0)
+    write_with_offset(lab, clock, 0, 1)
+    assert restored(lab.archive, Goal(revision=2)).store.revision == 2
+
+
 def test_a_chain_from_the_future_expires_with_the_period(clock: WallClock) -> None:
     lab = BackupLab(1, policy=replace(POLICY, retention_s=10.0))
     write_with_offset(lab, clock, 1000 * HOUR_S, 1)
