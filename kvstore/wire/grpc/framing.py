@@ -12,6 +12,8 @@ PREFIX: Final = Struct(">BI")
 PREFIX_BYTES: Final = 5
 
 _GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
+_GZIP_MEMBERS_MAX: Final = 64
+"""Each costs a copy of the rest of the message."""
 
 
 class BadMessage(Exception):
@@ -89,20 +91,25 @@ def gunzipped(body: bytes, bytes_max: int) -> bytes:
     Raises:
         BadMessage: it is not gzip, is truncated, or expands to more than `bytes_max`.
     """
-    inflater = zlib.decompressobj(_GZIP_WINDOW)
-    try:
-        message = inflater.decompress(body, bytes_max + 1)
-    except zlib.error as error:
-        raise BadMessage(
-            Code.INTERNAL, f"grpc: failed to decompress the received message: {error}"
-        ) from error
-    if len(message) > bytes_max:
-        raise BadMessage(
-            Code.RESOURCE_EXHAUSTED,
-            f"grpc: received message after decompression larger than max {bytes_max}",
-        )
-    if not inflater.eof:
-        raise BadMessage(
-            Code.INTERNAL, "grpc: failed to decompress the received message: unexpected EOF"
-        )
-    return message
+    message = b""
+    for _ in range(_GZIP_MEMBERS_MAX):
+        inflater = zlib.decompressobj(_GZIP_WINDOW)
+        try:
+            message += inflater.decompress(body, bytes_max + 1 - len(message))
+        except zlib.error as error:
+            raise _not_gzip(str(error)) from error
+        if len(message) > bytes_max:
+            raise BadMessage(
+                Code.RESOURCE_EXHAUSTED,
+                f"grpc: received message after decompression larger than max {bytes_max}",
+            )
+        if not inflater.eof:
+            raise _not_gzip("unexpected EOF")
+        body = inflater.unused_data
+        if not body:
+            return message
+    raise _not_gzip(f"it has more than {_GZIP_MEMBERS_MAX} gzip members")
+
+
+def _not_gzip(cause: str) -> BadMessage:
+    return BadMessage(Code.INTERNAL, f"grpc: failed to decompress the received message: {cause}")

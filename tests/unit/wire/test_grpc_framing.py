@@ -78,3 +78,11 @@ def test_invalid_gzip_is_rejected(body: bytes) -> None:
     with pytest.raises(BadMessage) as refusal:
         gunzipped(body, 1000)
     assert refusal.value.code is Code.INTERNAL
+
+
+def test_all_gzip_members_are_read_or_the_message_is_refused() -> None:
+    member = gzip.compress(b"ab")
+    assert gunzipped(member * 3, 6) == b"ababab"
+    for body, bytes_max in ((member * 3, 5), (member + b"junk", 1000), (member * 65, 1000)):
+        with pytest.raises(BadMessage):
+            gunzipped(body, bytes_max)
