@@ -4,6 +4,7 @@ A sampled call is wrapped, and gets its spans when it ends; all others take the 
 also gets a span for each phase of its batch. No span has a key, a value or a token.
 """
 
+import logging
 import math
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -19,6 +20,7 @@ from opentelemetry.sdk.trace.sampling import ALWAYS_ON
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from kvstore.base.entropy import Entropy
+from kvstore.base.errors import Code
 from kvstore.member import Member
 from kvstore.rpc.call import (
     Method,
@@ -34,7 +36,11 @@ from kvstore.wire.http import Body, BodyEvents
 
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
 _PARENT: Final = "traceparent"
-_CANCELLED: Final = 1
+_SERVER_FAULTS: Final = (
+    *(Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.UNIMPLEMENTED),
+    *(Code.INTERNAL, Code.UNAVAILABLE, Code.DATA_LOSS),
+)
+"""By OpenTelemetry's conventions, which etcd follows, only these make a server's span an error."""
 _EXPORT_TIMEOUT_S: Final = 2
 """A collector that is down delays a member's stop by about this."""
 _BATCHES_MAX: Final = 4096
@@ -62,6 +68,8 @@ class Tracing:
         )
         self._provider.add_span_processor(BatchSpanProcessor(exporter))
         self._tracer = self._provider.get_tracer("kvstore")
+        # It warns of each malformed `tracestate`, and quotes it.
+        logging.getLogger("opentelemetry.trace.span").setLevel(logging.ERROR)
         self._member = member
         self._clock = member.clock.monotonic
         self._entropy = entropy
@@ -151,6 +159,9 @@ class Tracing:
 
         _, service, method = path.split("/")
         attributes: dict[str, str | int] = {
+            "rpc.system.name": "grpc",
+            "rpc.response.status_code": Code(code).name,
+            # The names before etcd 3.7, which existing queries use.
             "rpc.system": "grpc",
             "rpc.service": service,
             "rpc.method": method,
@@ -159,7 +170,7 @@ class Tracing:
         span = self._tracer.start_span(
             path[1:], context, trace.SpanKind.SERVER, attributes, start_time=unix_ns(began_at)
         )
-        if code:
+        if code in _SERVER_FAULTS:
             span.set_status(trace.StatusCode.ERROR, text)
         sent_at, applying_at = self._responding_sent_at, self._member.metrics.apply_started_at
         if sent_at is not None and began_at <= sent_at <= applying_at:
@@ -204,5 +215,5 @@ class _Traced:
         self._inner.finish(code, text)
 
     def closed(self) -> None:
-        self._end(_CANCELLED, "canceled by the client")
+        self._end(Code.CANCELLED, "canceled by the client")
         self._inner.closed()

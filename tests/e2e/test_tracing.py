@@ -77,7 +77,7 @@ def test_every_kind_of_call_follows_its_callers_decision(collector):
             kv, get = rpc_pb2_grpc.KVStub(channel), rpc_pb2.RangeRequest(key=b"k0")
             for number in range(8):
                 kv.Put(rpc_pb2.PutRequest(key=b"k%d" % number, value=bytes(400_000)))
-            kv.Range(get, metadata=parent(9, "00"))
+            kv.Range(get, metadata=[*parent(9, "00"), ("tracestate", "not a state")])
             kv.Range(get, metadata=[("traceparent", "nonsense")])
             listed = kv.Range(rpc_pb2.RangeRequest(key=b"k", range_end=b"l"), metadata=parent(1))
             assert len(listed.kvs) == 8
@@ -92,9 +92,12 @@ def test_every_kind_of_call_follows_its_callers_decision(collector):
         )
         urllib.request.urlopen(request, timeout=TIMEOUT_S).close()
         spans = [collector.below(number.to_bytes(8)) for number in (1, 2, 3, 4)]
+        assert "not a state" not in cluster.members[0].log()
     listing, future, watching, putting = (next(iter(named.values())) for named in spans)
     assert (listing.name, listing.status.message) == ("etcdserverpb.KV/Range", "")
-    assert "future revision" in future.status.message
+    attributes = {pair.key: pair.value.string_value for pair in future.attributes}
+    assert attributes["rpc.response.status_code"] == "OUT_OF_RANGE"
+    assert (future.status.code, watching.status.code) == (0, 0), "neither is the server's fault"
     assert (watching.name, putting.name) == ("etcdserverpb.Watch/Watch", "etcdserverpb.KV/Put")
     assert {int.from_bytes(span.trace_id) for span in collector.spans} == {1, 2, 3, 4}
 
