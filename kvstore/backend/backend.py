@@ -265,6 +265,10 @@ class Backend(Protocol):
         """The part of `live_bytes` that the trees KEYS and LONG_KEYS take."""
         ...
 
+    def tree_bytes(self, tree: Tree) -> int:
+        """Return the part of `live_bytes` that one tree takes."""
+        ...
+
     @property
     def index_bytes(self) -> int:
         """The part of `live_bytes` that the trees `INDEXES` take."""

@@ -336,6 +336,11 @@ class LmdbBackend:
         heads = {tree: self._trees[tree] for tree in (Tree.KEYS, Tree.LONG_KEYS)}
         return self._live_bytes(self._shared, heads)
 
+    def tree_bytes(self, tree: Tree) -> int:
+        """Return the part of `live_bytes` that one tree takes."""
+        with_tree = self._live_bytes(self._shared, {tree: self._trees[tree]})
+        return with_tree - self._live_bytes(self._shared, {})
+
     @property
     def index_bytes(self) -> int:
         """The part of `live_bytes` that the trees `INDEXES` take."""

@@ -369,6 +369,10 @@ class MemoryBackend:
         """An upper bound: the size of all trees."""
         return self.size_bytes
 
+    def tree_bytes(self, tree: Tree) -> int:
+        """Return the part of `live_bytes` that one tree takes."""
+        return self._trees[tree].size
+
     @property
     def index_bytes(self) -> int:
         """Bytes of the keys and values in the trees `INDEXES`."""

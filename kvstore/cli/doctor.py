@@ -330,7 +330,7 @@ def _of_usage(session: Session, endpoint: str) -> Finding:
     except Stop as stop:
         return Finding("quota", Grade.NOTE, f"cannot tell what fills the quota: {stop.message}")
     fix = "`kvstorectl du` shows more. A compaction frees the history"
-    return Finding("quota", Grade.NOTE, f"the largest: {'; '.join(stand_out(usage.rows))}", fix)
+    return Finding("quota", Grade.NOTE, f"the largest: {'; '.join(stand_out(usage))}", fix)
 
 
 def _url(settings: Settings, endpoint: str) -> str:

@@ -13,6 +13,7 @@ from kvstore.apply.alarms import Alarms
 from kvstore.apply.term_marks import TermMarks
 from kvstore.auth import AuthStore
 from kvstore.backend.backend import ReadTxn
+from kvstore.backend.schema import Tree
 from kvstore.base.errors import TooManyRequests
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.lease import Lessor
@@ -243,6 +244,10 @@ class Keyspace:
         """Return `live_bytes` at the cost of a commit: uncommitted pages count in full."""
         self.machine.backend.commit_shared()
         return self.live_bytes
+
+    def tree_bytes(self, tree: Tree) -> int:
+        """Return the part of `live_bytes` that one tree takes."""
+        return self.machine.backend.tree_bytes(tree)
 
     @property
     def index_bytes(self) -> int:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 
@@ -24,6 +25,7 @@ def endpoint():
     with ClusterProcess(KVSTORED, flags=flags) as cluster:
         (endpoint,) = cluster.endpoints
         with Client(endpoint) as client:
+            client.grant(3600)
             for number in range(30):
                 client.put(f"config/{number}", "x" * 10_000)
             with pytest.raises(SpaceExceeded):  # noqa: PT012
@@ -48,6 +50,7 @@ def test_du_names_the_key_whose_history_fills_the_quota(endpoint):
     names = [line.split("  ")[-1] for line in shown.stdout.splitlines()]
     assert names == ["NAME", "*", SHOWN, "config/*", "config/10", "(all others)"]
     assert "of its quota of 4.0 MB" in shown.stderr
+    assert re.search(r"keys and history: 3\.\d MB; leases \(1\): [\d.]+ kB; users", shown.stderr)
     assert len(run(endpoint, "du").stdout.splitlines()) == 4, "small keys are left out"
     whole, key = map(json.loads, run(endpoint, "du", "jobs/", "-w", "json").stdout.splitlines())
     assert (whole["kind"], key["kind"], key["keys"]) == ("prefix", "key", 1)

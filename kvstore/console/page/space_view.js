@@ -30,6 +30,7 @@ export class SpaceView {
       this.element.replaceChildren(
         h("h1", {}, "Space"),
         h("p", {}, quotaText(Number(usage.used_bytes ?? 0), Number(usage.quota_bytes ?? 0))),
+        usage.metadata_bytes ? h("p", {}, besideKeysText(usage)) : "",
         h("p", { class: "quiet" }, h("span", { class: "swatch current" }), " current versions · ", h("span", { class: "swatch history" }), " history, which a compaction frees"),
         prefix ? h("p", {}, h("button", { onclick: () => this.show() }, "All keys")) : "",
         table(["Name", "Share", "Total", "Current", "History", "Keys"], rows.map((row) => this.#cells(row, rows[0].total)), "Space"),
@@ -77,4 +78,9 @@ function quotaText(used, quota) {
 function problemText(error) {
   if (error.isDenied) return "Measuring the keys requires the root role.";
   return error.code === CODE_NOT_FOUND ? "This server cannot measure its keys: it is etcd, or an older release of kvstore." : error.message;
+}
+
+function besideKeysText(usage) {
+  const [leases, auth, metadata] = [usage.lease_bytes, usage.auth_bytes, usage.metadata_bytes].map((bytes) => size(Number(bytes ?? 0)));
+  return `Leases (${usage.leases ?? 0}) take ${leases} of that, users and roles ${auth}, and authors, times and receipts ${metadata}.`;
 }

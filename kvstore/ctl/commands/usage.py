@@ -58,6 +58,18 @@ def du(context: click.Context, prefix: str, limit: int, depth: int, separator: s
             f"the store uses {size(usage.used_bytes)}, "
             f"{share:.0%} of its quota of {size(usage.quota_bytes)}"
         )
+    if usage.metadata_bytes:  # an older member reports no parts
+        parts = _beside_keys(usage)
+        parts = {"keys and history": usage.used_bytes - sum(parts.values()), **parts}
+        print_status("; ".join(f"{name}: {size(taken)}" for name, taken in parts.items()))
+
+
+def _beside_keys(usage: usage_pb2.UsageResponse) -> dict[str, int]:
+    return {
+        f"leases ({usage.leases:,})": usage.lease_bytes,
+        "users and roles": usage.auth_bytes,
+        "authors, times and receipts": usage.metadata_bytes,
+    }
 
 
 def read_usage(
@@ -79,10 +91,12 @@ def read_usage(
         return patient.exchange(call, *endpoints)
 
 
-def stand_out(rows: Sequence[usage_pb2.UsageRow]) -> list[str]:
+def stand_out(usage: usage_pb2.UsageResponse) -> list[str]:
     """Describe the few most specific rows that explain the whole."""
+    rows, parts = usage.rows, _beside_keys(usage).items()
+    beside = [f"{name} take {size(taken)}" for name, taken in parts if 4 * taken > usage.used_bytes]
     largest = sorted(_explaining(rows, _total(rows[0]) // 10), key=_total, reverse=True)
-    return [
+    return beside + [
         f"{_name(row)} takes {size(_total(row))}, of which {size(row.history_bytes)} is history"
         for row in largest[:3]
     ]

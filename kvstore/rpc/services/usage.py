@@ -2,6 +2,7 @@
 
 from collections.abc import Generator
 
+from kvstore.backend.schema import Tree
 from kvstore.mvcc import Handoff, ReadView
 from kvstore.mvcc.usage import Largest, Rows
 from kvstore.rpc.call import UnaryCall
@@ -35,9 +36,14 @@ class UsageService(Service):
             return view.usage(largest)
 
         def done(rows: Rows, _seconds: float) -> None:
+            keyspace, others = member.keyspace, (Tree.META, Tree.MEMBERS, Tree.ALARMS)
             body = usage_pb2.UsageResponse(
-                used_bytes=member.keyspace.exact_live_bytes(),
+                leases=keyspace.trees().count(Tree.LEASES),
+                used_bytes=keyspace.exact_live_bytes(),
                 quota_bytes=member.config.limits.quota_bytes,
+                lease_bytes=keyspace.tree_bytes(Tree.LEASES),
+                auth_bytes=keyspace.tree_bytes(Tree.AUTH),
+                metadata_bytes=sum(map(keyspace.tree_bytes, others)),
             )
             for level, usage in rows:
                 body.rows.add(

@@ -11,10 +11,12 @@ DESCRIPTOR = _define(
     b'\x18\x04 \x01(\x03R\x04keys\x12#\n\rcurrent_bytes\x18\x05 \x01(\x03R\x0ccurrentBytes\x12)\n'
     b'\x10history_versions\x18\x06 \x01(\x03R\x0fhistoryVersions\x12#\n\rhistory_bytes\x18\x07 \x01'
     b'(\x03R\x0chistoryBytes"%\n\x04Kind\x12\n\n\x06PREFIX\x10\x00\x12\x07\n\x03KEY\x10\x01\x12\x08'
-    b'\n\x04REST\x10\x02"\xae\x01\n\rUsageResponse\x124\n\x06header\x18\x01 \x01(\x0b2\x1c.etcdserv'
+    b'\n\x04REST\x10\x02"\xad\x02\n\rUsageResponse\x124\n\x06header\x18\x01 \x01(\x0b2\x1c.etcdserv'
     b'erpb.ResponseHeaderR\x06header\x12\'\n\x04rows\x18\x02 \x03(\x0b2\x13.kvstorepb.UsageRowR\x04'
     b'rows\x12\x1d\n\nused_bytes\x18\x03 \x01(\x03R\tusedBytes\x12\x1f\n\x0bquota_bytes\x18\x04 '
-    b'\x01(\x03R\nquotaBytes2E\n\x05Usage\x12<\n\x07Largest\x12\x17.kvstorepb.UsageRequest\x1a\x18.'
-    b'kvstorepb.UsageResponseB\nZ\x08./etcdpbb\x06proto3',
+    b'\x01(\x03R\nquotaBytes\x12\x16\n\x06leases\x18\x05 \x01(\x03R\x06leases\x12\x1f\n\x0blease_by'
+    b'tes\x18\x06 \x01(\x03R\nleaseBytes\x12\x1d\n\nauth_bytes\x18\x07 \x01(\x03R\tauthBytes\x12%\n'
+    b'\x0emetadata_bytes\x18\x08 \x01(\x03R\rmetadataBytes2E\n\x05Usage\x12<\n\x07Largest\x12\x17.k'
+    b'vstorepb.UsageRequest\x1a\x18.kvstorepb.UsageResponseB\nZ\x08./etcdpbb\x06proto3',
     globals(),
 )

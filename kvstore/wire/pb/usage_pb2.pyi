@@ -127,10 +127,22 @@ class UsageResponse(_message.Message):
     ROWS_FIELD_NUMBER: _builtins.int
     USED_BYTES_FIELD_NUMBER: _builtins.int
     QUOTA_BYTES_FIELD_NUMBER: _builtins.int
+    LEASES_FIELD_NUMBER: _builtins.int
+    LEASE_BYTES_FIELD_NUMBER: _builtins.int
+    AUTH_BYTES_FIELD_NUMBER: _builtins.int
+    METADATA_BYTES_FIELD_NUMBER: _builtins.int
     used_bytes: _builtins.int
     """What counts toward the quota in the whole keyspace, including leases and users."""
     quota_bytes: _builtins.int
     """Negative if there is no quota."""
+    leases: _builtins.int
+    """The number of leases."""
+    lease_bytes: _builtins.int
+    """The parts of `used_bytes` that are not keys or their history, in whole pages: leases; users and
+    roles; and the authors and times of revisions, the receipts of writes, members and alarms.
+    """
+    auth_bytes: _builtins.int
+    metadata_bytes: _builtins.int
     @_builtins.property
     def header(self) -> _rpc_pb2.ResponseHeader: ...
     @_builtins.property
@@ -144,10 +156,14 @@ class UsageResponse(_message.Message):
         rows: _abc.Iterable[Global___UsageRow] | None = ...,
         used_bytes: _builtins.int = ...,
         quota_bytes: _builtins.int = ...,
+        leases: _builtins.int = ...,
+        lease_bytes: _builtins.int = ...,
+        auth_bytes: _builtins.int = ...,
+        metadata_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "quota_bytes", b"quota_bytes", "rows", b"rows", "used_bytes", b"used_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_bytes", b"auth_bytes", "header", b"header", "lease_bytes", b"lease_bytes", "leases", b"leases", "metadata_bytes", b"metadata_bytes", "quota_bytes", b"quota_bytes", "rows", b"rows", "used_bytes", b"used_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
