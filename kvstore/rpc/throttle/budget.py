@@ -21,6 +21,8 @@ REQUEST_MS: Final = 10
 """The loop time that comes with each request of a limit: 5 requests/s are also 5% of the loop."""
 _CREDIT_MS: Final = 250.0
 """A request may seem costly only because the process was descheduled."""
+_TIME_DEBT_S_MAX: Final = 60
+"""Refused requests take time too, so a flood's debt would otherwise grow without end."""
 _RELEASES_PER_STEP: Final = 64
 _TIMER_S_MIN: Final = 0.001
 
@@ -109,7 +111,9 @@ class Budget:
     def spend(self, seconds: float) -> None:
         """Charge measured time."""
         self._refill()
-        self._time_ms.add(-1000 * seconds)
+        bucket = self._time_ms
+        bucket.add(-1000 * seconds)
+        bucket.tokens = max(bucket.tokens, -_CREDIT_MS - _TIME_DEBT_S_MAX * bucket.rate)
 
     def take_advance(self, expected_bytes: Callable[[], int | None]) -> int:
         """Charge the expected size of a response, and return it for `settle`.

@@ -18,6 +18,7 @@ from kvstore.rpc.throttle.budget import Budget, Waiter
 from kvstore.rpc.throttle.response_sizes import deletes_leased_key, expected_bytes
 from kvstore.rpc.throttle.streams import ThrottledStream
 from kvstore.wire.meters import Meter
+from kvstore.wire.pb.rate_limits_pb2 import RateLimit
 
 SIDE_RATE_MIN: Final = 50
 """The logins, and the releases, that pass each second under any limit."""
@@ -37,12 +38,16 @@ class Throttle:
         self._logins: dict[str, Budget] = {}
         self._releases: dict[str, Budget] = {}
         """Both are apart from `budgets`: a user in debt must keep its leases and free its locks."""
+        self._limits: dict[str, RateLimit] = {}
         accounting.on_spent = self._spent
         self.tick()
 
     def tick(self) -> None:
         """Take over the changes of the replicated limits."""
         store = self._member.keyspace.tables.auth
+        if store.rate_limits != self._limits:
+            self._limits = dict(store.rate_limits)
+            self._accounting.meters.collect()  # earlier time is no debt under a new limit
         for budgets in (self.budgets, self._logins, self._releases):
             for user in store.rate_limits:
                 if user not in budgets and store.rate_limit_in_force(user) is not None:

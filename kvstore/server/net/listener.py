@@ -542,6 +542,8 @@ class Connection(asyncio.Protocol):
         return dispatcher
 
     def _await_turn(self) -> None:
+        if self._transport is None or self._transport.is_closing():
+            return
         self._pause_reading(Pause.PENDING_INPUT)
         asyncio.get_running_loop().call_soon(self._take_turn)
 

@@ -199,7 +199,7 @@ def test_measured_time_is_a_debt_that_also_keeps_long_bodies_from_being_parsed()
     user = LimitedUser()
     services = user.machine._services
     meter = Meter(services.meters, "/etcdserverpb.KV/Txn", FLOODER, user.metadata)
-    meter.charge(0.4, b"")
+    meter.charge(1000.0, b"")
     services.meters.collect()
 
     with pytest.raises(RateLimited):
@@ -207,5 +207,5 @@ def test_measured_time_is_a_debt_that_also_keeps_long_bodies_from_being_parsed()
     for status in ((RateLimited.code, RateLimited.message), OK):
         call = FakeUnaryCall(user.metadata)
         user.machine.methods[meter.path].handle(call, b"")
-        user.lab.elapse(15.0)
+        user.lab.elapse(60.0)
         assert call.status == status
