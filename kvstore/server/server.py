@@ -119,10 +119,10 @@ def _member_config(config: ServerConfig, identity: Identity, timing: RaftTiming)
         peers=config.cluster.peers,
         auto_compaction=config.auto_compaction,
         auto_defragmentation_bytes=config.auto_defragmentation_bytes,
-        opened_at_ms=config.opened_at_ms,
         corruption=config.corruption,
         versions=config.versions,
         limits=config.limits,
+        **config.member,
     )
 
 

@@ -21,13 +21,8 @@ class BackupSettings:
     def of(cls, values: FlagValues) -> Self:
         """Read the `--backup-*` flags."""
         return cls(
-            target=values.text("backup-target"),
-            key_file=values.text("backup-key-file"),
-            policy=Policy(
-                interval_s=values.duration_s("backup-interval"),
-                full_interval_s=values.duration_s("backup-full-interval"),
-                retention_s=values.duration_s("backup-retention"),
-            ),
+            **values.fields_of("backup"),
+            policy=Policy(**values.fields_of("backup_policy")),
         )
 
     def problems(self, data_dir: Path) -> list[str]:

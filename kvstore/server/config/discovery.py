@@ -42,9 +42,7 @@ class DiscoverySettings:
         user, _, password = values.text("discovery-user").partition(":")
         return cls(
             endpoints=values.names("discovery-endpoints"),
-            token=values.text("discovery-token"),
-            domain=values.text("discovery-srv"),
-            service_name=values.text("discovery-srv-name"),
+            **values.fields_of("discovery"),
             is_tls=any(files) or not verifies or not values.boolean("discovery-insecure-transport"),
             ca=files[0],
             certificate=files[1],
@@ -52,10 +50,6 @@ class DiscoverySettings:
             verifies=verifies,
             user=user,
             password=values.text("discovery-password") or password,
-            connect_timeout_s=values.duration_s("discovery-dial-timeout"),
-            timeout_s=values.duration_s("discovery-request-timeout"),
-            keepalive_time_s=values.duration_s("discovery-keepalive-time"),
-            keepalive_timeout_s=values.duration_s("discovery-keepalive-timeout"),
         )
 
     @property

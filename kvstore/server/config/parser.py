@@ -3,10 +3,11 @@
 import textwrap
 from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
+from typing import Any
 
 from kvstore.base.go_values import boolean, duration_s, integer
 from kvstore.base.urls import Url, urls
-from kvstore.server.config.flags import FLAGS, GROUPS, Flag, Use, optional_urls
+from kvstore.server.config.flags import FLAGS, GROUPS, Flag, Use
 
 _EMPTY_MEANS_DEFAULT = (
     *("auth-token", "auto-compaction-mode", "auto-compaction-retention", "metrics"),
@@ -50,6 +51,14 @@ class FlagValues:
         """Whether the flag was set, even to its default."""
         return name in self._given
 
+    def fields_of(self, part: str) -> dict[str, Any]:
+        """Return the fields that flags set in one part of the configuration, with their values."""
+        return {
+            flag.sets.removeprefix(f"{part}."): flag.check(self.text(flag.name))
+            for flag in FLAGS.values()
+            if flag.sets.startswith(f"{part}.")
+        }
+
     def text(self, name: str) -> str:
         """Return the value as it was written."""
         return self._given.get(name, FLAGS[name].default)
@@ -73,10 +82,6 @@ class FlagValues:
     def urls(self, name: str) -> tuple[Url, ...]:
         """Return the value of a flag that lists URLs."""
         return urls(self.text(name))
-
-    def urls_or_none(self, name: str) -> tuple[Url, ...]:
-        """Like `urls`, but the list may be empty."""
-        return optional_urls(self.text(name))
 
     def names(self, name: str) -> tuple[str, ...]:
         """Return the items of a comma-separated value."""

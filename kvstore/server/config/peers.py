@@ -21,9 +21,7 @@ def peers_config(values: FlagValues) -> PeersConfig | None:
     return PeersConfig(
         url=str(values.urls("initial-advertise-peer-urls")[0]),
         listed=tuple(sorted(set(url_texts(values.urls("peers"))))),
-        voters=values.integer("voters"),
-        replace_voter_after_s=values.duration_s("replace-voter-after"),
-        forget_after_s=values.duration_s("forget-after"),
+        **values.fields_of("peers"),
     )
 
 

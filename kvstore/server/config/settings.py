@@ -8,7 +8,7 @@ that describe the cluster.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
 from kvstore.auth.passwords import COST_DEFAULT, COST_MAX, COST_MIN
 from kvstore.base.cluster_version import NEWEST_VERSION
@@ -256,8 +256,8 @@ class ServerConfig:
     """Defragment at startup if this much of the data file is free; 0 disables this."""
     auto_defragmentation_bytes: int = 0
     """The same at any time, if that is also two thirds of the file."""
-    opened_at_ms: int = 0
-    """See `MemberConfig`."""
+    member: Mapping[str, Any] = field(default_factory=dict)
+    """The fields of `MemberConfig` that only the member reads."""
     notes: tuple[str, ...] = ()
     """Warnings about settings that have no effect, which are logged at startup."""
 
@@ -386,65 +386,37 @@ def _config(
         data_dir=Path(values.text("data-dir") or f"{name}.etcd"),
         wal_dir=Path(wal_dir) if wal_dir else None,
         listen=ListenConfig(
-            client_urls=values.urls("listen-client-urls"),
-            peer_urls=values.urls("listen-peer-urls"),
+            **values.fields_of("listen"),
             advertised_client_urls=url_texts(values.urls("advertise-client-urls")),
             advertised_peer_urls=url_texts(values.urls("initial-advertise-peer-urls")),
-            allows_insecure_peers=values.boolean("peer-insecure-bind"),
-            ping_interval_s=values.duration_s("grpc-keepalive-interval"),
-            ping_timeout_s=values.duration_s("grpc-keepalive-timeout"),
-            client_http_urls=values.urls_or_none("listen-client-http-urls"),
-            metrics_urls=values.urls_or_none("listen-metrics-urls"),
-            has_gateway=values.boolean("enable-grpc-gateway"),
-            has_ui=values.boolean("enable-ui"),
-            ui_cluster_name=values.text("ui-cluster-name"),
             is_same_origin_only=is_same_origin_only,
             cors=values.names("cors") if values.is_given("cors") or not is_same_origin_only else (),
             host_whitelist=values.names("host-whitelist"),
             client_tls=TlsFiles(
-                certificate=values.text("cert-file"),
-                key=values.text("key-file"),
-                trusted_ca=values.text("trusted-ca-file"),
-                crl=values.text("client-crl-file"),
-                client_certificate=values.text("client-cert-file"),
-                client_key=values.text("client-key-file"),
+                **values.fields_of("client_tls"),
                 requires_certificate=values.boolean("client-cert-auth"),
                 allowed_names=values.names("client-cert-allowed-cn"),
                 allowed_hosts=values.names("client-cert-allowed-hostname"),
                 is_automatic=values.boolean("auto-tls") and not values.text("cert-file"),
             ),
             peer_tls=TlsFiles(
-                certificate=values.text("peer-cert-file"),
-                key=values.text("peer-key-file"),
-                trusted_ca=values.text("peer-trusted-ca-file"),
-                crl=values.text("peer-crl-file"),
-                client_certificate=values.text("peer-client-cert-file"),
-                client_key=values.text("peer-client-key-file"),
-                requires_certificate=values.boolean("peer-client-cert-auth"),
+                **values.fields_of("peer_tls"),
                 allowed_names=values.names("peer-cert-allowed-cn"),
                 allowed_hosts=values.names("peer-cert-allowed-hostname"),
                 is_automatic=values.boolean("peer-auto-tls") and not values.text("peer-cert-file"),
-                skips_client_hosts=values.boolean("peer-skip-client-san-verification"),
             ),
             tls_rules=TlsRules(
                 cipher_suites=values.names("cipher-suites"),
-                version_min=values.text("tls-min-version"),
-                version_max=values.text("tls-max-version"),
+                **values.fields_of("tls_rules"),
             ),
             self_signed_years=values.integer_above_0("self-signed-cert-validity"),
         ),
-        raft=RaftConfig(
-            heartbeat_interval_ms=values.integer("heartbeat-interval"),
-            election_timeout_ms=values.integer("election-timeout"),
-        ),
+        raft=RaftConfig(**values.fields_of("raft")),
         cluster=ClusterConfig(
             initial_members=members,
             state="existing" if is_existing else "new",
             token=discovery.token or values.text("initial-cluster-token"),
-            is_forced_alone=values.boolean("force-new-cluster"),
-            is_strict=values.boolean("strict-reconfig-check"),
-            learners_max=values.integer("max-learners"),
-            repairs_itself=values.boolean("auto-repair"),
+            **values.fields_of("cluster"),
             discovery=discovery,
             peers=listed,
         ),
@@ -455,14 +427,12 @@ def _config(
             rotation=Rotation.of(values.text("log-rotation-config-json"))
             if values.boolean("enable-log-rotation")
             else None,
-            logger=values.text("logger"),
-            format=values.text("log-format"),
+            **values.fields_of("log"),
         ),
         auth=AuthSettings(
-            token=values.text("auth-token"),
+            **values.fields_of("auth"),
             token_ttl_s=float(values.integer_above_0("auth-token-ttl")),
             bcrypt_cost=_bcrypt_cost(values),
-            trusts_certificates=values.boolean("client-cert-auth"),
         ),
         backup=BackupSettings.of(values),
         watch_progress_interval_s=values.duration_s("watch-progress-notify-interval")
@@ -473,13 +443,12 @@ def _config(
             interval_s=values.duration_s("corrupt-check-time")
             if values.is_given("corrupt-check-time")
             else _CORRUPT_CHECK_S,
-            scrub_interval_s=values.duration_s("scrub-interval"),
+            **values.fields_of("corruption"),
             compares_compactions=features["CompactHashCheck"],
-            compaction_interval_s=values.duration_s("compact-hash-check-time"),
         ),
         versions=VersionConfig(
             version_max=values.integer("cluster-version-max") or NEWEST_VERSION,
-            delay_s=values.duration_s("cluster-version-delay"),
+            **values.fields_of("versions"),
         ),
         features=features,
         tracing=TracingSettings.of(values),
@@ -487,10 +456,10 @@ def _config(
         slow_rpc_s=values.duration_s("warning-unary-request-duration")
         if values.is_given("warning-unary-request-duration")
         else None,
-        busy_poll_s=values.duration_s("busy-poll"),
+        **values.fields_of("server"),
         defragments_above_bytes=values.integer("bootstrap-defrag-threshold-megabytes") * MIB,
         auto_defragmentation_bytes=values.integer("auto-defrag-threshold-megabytes") * MIB,
-        opened_at_ms=values.integer("opened-at-unix-ms"),
+        member=values.fields_of("member"),
         notes=notes,
     )
 
@@ -524,11 +493,9 @@ def _limits(values: parser.FlagValues) -> Limits:
         forwarded_bytes_max=max(defaults.forwarded_bytes_max, queue_bytes_min),
         connection_unsent_bytes_max=max(defaults.connection_unsent_bytes_max, queue_bytes_min),
         request_overhead_bytes=512 * KIB,
-        txn_ops_max=values.integer("max-txn-ops"),
+        **values.fields_of("limits"),
         concurrent_streams_max=values.integer_above_0("max-concurrent-streams"),
-        ping_interval_min_s=values.duration_s("grpc-keepalive-min-time"),
         snapshot_entries=values.integer_above_0("snapshot-count"),
-        retained_entries=values.integer("snapshot-catchup-entries"),
         quota_bytes=values.integer("quota-backend-bytes") or QUOTA_BYTES_DEFAULT,
         compaction_batch=values.integer_above_0("compaction-batch-limit"),
         slow_apply_s=values.duration_s("warning-apply-duration") or defaults.slow_apply_s,

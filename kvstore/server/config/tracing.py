@@ -26,9 +26,7 @@ class TracingSettings:
             return None
         per_million = values.integer("distributed-tracing-sampling-rate")
         return cls(
-            address=values.text("distributed-tracing-address"),
-            service_name=values.text("distributed-tracing-service-name"),
-            instance_id=values.text("distributed-tracing-instance-id"),
+            **values.fields_of("tracing"),
             sampled_share=min(max(per_million, 0), _MILLION) / _MILLION,
         )
 
