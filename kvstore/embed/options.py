@@ -23,6 +23,7 @@ _LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _FLAG = re.compile(r"--[a-z][a-z0-9-]*(=[^\0]*)?")
 _DEFAULT_FLAGS = (
     "--auto-compaction-retention=1h",
+    "--auto-compaction-unattended",
     "--auto-defrag-threshold-megabytes=64",
     "--enable-ui",
     # Any page that a developer visits can send requests to a client address on loopback.

@@ -17,6 +17,8 @@ class AutoCompactionConfig:
     mode: Literal["periodic", "revision"] = "periodic"
     retention: float = 0.0
     """Seconds, or a number of revisions."""
+    is_unattended: bool = False
+    """Whether to compact from the start, and early near the quota, and to clear NOSPACE."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

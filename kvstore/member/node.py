@@ -18,6 +18,7 @@ from kvstore.member.maintenance.corruption import CorruptionCheck
 from kvstore.member.maintenance.defragmentation import Defragmentation
 from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.maintenance.integrity import Integrity
+from kvstore.member.maintenance.quota_keeper import QuotaKeeper
 from kvstore.member.maintenance.snapshots import Snapshots
 from kvstore.member.maintenance.timekeeper import Timekeeper
 from kvstore.member.member import Member
@@ -133,8 +134,9 @@ class Node:
         self.voters = VoterKeeper(member, self.reconfiguration)
         self.repairs = Responder(member, self.reconfiguration)
         self.versions = ClusterVersions(member, opened.identity)
-        self._auto_compaction = AutoCompaction(member, config.auto_compaction)
         self.timekeeper = Timekeeper(member)
+        self._auto_compaction = AutoCompaction(member, self.timekeeper, config.auto_compaction)
+        self._quota_keeper = QuotaKeeper(member, config.auto_compaction)
         self.corruption = CorruptionCheck(member, config.corruption)
         self.housekeeping = Housekeeping(
             member, opened.wal, opened.journal, worker, sent_index=self._lowest_sent_index
@@ -205,6 +207,7 @@ class Node:
         self.recovery.tick()
         self.housekeeping.tick()
         self._auto_compaction.tick()
+        self._quota_keeper.tick()
         self.defragmentation.tick()
         self.timekeeper.tick()
         self._snapshots.tick()

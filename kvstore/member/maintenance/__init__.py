@@ -3,6 +3,7 @@
 * `housekeeping`: checkpoints, log trimming, and the removal of compacted history.
 * `snapshots`: sends the whole keyspace to a member that lags behind the log.
 * `auto_compaction`, `defragmentation`, `corruption`: etcd's features of these names.
+* `quota_keeper`: compacts early near the quota, and clears NOSPACE, where no operator does.
 * `hashing`: hashes the keyspace for `corruption`.
 * `integrity`: gives the keyspace checksums, scrubs it, and stops the member on damage.
 * `timekeeper`: maps times to revisions, using the series stored by `revision_times`.

@@ -254,6 +254,9 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("auto-compaction-retention", "0",
             "History to retain: a duration (default unit: hours) or a revision count (0: all).",
             retention),
+        Flag("auto-compaction-unattended", "false",
+            "Compact from the start, and within the retention when near the quota; clear NOSPACE"
+            " when there is room. Not in etcd.", boolean),
         Flag("compaction-batch-limit", "1000",
             "Maximum number of revisions removed in one step of a compaction.", natural,
             aliases=("experimental-compaction-batch-limit",)),

@@ -477,10 +477,11 @@ def _bcrypt_cost(values: parser.FlagValues) -> int:
 
 def _auto_compaction(values: parser.FlagValues) -> AutoCompactionConfig:
     text = values.text("auto-compaction-retention")
-    kept = flags.retention(text)
+    kept, is_unattended = flags.retention(text), values.boolean("auto-compaction-unattended")
     if values.text("auto-compaction-mode") == "revision":
-        return AutoCompactionConfig(mode="revision", retention=kept)
-    return AutoCompactionConfig(retention=kept * _HOUR_S if text.isdecimal() else kept)
+        return AutoCompactionConfig(mode="revision", retention=kept, is_unattended=is_unattended)
+    kept_s = kept * _HOUR_S if text.isdecimal() else kept
+    return AutoCompactionConfig(retention=kept_s, is_unattended=is_unattended)
 
 
 def _limits(values: parser.FlagValues) -> Limits:

@@ -8,11 +8,46 @@ from kvstore.simulation.machine import Machine
 from tests.support.simulated.member_lab import MemberLab
 
 
+def configure(machine: Machine, config: AutoCompactionConfig) -> None:
+    node = machine.node
+    node._auto_compaction = AutoCompaction(node.member, node.timekeeper, config)
+
+
 def lab_with(config: AutoCompactionConfig) -> tuple[MemberLab, Machine]:
     lab = MemberLab(1)
     machine = lab.leader()
-    machine.node._auto_compaction = AutoCompaction(machine.node.member, config)
+    configure(machine, config)
     return lab, machine
+
+
+@pytest.mark.parametrize("is_unattended", [False, True])
+@pytest.mark.parametrize("mode", ["periodic", "revision"])
+def test_only_an_unattended_member_compacts_in_runs_that_are_short(mode, is_unattended) -> None:
+    config = AutoCompactionConfig(mode=mode, retention=5, is_unattended=is_unattended)
+    lab, machine = lab_with(config)
+    for _ in range(7):
+        lab.put(machine, b"k", b"v")
+        machine.kill()
+        machine.restart()
+        configure(lab.leader(), config)
+        lab.elapse(2.0)
+    store = machine.node.member.machine.store
+    assert (store.compact_revision > 2) == is_unattended
+    assert store.compact_revision <= store.revision - 2
+
+
+def test_a_step_of_the_wall_clock_neither_shortens_the_retention_nor_ends_compaction() -> None:
+    lab, machine = lab_with(AutoCompactionConfig(retention=10.0, is_unattended=True))
+    clock, store = machine.node.member.clock, machine.node.member.machine.store
+    lab.put(machine, b"k", b"before")
+    lab.elapse(2.0)
+    unix = clock.unix
+    clock.unix = lambda: unix() + 86_400
+    lab.put(machine, b"k", b"after")
+    lab.elapse(7.0)
+    assert store.compact_revision == -1
+    lab.elapse(15.0)
+    assert store.compact_revision == store.revision
 
 
 @pytest.mark.slow
